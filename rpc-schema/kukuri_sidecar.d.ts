@@ -92,11 +92,11 @@ export interface Component {
 export interface Components {
   /** Mainline DHT: ok with at least 8 nodes that answer. */
   dht: Component;
-  /** Search for peers by DNS: ok if a DNS server answers. */
+  /** Search for peers by DNS: ok if a DNS server has answered within 10 minutes. */
   dns: Component;
-  /** Search for peers at pkarr relays: ok if a relay answers. */
+  /** Search for peers at pkarr relays: ok if one has answered within 10 minutes. */
   pkarr: Component;
-  /** The relays in `relay.urls`: ok if one of them serves this node. */
+  /** The relays in `relay.urls`: ok while this node is connected to one of them. */
   relay: Component;
   /** Discovery on the local network: ok if multicast packets arrive. */
   local: Component;
@@ -597,7 +597,7 @@ export interface LimitsConfig {
 
 /** Discovery on the local network by multicast. */
 export interface LocalConfig {
-  /** Names of the network interfaces to use. Empty: all. Default: []. */
+  /** Names of the network interfaces to use; their addresses come first. Empty: all. Default: []. */
   interfaces?: Array<string>;
   /** true: ask plain iroh nodes on the local network whether they are in a topic that has no neighbour and no secret. That tells them the topic's id. Default: false. */
   probe_iroh_nodes?: boolean;
@@ -755,7 +755,7 @@ export interface NetConfig {
   port_mapping?: boolean;
   /** Change to another free UDP port about every so many hours, for privacy; only where the configured port is 0. 0: never. Default: 0. */
   port_hours?: number;
-  /** HTTP or HTTPS proxy for pkarr relays and iroh relays. null: the proxy that the environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`). Default: null. */
+  /** HTTP, HTTPS or SOCKS5 proxy for pkarr relays and iroh relays. null: the proxy that the environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`). Default: null. */
   proxy_url?: string | null;
 }
 
@@ -1131,7 +1131,7 @@ export interface ProviderUnregisterResult {
 
 /** Controls how this node publishes its addresses, so that peers can find it by its endpoint id. */
 export interface PublishConfig {
-  /** At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses. Default: "auto". */
+  /** At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL; IP addresses only if no relay is configured or all of them have failed. Default: "auto". */
   dns_pkarr?: "all" | "auto" | "direct" | "none" | "relay";
   /** In the DHT; same values as `publish.dns_pkarr`. Default: "auto". */
   dht?: "all" | "auto" | "direct" | "none" | "relay";

@@ -87,11 +87,11 @@ class Components(TypedDict, total=False):
     dht: Required[Component]
     """Mainline DHT: ok with at least 8 nodes that answer."""
     dns: Required[Component]
-    """Search for peers by DNS: ok if a DNS server answers."""
+    """Search for peers by DNS: ok if a DNS server has answered within 10 minutes."""
     pkarr: Required[Component]
-    """Search for peers at pkarr relays: ok if a relay answers."""
+    """Search for peers at pkarr relays: ok if one has answered within 10 minutes."""
     relay: Required[Component]
-    """The relays in `relay.urls`: ok if one of them serves this node."""
+    """The relays in `relay.urls`: ok while this node is connected to one of them."""
     local: Required[Component]
     """Discovery on the local network: ok if multicast packets arrive."""
     udp: Required[Component]
@@ -554,7 +554,7 @@ class LimitsConfig(TypedDict, total=False):
 class LocalConfig(TypedDict, total=False):
     """Discovery on the local network by multicast."""
     interfaces: list[str]
-    """Names of the network interfaces to use. Empty: all."""
+    """Names of the network interfaces to use; their addresses come first. Empty: all."""
     probe_iroh_nodes: bool
     """true: ask plain iroh nodes on the local network whether they are in a topic that has no neighbour and no secret. That tells them the topic's id."""
 
@@ -700,7 +700,7 @@ class NetConfig(TypedDict, total=False):
     port_hours: int
     """Change to another free UDP port about every so many hours, for privacy; only where the configured port is 0. 0: never."""
     proxy_url: str | None
-    """HTTP or HTTPS proxy for pkarr relays and iroh relays. null: the proxy that the environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`)."""
+    """HTTP, HTTPS or SOCKS5 proxy for pkarr relays and iroh relays. null: the proxy that the environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`)."""
 
 class NoParams(TypedDict, total=False):
     """This method has no params."""
@@ -1046,7 +1046,7 @@ class ProviderUnregisterResult(TypedDict, total=False):
 class PublishConfig(TypedDict, total=False):
     """Controls how this node publishes its addresses, so that peers can find it by its endpoint id."""
     dns_pkarr: Literal["all", "auto", "direct", "none", "relay"]
-    """At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses."""
+    """At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL; IP addresses only if no relay is configured or all of them have failed."""
     dht: Literal["all", "auto", "direct", "none", "relay"]
     """In the DHT; same values as `publish.dns_pkarr`."""
     local: Literal["all", "auto", "direct", "none", "relay"]

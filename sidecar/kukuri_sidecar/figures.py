@@ -270,10 +270,17 @@ class Components(Struct):
     """
 
     dht: Annotated[Component, Meta(description="Mainline DHT: ok with at least 8 nodes that answer.")]
-    dns: Annotated[Component, Meta(description="Search for peers by DNS: ok if a DNS server answers.")]
-    pkarr: Annotated[Component, Meta(description="Search for peers at pkarr relays: ok if a relay answers.")]
+    dns: Annotated[
+        Component,
+        Meta(description="Search for peers by DNS: ok if a DNS server has answered within 10 minutes."),
+    ]
+    pkarr: Annotated[
+        Component,
+        Meta(description="Search for peers at pkarr relays: ok if one has answered within 10 minutes."),
+    ]
     relay: Annotated[
-        Component, Meta(description="The relays in `relay.urls`: ok if one of them serves this node.")
+        Component,
+        Meta(description="The relays in `relay.urls`: ok while this node is connected to one of them."),
     ]
     local: Annotated[
         Component, Meta(description="Discovery on the local network: ok if multicast packets arrive.")

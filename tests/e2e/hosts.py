@@ -102,3 +102,28 @@ async def meet(topic_id: str, dialer: Sidecar, listener: Sidecar, **options: Any
 async def are_neighbors(topic_id: str, *pair: Sidecar, timeout_s: float = DEADLINE_S) -> None:
     for one, other in (pair, pair[::-1]):
         await one.wait("topic.neighbor_up", timeout_s, topic_id=topic_id, endpoint_id=other.endpoint_id)
+
+
+async def health_of(host, component, *states, timeout_s=DEADLINE_S):
+    """Wait until the component is in one of the states; return its row."""
+
+    async def read():
+        row = (await host.call("health.get"))["components"][component]
+        await anyio.sleep(0 if row["state"] in states else 0.2)
+        return row if row["state"] in states else None
+
+    return await until(read, f"{component} in {states}", timeout_s)
+
+
+async def ticket_of(host, **options):
+    return (await host.call("node.ticket", **options))["ticket"]
+
+
+async def exchange(topic_id, one, other, count, size=256):
+    """Let each publish ``count`` messages, and check that the other hears all of them in order."""
+    for sender, receiver in ((one, other), (other, one)):
+        before = len(receiver.messages(topic_id))
+        said = [f"{sender.endpoint_id[:8]} {n} ".encode().ljust(size, b".") for n in range(count)]
+        for start in range(0, count, 50):
+            await sender.publish_batch(topic_id, said[start : start + 50], if_busy="wait")
+        assert (await receiver.wait_messages(topic_id, before + count))[before:] == said

@@ -38,7 +38,7 @@ REFUSED = [
     ("RENDEZVOUS__SCHEMES", "dht", '"dht": rendezvous.schemes[0]: one of announce, tracker, provider'),
     ("NET__BIND_V4", "localhost:0", '"localhost:0": net.bind_v4: not an IP address'),
     ("RELAY__TOKEN", "my secret", '"***": relay.token: up to 4096'),
-    ("NET__PROXY_URL", "socks5://me:secret@proxy.test", '"***@proxy.test": net.proxy_url: an http'),
+    ("NET__PROXY_URL", "socks4://me:secret@proxy.test", '"***@proxy.test": net.proxy_url: an http'),
 ]
 
 

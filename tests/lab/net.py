@@ -116,6 +116,10 @@ class Lab:
         """Limit a host's send rate; excess packets wait for up to 2 s, then they are dropped."""
         self._tell("thin", host.number, bytes_per_s)
 
+    def mtu(self, host: Host, size: int) -> None:
+        """Drop larger packets from or to a host without notice, as a tunnel further along the path does."""
+        self._tell("mtu", host.number, size)
+
     def multicast(self, is_on: bool) -> None:
         """Switch multicast between the hosts on or off; many Wi-Fi networks block it."""
         self._tell("multicast", is_on)

@@ -121,11 +121,16 @@ class Home:
         return found
 
     def _nft(self, *arguments: str, text: str = "") -> str:
-        command = [*self.router.prefix, str(NFT), *arguments]
-        done = subprocess.run(
-            command, input=text, text=True, check=True, stdout=subprocess.PIPE, env=_environment()
-        )
-        return done.stdout
+        return nft(self.router, *arguments, text=text)
+
+
+def nft(host, *arguments, text=""):
+    """Run the firewall's program on a host."""
+    command = [*host.prefix, str(NFT), *arguments]
+    done = subprocess.run(
+        command, input=text, text=True, check=True, stdout=subprocess.PIPE, env=_environment()
+    )
+    return done.stdout
 
 
 @contextmanager

@@ -71,6 +71,7 @@ class Wire:
         self._delay_s = self._loss = 0.0
         self._far: dict[int, float] = {}  # additional delay of packets from or to a card
         self._rates: dict[int, float] = {}  # bytes/s that a card may send, if limited
+        self._mtus: dict[int, int] = {}  # larger packets from or to a card vanish
         self._busy_until: dict[int, float] = {}
         self._under_way: list[tuple[float, int, int, bytes]] = []
         self._serial = 0
@@ -133,6 +134,9 @@ class Wire:
     def do_thin(self, number: int, bytes_per_s: float) -> None:
         self._rates[self._fds[number]] = bytes_per_s
 
+    def do_mtu(self, number: int, size: int) -> None:
+        self._mtus[self._fds[number]] = size
+
     def do_sides(self, *sides: list[int]) -> None:
         self._sides = {self._fds[number]: side for side, members in enumerate(sides, 1) for number in members}
 
@@ -167,6 +171,10 @@ class Wire:
                 self._busy_until[source] = out = out + len(packet) / self._rates[source]
                 arrival = out + self._delay_s
             for target in self._targets(source, packet):
+                if self._mtus and any(
+                    len(packet) > self._mtus.get(one, math.inf) for one in (source, target)
+                ):
+                    continue
                 if self._sides.get(target) == self._sides.get(source) and self._rng.random() >= self._loss:
                     self._serial += 1
                     later = self._far.get(source, 0.0) + self._far.get(target, 0.0)

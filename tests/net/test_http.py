@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -13,7 +15,7 @@ from anyio.abc import SocketStream
 
 from http_kit import forward, head, scripted
 from kukuri_sidecar.errors import RelayUnavailable
-from kukuri_sidecar.net import http
+from kukuri_sidecar.net import http, tcp
 from kukuri_sidecar.net.http import MAX_BODY_BYTES, MAX_CONNECTIONS, HttpClient
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -208,3 +210,48 @@ async def test_https_goes_through_a_proxy_as_a_tunnel(client: Client, trusted: s
         one = client(f"https://localhost:{port}", f"http://127.0.0.1:{proxy}")
         assert (await one.request("GET", "key")).status == 204
     assert asked[0].startswith(f"CONNECT localhost:{port} HTTP/1.1\r\n".encode())
+
+
+async def test_a_host_may_end_in_a_dot(client, trusted, monkeypatch):
+    resolve = tcp.resolve_host  # the hosts file does not know "localhost."
+    monkeypatch.setattr(tcp, "resolve_host", lambda host: resolve(host._replace(host="localhost")))
+    async with scripted(no_content, trusted) as port:
+        assert (await client(f"https://localhost.:{port}").request("GET", "key")).status == 204
+
+
+async def test_a_slow_certificate_check_leaves_the_event_loop_free(client, trusted, monkeypatch):
+    """The check stands for that of Windows and macOS, and ends only if the event loop runs meanwhile."""
+    from truststore import _api
+
+    def verify(*_, **__):
+        released = threading.Event()
+        loop.call_soon_threadsafe(released.set)
+        outcomes.append(released.wait(10))
+
+    outcomes, loop = [], asyncio.get_running_loop()
+    monkeypatch.setattr(_api, "_verify_peercerts_impl", verify)
+    async with scripted(no_content, trusted) as port:
+        assert (await client(f"https://localhost:{port}").request("GET", "key")).status == 204
+    assert outcomes == [True]
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_a_refused_login_is_named(client, scheme):
+    async def refuse(stream):
+        await head(stream)
+        await stream.send(b"HTTP/1.1 407 Login\r\nContent-Length: 0\r\n\r\n")
+
+    async with scripted(refuse) as port:
+        with pytest.raises(RelayUnavailable, match="the proxy refuses our login"):
+            await client(f"{scheme}://relay.example", f"http://127.0.0.1:{port}").request("GET", "key")
+
+
+async def test_a_tunnel_through_a_proxy_that_speaks_tls(client, trusted):
+    async def tunnel(stream):
+        await head(stream)
+        await stream.send(b"HTTP/1.1 200 OK\r\n\r\n")
+        await forward(stream, port)
+
+    async with scripted(no_content, trusted) as port, scripted(tunnel, trusted) as proxy:
+        one = client(f"https://localhost:{port}", f"https://localhost:{proxy}")
+        assert (await one.request("GET", "key")).status == 204

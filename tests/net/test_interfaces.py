@@ -6,7 +6,8 @@ from types import SimpleNamespace
 import ifaddr
 import pytest
 
-from kukuri_sidecar.net.interfaces import links, local_addresses
+from kukuri_sidecar.net import interfaces
+from kukuri_sidecar.net.interfaces import Link, links, local_addresses
 
 
 @pytest.fixture
@@ -22,6 +23,7 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> list[str | tuple[str, int, int]]
         ]
 
     monkeypatch.setattr(ifaddr, "get_adapters", adapters)
+    monkeypatch.setattr(interfaces, "default_route", lambda: (None, None))
     return addresses
 
 
@@ -34,7 +36,7 @@ def test_usable_addresses_are_listed_ipv4_first_and_once(machine: list[object]) 
         "10.0.0.2",
         ("2001:0db8:0::2", 0, 0),
     ]
-    assert local_addresses() == ("10.0.0.2", "192.168.1.7", "2001:db8::2", "fd00::1")
+    assert local_addresses() == ("192.168.1.7", "10.0.0.2", "2001:db8::2", "fd00::1")
 
 
 @pytest.mark.parametrize(
@@ -92,5 +94,24 @@ def test_this_machine_answers_in_canonical_order() -> None:
     addresses = local_addresses()
     parsed = [ipaddress.ip_address(address) for address in addresses]
     assert [str(ip) for ip in parsed] == list(addresses)
-    assert [(ip.version, ip.packed) for ip in parsed] == sorted((ip.version, ip.packed) for ip in parsed)
+    assert [ip.version for ip in parsed] == sorted(ip.version for ip in parsed)
     assert not any(ip.is_loopback or ip.is_link_local for ip in parsed)
+
+
+@pytest.mark.parametrize(
+    ("names", "route"),
+    [
+        (["wlp3s0", "mybridge", "tailscale0", "docker0", "virbr0"], ("wlp3s0", None)),
+        (["wlp3s0", "tun0", "br-1f3a9c"], ("tun0", None)),
+        (["Wi-Fi", "ProtonVPN", "vEthernet (WSL)", "VMware Network Adapter VMnet8"], (None, "10.0.0.1")),
+        (["vEthernet (External)", "Ethernet 2", "VirtualBox Host-Only Network"], (None, "10.0.0.1")),
+        (["en0", "utun4", "bridge100"], (None, "10.0.0.1")),
+    ],
+)
+def test_the_lan_comes_before_vpns_and_bridges(monkeypatch, names, route):
+    found = [Link(name, 9 - n, (ipaddress.ip_interface(f"10.0.{n}.2/24"),)) for n, name in enumerate(names)]
+    monkeypatch.setattr(interfaces, "links", lambda: tuple(reversed(found)))
+    monkeypatch.setattr(interfaces, "default_route", lambda: route)
+    addresses = local_addresses()
+    assert addresses[:2] == ("10.0.0.2", "10.0.1.2")
+    assert len(addresses) == len(names)

@@ -12,11 +12,12 @@ import anyio
 import pytest
 from anyio.abc import SocketStream
 
-from http_kit import forward, head, scripted
-from kukuri_sidecar.net import http, relay_paths, websocket
+from http_kit import forward, head, pump, scripted
+from kukuri_sidecar.net import http, relay_link, relay_paths, websocket
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest
 from kukuri_sidecar.net.relay_paths import MAX_LINKS, OPENING_BURST, Datagram, RelayPaths, is_relayed
 from kukuri_sidecar.node.servers.relay_server import RelayOptions, RelayServer
+from kukuri_sidecar.proto.relay.client import RelayClient
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 
@@ -200,3 +201,90 @@ async def test_all_spellings_of_a_relay_share_one_websocket(path: str, targets: 
             await one.until_served(url)
         assert (seen, one.paths.urls) == (targets, spellings[:1])
         tasks.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("password", ["gr%C3%BCn", "grün"])
+async def test_a_plain_relay_is_reached_by_connect(password):
+    asked = []
+
+    async def tunnel(stream):
+        asked.append(await head(stream))
+        await stream.send(b"HTTP/1.1 200 OK\r\n\r\n")
+        await forward(stream, address.port)
+
+    async with scripted(tunnel) as proxy:
+        one, two = Side(ONE, f"http://me:{password}@127.0.0.1:{proxy}"), Side(TWO)
+        async with running(one, two) as address:
+            await exchange(one, two, f"http://{address}/")
+    assert asked[0].startswith(f"CONNECT {address} ".encode())
+    assert b"Proxy-Authorization: Basic bWU6Z3LDvG4=\r\n" in asked[0]
+
+
+async def until_error(side, url):
+    with anyio.fail_after(20):
+        while side.paths.failure(url) is None:
+            await side.changed.wait()
+    return side.paths.failure(url).details["reason"]
+
+
+async def test_a_damaged_tls_record_costs_one_connection(trusted, monkeypatch):
+    monkeypatch.setattr(websocket, "load_client", http.load_client)
+    streams = []
+
+    async def line(stream):
+        streams.append(stream)
+        await forward(stream, outer)
+
+    one = Side(ONE)
+    async with (
+        running(one) as inner,
+        scripted(lambda stream: forward(stream, inner.port), trusted) as outer,
+        scripted(line) as port,
+    ):
+        url = f"https://localhost:{port}/"
+        one.paths.link(url)
+        await one.until_served(url)
+        await streams[0].send(b"\x17\x03\x03\x00\x20" + bytes(32))
+        assert "SSL" in await until_error(one, url)
+        await one.until_served(url)
+        assert len(streams) == 2
+
+
+@pytest.mark.parametrize("error", [websocket.WebSocketEnded("takes nothing any more"), KeyError("a bug")])
+async def test_a_failure_of_the_writer_costs_one_connection(monkeypatch, error):
+    async def fail(*_):
+        monkeypatch.undo()
+        raise error
+
+    monkeypatch.setattr(relay_link.RelayLink, "_write", fail)
+    one, two = Side(ONE), Side(TWO)
+    async with running(one, two) as address:
+        one.paths.link(f"http://{address}/")
+        await until_error(one, f"http://{address}/")
+        await exchange(one, two, f"http://{address}/")
+
+
+async def test_a_relay_that_accepts_and_closes_is_tried_ever_more_rarely(monkeypatch):
+    failures, enough, pause_s = [], anyio.Event(), RelayClient.pause_s
+
+    def note(core, count):
+        failures.append((core.is_served, count))
+        if len(failures) == 5:
+            enough.set()
+        return pause_s(core, count)
+
+    async def line(stream):
+        async with await anyio.connect_tcp(*address) as relay, anyio.create_task_group() as tasks:
+            tasks.start_soon(pump, relay, stream)
+            for _ in range(2):  # the request and the proof of identity
+                await relay.send(await stream.receive())
+            await stream.receive()  # the ping
+            tasks.cancel_scope.cancel()
+
+    monkeypatch.setattr(RelayClient, "pause_s", note)
+    one = Side(ONE)
+    async with scripted(line) as port, running(one) as address:
+        one.paths.link(f"http://127.0.0.1:{port}/")
+        with anyio.fail_after(20):
+            await enough.wait()
+    assert failures[:5] == [(True, count) for count in range(1, 6)]

@@ -28,6 +28,17 @@ def find_gateway() -> tuple[str, str] | None:
     return None if gateway == own else (gateway, own)
 
 
+def default_route() -> tuple[str | None, str | None]:
+    """Return the interface of the default route (Linux) or its gateway (other systems), where known."""
+    if sys.platform in ("win32", "darwin"):
+        return None, _default_gateway()
+    try:
+        routes = _default_routes(ROUTES.read_text())
+    except OSError:
+        return None, None
+    return routes[0][2] if routes else None, None
+
+
 def _default_gateway() -> str | None:
     if sys.platform == "win32":
         from kukuri_sidecar.net.ip_helper import default_gateway
@@ -45,10 +56,15 @@ def _default_gateway() -> str | None:
 
 def parse_routes(table: str) -> str | None:
     """Return the gateway of the default route with the lowest metric in ``/proc/net/route``."""
+    return next((gateway for _, gateway, _ in _default_routes(table) if gateway != "0.0.0.0"), None)  # noqa: S104
+
+
+def _default_routes(table: str) -> list[tuple[int, str, str]]:
+    """Return (metric, gateway, interface) of each default route, the lowest metric first."""
     routes = []
     for line in table.splitlines()[1:]:
-        _, destination, gateway, _, _, _, metric, mask, *_ = line.split()
-        if int(destination, 16) == int(mask, 16) == 0 and int(gateway, 16):
+        name, destination, gateway, _, _, _, metric, mask, *_ = line.split()
+        if int(destination, 16) == int(mask, 16) == 0:
             packed = int(gateway, 16).to_bytes(4, sys.byteorder)
-            routes.append((int(metric), str(ipaddress.IPv4Address(packed))))
-    return min(routes)[1] if routes else None
+            routes.append((int(metric), str(ipaddress.IPv4Address(packed)), name))
+    return sorted(routes)

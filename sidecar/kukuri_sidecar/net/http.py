@@ -7,19 +7,19 @@ ship no CA bundle that could become outdated.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
+from http import HTTPStatus
 from math import inf
-from typing import TYPE_CHECKING, Any
-from urllib.parse import unquote, urlsplit
+from typing import TYPE_CHECKING
 
 import anyio
 from anyio import to_thread
 
 from kukuri_sidecar.errors import RelayUnavailable
-from kukuri_sidecar.net.tcp import connect_tcp
-from kukuri_sidecar.wire.addr import HostPort
+from kukuri_sidecar.net.obstacles import Obstacle
+from kukuri_sidecar.net.proxies import parse_proxy
 
 if TYPE_CHECKING:
     import ssl
@@ -51,7 +51,7 @@ class HttpClient:
     """HTTP client for a single server, which keeps connections open between requests."""
 
     def __init__(self, url: str, proxy_url: str | None, max_body_bytes: int = MAX_BODY_BYTES) -> None:
-        """``url`` and ``proxy_url`` must be http or https URLs. ``proxy_url`` must not have a path."""
+        """``url`` must be an http or https URL."""
         self._max_body_bytes = max_body_bytes
         self._url = url.rstrip("/")
         self._proxy_url = proxy_url
@@ -65,8 +65,9 @@ class HttpClient:
         Raises RelayUnavailable if the exchange fails. The caller must apply an overall timeout.
         """
         if self._pool is None:
-            loaded = await to_thread.run_sync(load_client, needs_tls(self._url, self._proxy_url))
-            self._pool = self._pool or open_pool(*loaded, self._proxy_url)
+            context = await to_thread.run_sync(load_client, needs_tls(self._url, self._proxy_url))
+            is_plain = not needs_tls(self._url, None)
+            self._pool = self._pool or open_pool(context, self._proxy_url, may_forward=is_plain)
         import httpcore
 
         reasons = (httpcore.NetworkError, httpcore.TimeoutException, httpcore.ProtocolError)
@@ -103,6 +104,9 @@ class HttpClient:
             content=body,
             extensions={"timeout": {"connect": CONNECT_TIMEOUT_S}},
         ) as response:
+            if self._proxy_url and response.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+                reason = f"{Obstacle.PROXY_LOGIN} (status {response.status})"
+                raise RelayUnavailable(f"{self._url}: {reason}", url=self._url, reason=reason)
             received = bytearray()
             async for chunk in response.aiter_stream():
                 received += chunk
@@ -119,25 +123,30 @@ class HttpClient:
 
 
 def open_pool(
-    backend: httpcore.AsyncNetworkBackend, context: ssl.SSLContext | None, proxy_url: str | None
+    context: ssl.SSLContext | None,
+    proxy_url: str | None,
+    *,
+    may_forward: bool = False,
+    allows: Callable[[str], bool] | None = None,
 ) -> httpcore.AsyncConnectionPool:
-    """Create an HTTP connection pool, which connects through ``proxy_url`` if that is set."""
+    """Create an HTTP connection pool, which connects through ``proxy_url`` if that is set.
+
+    ``may_forward`` sends whole requests to an HTTP proxy, as many allow no CONNECT to port 80.
+    """
     import httpcore
 
-    proxy = None
-    if proxy_url:
-        parts = urlsplit(proxy_url)
-        auth = (unquote(parts.username), unquote(parts.password or "")) if parts.username else None
-        host = parts.netloc.rpartition("@")[2]
-        proxy = httpcore.Proxy(
-            f"{parts.scheme}://{host}", auth, ssl_context=context if parts.scheme == "https" else None
-        )
+    from kukuri_sidecar.net.http_backend import Backend
+
+    proxy, forwarder = parse_proxy(proxy_url or ""), None
+    if may_forward and proxy and proxy.scheme.startswith("http"):
+        tls = context if proxy.scheme == "https" else None
+        forwarder = httpcore.Proxy(f"{proxy.scheme}://{proxy.host}", proxy.login, ssl_context=tls)
     return httpcore.AsyncConnectionPool(
         context,
-        proxy,
+        forwarder,
         max_connections=MAX_CONNECTIONS,
         keepalive_expiry=KEEP_ALIVE_S,
-        network_backend=backend,
+        network_backend=Backend(context, None if forwarder else proxy_url, allows),
     )
 
 
@@ -147,38 +156,14 @@ def needs_tls(url: str, proxy_url: str | None) -> bool:
 
 
 @cache
-def load_client(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLContext | None]:
-    """Import httpcore and return its network backend and a TLS context. Blocks, so call it in a thread."""
-    import httpcore
+def load_client(with_tls: bool) -> ssl.SSLContext | None:
+    """Import httpcore, and return a TLS context if one is wanted. Blocks, so call it in a thread."""
+    import kukuri_sidecar.net.http_backend  # noqa: F401
 
-    context = None
-    if with_tls:
-        import ssl
+    if not with_tls:
+        return None
+    import ssl
 
-        import truststore
+    import truststore
 
-        context = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-
-    class Backend(httpcore.AnyIOBackend):
-        """An httpcore backend that resolves host names in worker threads, not with the loop's resolver."""
-
-        async def connect_tcp(
-            self,
-            host: str,
-            port: int,
-            timeout: float | None = None,  # noqa: ASYNC109 - httpcore dictates this parameter
-            *_: Any,
-            **__: Any,
-        ) -> httpcore.AsyncNetworkStream:
-            """Open a TCP connection. Raises httpcore's ConnectTimeout or ConnectError on failure."""
-            from httpcore._backends.anyio import AnyIOStream
-
-            try:
-                with anyio.fail_after(timeout):
-                    return AnyIOStream(await connect_tcp(HostPort(host, port)))
-            except TimeoutError as exc:
-                raise httpcore.ConnectTimeout("no connection in time") from exc
-            except OSError as exc:
-                raise httpcore.ConnectError(exc.strerror or str(exc)) from exc
-
-    return Backend(), context
+    return truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -3,16 +3,28 @@
 from __future__ import annotations
 
 import ipaddress
+import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
+
+from kukuri_sidecar.net.gateway import default_route
 
 if TYPE_CHECKING:
     import ifaddr
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
+
+# The names that Docker, Podman, Kubernetes, LXC, libvirt, VirtualBox, VMware, Parallels, WSL, Hyper-V and
+# macOS give to networks that end inside this machine.
+_BRIDGE = re.compile(
+    r"docker|br-|veth|podman|cni|flannel|cali|lx[cd]br|incusbr|virbr|vboxnet|virtualbox|vmnet|vmware|vnic"
+    r"|bridge1\d\d",
+    re.IGNORECASE,
+)
+_VPN = re.compile(r"^(u?tun|tap|wg|ppp|ipsec|zt)|vpn|wireguard|tailscale|zerotier|nordlynx", re.IGNORECASE)
 
 
 class Link(Struct, frozen=True):
@@ -53,8 +65,24 @@ def links() -> tuple[Link, ...]:
     return tuple(sorted(links, key=lambda link: link.index))
 
 
+def ranked_links(chosen: Container[str] = ()) -> tuple[list[Link], list[Link]]:
+    """Return the interfaces that lead out of this machine, and the bridges of containers and VMs.
+
+    The first list begins with those named in ``chosen``, then has the one with the default route, and ends
+    with VPNs, because members nearby cannot reach those.
+    """
+    found, (name, gateway) = links(), default_route()
+    default = [one for one in found if (one.name == name if name else gateway and one.reaches(gateway))]
+    bridges = [
+        one for one in found if _BRIDGE.match(one.name) and one.name not in chosen and one not in default
+    ]
+    outer = [one for one in found if one not in bridges]
+    outer.sort(key=lambda one: (one.name not in chosen, bool(_VPN.search(one.name)), one not in default))
+    return outer, bridges
+
+
 def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
-    """Return the local unicast addresses that peers can dial, IPv4 first.
+    """Return the local unicast addresses that peers can dial: IPv4 first, then in the order of ``links``.
 
     Loopback addresses are never returned. Like iroh, we return link-local IPv4 addresses only as a last
     resort, for example when a cable joins two machines directly.
@@ -62,12 +90,14 @@ def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
     For privacy, we omit an IPv6 address that reveals our MAC address, unless we have no alternative in that
     /64.
     """
-    ips = {address.ip for link in links for address in link.addresses}
-    ips = {ip for ip in ips if not (ip.is_loopback or ip.is_unspecified or ip.is_multicast)}
+    order = dict.fromkeys(
+        ip for link in links for ip in sorted((one.ip for one in link.addresses), key=lambda ip: ip.packed)
+    )
+    ips = {ip for ip in order if not (ip.is_loopback or ip.is_unspecified or ip.is_multicast)}
     usable = {ip for ip in ips if not ip.is_link_local} or {ip for ip in ips if ip.version == 4}
     private = {ip.packed[:8] for ip in usable if ip.version == 6 and not _embeds_mac(ip.packed)}
     usable = {ip for ip in usable if ip.packed[:8] not in private or not _embeds_mac(ip.packed)}
-    return tuple(str(ip) for ip in sorted(usable, key=lambda ip: (ip.version, ip.packed)))
+    return tuple(str(ip) for ip in sorted(order, key=lambda ip: ip.version) if ip in usable)
 
 
 def _embeds_mac(ip: bytes) -> bool:
@@ -77,7 +107,8 @@ def _embeds_mac(ip: bytes) -> bool:
 
 def local_addresses() -> tuple[str, ...]:
     """Return our usable addresses right now; empty when the machine is offline."""
-    return usable_addresses(links())
+    outer, bridges = ranked_links()
+    return usable_addresses(outer + bridges)
 
 
 def _text(ip: ifaddr.IP) -> str:

@@ -1,30 +1,61 @@
-"""Selects the HTTP proxy for a URL, from the configuration or from the usual environment variables."""
+"""Selects the proxy for a URL, from the configuration or from the usual environment variables."""
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Mapping
 from contextlib import suppress
-from urllib.parse import urlsplit
+from urllib.parse import unquote_to_bytes, urlsplit
 
-_PORTS = {"http": 80, "https": 443}
+from msgspec import Struct
+
+from kukuri_sidecar.wire.addr import HostPort
+
+_PORTS = {"http": 80, "https": 443, "socks5": 1080, "socks5h": 1080}
+_VARIABLES = ("https_proxy", "http_proxy", "all_proxy")
+
+
+class Proxy(Struct, frozen=True):
+    """A proxy server. ``login`` is its user name and password, in UTF-8."""
+
+    scheme: str
+    host: HostPort
+    login: tuple[bytes, bytes] | None
+
+
+def parse_proxy(text: str) -> Proxy | None:
+    """Parse an http, https or socks5 proxy URL; return None for anything else.
+
+    Everything before the last ``@`` is the login, so a password may contain ``#``, ``/`` or ``?`` unescaped.
+    """
+    scheme, _, rest = text.partition("://")
+    login, _, authority = rest.rpartition("@")
+    user, _, password = login.partition(":")
+    try:
+        parts = urlsplit(f"{scheme}://{authority}")
+        if parts.scheme not in _PORTS or not parts.hostname or parts.port == 0:
+            return None
+        host = HostPort(parts.hostname.encode("idna").decode(), parts.port or _PORTS[parts.scheme])
+        return Proxy(
+            parts.scheme, host, (unquote_to_bytes(user), unquote_to_bytes(password)) if user else None
+        )
+    except ValueError:
+        return None
 
 
 def is_proxy_url(text: str) -> bool:
-    """Return whether ``text`` is a proxy URL that we support: http or https, with a host, perhaps a port."""
-    try:
-        parts = urlsplit(text)
-        return parts.scheme in _PORTS and bool(parts.hostname) and parts.port != 0
-    except ValueError:
-        return False
+    """Return whether ``text`` is a proxy URL that we support."""
+    return parse_proxy(text) is not None
 
 
-def proxy_for(url: str, configured: str | None, environ: Mapping[str, str]) -> str | None:
+def proxy_for(
+    url: str, configured: str | None, environ: Mapping[str, str], *, is_strict: bool = False
+) -> str | None:
     """Return the proxy URL to use for ``url``, or None to connect directly.
 
     A ``configured`` proxy always wins. Otherwise the proxy comes from ``https_proxy``, ``http_proxy`` or
     ``all_proxy`` (also in upper case). These variables do not apply if ``url`` points to loopback or matches
-    ``no_proxy``. A variable with an unsupported proxy scheme is ignored.
+    ``no_proxy``. An unusable proxy is ignored, unless ``is_strict``: then connecting fails with its name.
 
     Peers can send us malformed URLs, so a parse error in ``url`` returns None instead of raising.
     """
@@ -33,17 +64,27 @@ def proxy_for(url: str, configured: str | None, environ: Mapping[str, str]) -> s
     try:
         parts = urlsplit(url)
         port = parts.port or _PORTS[parts.scheme]
-    except ValueError:
+    except (ValueError, KeyError):
         return None
     proxy = _read(environ, f"{parts.scheme}_proxy") or _read(environ, "all_proxy")
     if not proxy or _is_spared(parts.hostname or "", port, _read(environ, "no_proxy")):
         return None
-    proxy = proxy if "://" in proxy else f"http://{proxy}"
-    return proxy if is_proxy_url(proxy) else None
+    return _as_url(proxy) if is_strict or is_proxy_url(_as_url(proxy)) else None
+
+
+def unusable_variables(environ: Mapping[str, str]) -> list[str]:
+    """Return the names of the proxy variables whose value we cannot use."""
+    values = {name if environ.get(name) else name.upper(): _read(environ, name) for name in _VARIABLES}
+    return [name for name, value in values.items() if value and not is_proxy_url(_as_url(value))]
+
+
+def _as_url(proxy: str) -> str:
+    return proxy if "://" in proxy else f"http://{proxy}"
 
 
 def _read(environ: Mapping[str, str], name: str) -> str:
-    return (environ.get(name) or environ.get(name.upper()) or "").strip()
+    # `set` of the Windows command line keeps the quotes in the value.
+    return (environ.get(name) or environ.get(name.upper()) or "").strip().strip("\"'")
 
 
 def _is_spared(host: str, port: int, no_proxy: str) -> bool:

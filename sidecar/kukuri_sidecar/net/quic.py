@@ -8,6 +8,7 @@ loop iteration or, under load, with the next batch (proto/quic/send_batcher.py).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -156,6 +157,7 @@ class QuicEndpoint:
         self._connections: dict[ConnectionCore, Connection] = {}
         self._dials: dict[ConnectionCore, _Dial] = {}
         self._unread: list[Datagram] = []
+        self._diverted: dict[tuple[str, int], Callable[[bytes], None]] = {}
         self._work = anyio.Event()  # Setting this event makes ``_flush_loop`` transmit pending data.
         self._alarm = MovableTimer()
         self._batcher = SendBatcher()
@@ -338,6 +340,15 @@ class QuicEndpoint:
         if self._carriers.sockets is not None:
             self._carriers.sockets.send(datagrams)
 
+    @contextmanager
+    def diverting(self, source: SocketAddr, receive: Callable[[bytes], None]) -> Iterator[None]:
+        """Pass the datagrams from ``source`` to ``receive`` instead of QUIC or the DHT."""
+        self._diverted[source] = receive
+        try:
+            yield
+        finally:
+            del self._diverted[source]
+
     def relayed(self, batch: list[Datagram]) -> None:
         """Process datagrams received from relays. Each source address is the sender's virtual address."""
         self._receive(batch, anyio.current_time())
@@ -373,6 +384,11 @@ class QuicEndpoint:
         self._take(batch, anyio.current_time())
 
     def _take(self, batch: list[Datagram], now: float, turn_s: float = TURN_S) -> None:
+        if self._diverted:
+            for data, source in batch:
+                if source in self._diverted:
+                    self._diverted[source](data)
+            batch = [item for item in batch if item[1] not in self._diverted]
         if self._other_datagrams is not None:
             cids = self._core.our_cids
             others = [item for item in batch if classify(item[0], cids) is not Kind.QUIC]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from typing import NoReturn
 from urllib.parse import urljoin
 
 import anyio
@@ -21,7 +22,6 @@ from kukuri_sidecar.proto.relay.client import (
     RelayEnded,
     Served,
     Troubled,
-    retry_pause_s,
 )
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
@@ -56,29 +56,34 @@ class RelayLink:
         *,
         proxy_url: str | None,
         token: str | None,
+        allows: Callable[[str], bool],
         receive: Receive,
         changed: Callable[[RelayLink], None],
     ) -> None:
-        """``token`` is the bearer token for a relay that requires authorisation."""
+        """``token`` is for a relay that requires authorisation; ``allows`` judges its IP addresses."""
         self.url = url
         self.key = relay_key(url)
         self.is_served = False
         self.latency_s: float | None = None
-        # Why the last connection or connection attempt failed. A successful reconnect resets this to None.
+        # Why the last connection or connection attempt failed. The next pong resets this to None.
         self.error: RelayUnavailable | None = None
         self.used_at = anyio.current_time()
         self.heard_at: float | None = None  # When the relay's last message arrived; None before the first.
         self.is_down = False  # True after a connection failure; ``send`` then refuses datagrams
+        self.local_ip: str | None = None  # Our end of the TCP connection, while there is one.
+        self.proxy_url, self.token = proxy_url, token
         self._tried_at = self.used_at
         self._secret = secret
         self._rng = rng
-        self._proxy_url = proxy_url
+        self._allows = allows
         self._headers = [("Authorization", f"Bearer {token}")] if token else []
         self._receive = receive
         self._changed = changed
         self._waiting: deque[tuple[bytes, float]] = deque(maxlen=MAX_WAITING)
         self._work = anyio.Event()
         self._hurry = anyio.Event()
+        self._core = RelayClient(secret, rng, self.used_at)
+        self._reading = anyio.CancelScope()
 
     def send(self, peer: EndpointId, datagram: bytes) -> bool:
         """Queue a datagram; return False when the relay is known to be unavailable."""
@@ -95,43 +100,56 @@ class RelayLink:
             self.is_down = False
             self._hurry.set()
 
+    def check(self) -> None:
+        """Ping the relay now, so that a connection which a network change has cut is replaced soon."""
+        self._core.check(anyio.current_time())
+        self._reading.deadline = self._core.deadline()
+
     async def run(self) -> None:
         """Connect, and reconnect, until cancelled."""
         failures = 0
         while True:
             self._tried_at = anyio.current_time()
-            core = RelayClient(self._secret, self._rng, self._tried_at)
+            core = self._core = RelayClient(self._secret, self._rng, self._tried_at)
             try:
                 await self._live(core)
             except (RelayUnavailable, RelayEnded, WebSocketEnded, TimeoutError) as exc:
                 known = exc.details["reason"] if isinstance(exc, RelayUnavailable) else str(exc)
                 reason = known or "no answer in time"
-                self.error = RelayUnavailable(f"{self.url}: {reason}", url=self.url, reason=reason)
-            failures = 1 if core.is_served else failures + 1
+            except Exception:  # A bug or an unforeseen error of a library must not cost us the relay.
+                _log.exception("relay %s failed", self.url)
+                reason = "an internal error; the log says more"
+            self.error = RelayUnavailable(f"{self.url}: {reason}", url=self.url, reason=reason)
+            failures = 1 if core.has_answered else failures + 1
             if failures == 1:
                 _log.info("relay %s", self.error)
-            self.is_served, self.is_down = False, True
+            self.is_served, self.is_down, self.local_ip = False, True, None
             self._waiting.clear()
             self._hurry = anyio.Event()
             self._changed(self)
-            pause_s = core.pause_s(failures) if core.is_served else retry_pause_s(failures, self._rng)
-            with anyio.move_on_after(pause_s):
+            with anyio.move_on_after(core.pause_s(failures)):
                 await self._hurry.wait()
 
-    async def _live(self, core: RelayClient) -> None:
+    async def _live(self, core: RelayClient) -> NoReturn:
         async with AsyncExitStack() as stack:
             with anyio.fail_after(CONNECT_S):
                 websocket, url = await self._open(stack)
             if websocket.protocol == SUBPROTOCOL_V3:
                 core.signed_url = url
-            async with anyio.create_task_group() as tasks:
-                tasks.start_soon(self._write, websocket, core)
+            self.local_ip = websocket.local_ip
+            ends: list[Exception] = []
+
+            async def until_end(work: Callable[[WebSocket, RelayClient], Awaitable[None]]) -> None:
                 try:
-                    await self._read(websocket, core)
+                    await work(websocket, core)
                 except (RelayEnded, WebSocketEnded) as exc:
-                    end: Exception = exc
+                    ends.append(exc)
                 tasks.cancel_scope.cancel()
-            raise end
+
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(until_end, self._write)
+                await until_end(self._read)
+        raise ends[0]
 
     async def _open(self, stack: AsyncExitStack) -> tuple[WebSocket, str]:
         """Connect; return the WebSocket and the relay URL that worked. Raises RelayUnavailable."""
@@ -154,7 +172,8 @@ class RelayLink:
             f"{url}relay",
             SUBPROTOCOL_V3,
             SUBPROTOCOL_V2,
-            proxy_url=self._proxy_url,
+            proxy_url=self.proxy_url,
+            allows=self._allows,
             headers=self._headers,
             max_message_bytes=MAX_FRAME_BYTES,
         )
@@ -163,7 +182,7 @@ class RelayLink:
     async def _read(self, websocket: WebSocket, core: RelayClient) -> None:
         while True:
             messages: list[bytes] = []
-            with anyio.CancelScope(deadline=core.deadline()):
+            with anyio.CancelScope(deadline=core.deadline()) as self._reading:
                 messages = await websocket.receive()
             now = anyio.current_time()
             if messages:
@@ -186,11 +205,11 @@ class RelayLink:
                     received += [(datagram, effect.peer) for datagram in effect.datagrams]
                 case Served():
                     self.latency_s = None
-                    self.is_served, self.is_down, self.error = True, False, None
+                    self.is_served, self.is_down = True, False
                     self._work.set()
                     self._changed(self)
                 case Answered():
-                    self.latency_s = effect.latency_s
+                    self.latency_s, self.error = effect.latency_s, None
                     self._changed(self)
                 case Troubled():
                     _log.warning("relay %s: %s", self.url, effect.problem or "healthy again")
@@ -209,7 +228,4 @@ class RelayLink:
             frames = [frame for frame, since in self._waiting if since > late]
             self._waiting.clear()
             if frames:
-                try:
-                    await websocket.send(frames)
-                except WebSocketEnded:
-                    return  # the reader task gets the same error and closes the connection
+                await websocket.send(frames)

@@ -9,8 +9,7 @@ to a client's newest connection.
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from hashlib import blake2b
 
 import anyio
@@ -37,8 +36,6 @@ MAX_PATHS = 4_096
 # Like iroh, we close a relay connection that is idle for this long. We stay connected to our home relay,
 # because peers reach us through it.
 IDLE_S = 60.0
-
-_log = logging.getLogger(__name__)
 
 Address = tuple[str, int]
 Datagram = tuple[bytes, Address]
@@ -71,6 +68,8 @@ class RelayPaths:
         self.is_on = True  # when False, no relay connection is opened
         # The URLs of the relays that stay connected even when idle: our home relay, or the candidates for it.
         self.kept: Sequence[str] = ()
+        # Judges (relay URL, one of its IP addresses) before we connect there.
+        self.may_reach: Callable[[str, str], bool] = lambda _url, _ip: True
         self.bytes_sent = self.bytes_received = 0  # these count datagram payloads, without relay framing
         self._secret = secret
         self._rng = rng
@@ -114,6 +113,7 @@ class RelayPaths:
                 self._rng,
                 proxy_url=self._proxy_for(url),
                 token=self._token_for(url),
+                allows=lambda ip: self.may_reach(url, ip),
                 receive=self._receive,
                 changed=lambda _: self._changed(),
             )
@@ -124,17 +124,24 @@ class RelayPaths:
         return link
 
     def leave_all(self) -> None:
-        """Close all relay connections. Call this when relays are reconfigured or disabled."""
+        """Close all relay connections. Call this when relays are disabled."""
         for key in list(self._links):
             self._leave(key)
         self._paths.clear()
 
-    def network_changed(self) -> None:
-        """Close all relay connections after a network change, and reopen those listed in ``self.kept``."""
-        for key, link in list(self._links.items()):
-            self._leave(key)
-            if is_among(key, self.kept):
-                self.link(link.url)
+    def reconfigure(self) -> None:
+        """Connect again to each relay whose proxy or token has changed."""
+        for link in list(self._links.values()):
+            if (link.proxy_url, link.token) != (self._proxy_for(link.url), self._token_for(link.url)):
+                self._reopen(link)
+
+    def network_changed(self, local_ips: Container[str | None]) -> None:
+        """Ping the relays whose connection uses one of ``local_ips``, and connect to the others again."""
+        for link in list(self._links.values()):
+            if link.is_served and link.local_ip in local_ips:
+                link.check()
+            else:
+                self._reopen(link)
 
     def address(self, url: str, peer: EndpointId) -> SocketAddr | None:
         """Return the virtual address of ``peer`` via the relay ``url``, connecting to the relay if needed.
@@ -153,10 +160,10 @@ class RelayPaths:
         """The monotonic time of the last message from any current relay, or None if none has arrived."""
         return max((link.heard_at for link in self._links.values() if link.heard_at), default=None)
 
-    def is_failing(self, url: str) -> bool:
-        """Return whether our last connection to the relay at ``url`` failed."""
+    def failure(self, url: str) -> RelayUnavailable | None:
+        """Return why our last connection to the relay failed, unless it has answered a ping since."""
         link = self._links.get(relay_key(url))
-        return link is not None and not link.is_served and link.error is not None
+        return link.error if link else None
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
@@ -182,8 +189,7 @@ class RelayPaths:
 
     def error_of(self, address: Address) -> RelayUnavailable | None:
         """Return the last connection error of the relay through which we reach ``address``, or None."""
-        link = self._links.get(relay_key(self.url_of(address) or ""))
-        return link.error if link else None
+        return self.failure(self.url_of(address) or "")
 
     def send(self, datagrams: Sequence[Datagram]) -> list[Address]:
         """Pass datagrams to their relays; return the addresses that cannot be reached now."""
@@ -219,11 +225,13 @@ class RelayPaths:
 
     async def _live(self, link: RelayLink, scope: anyio.CancelScope) -> None:
         with scope:
-            try:
-                await link.run()
-            except Exception:  # An error in one relay connection must not crash the node.
-                _log.exception("relay %s is given up", link.url)
-                self._leave(link.key)
+            await link.run()
+
+    def _reopen(self, link: RelayLink) -> None:
+        self._leave(link.key)
+        if is_among(link.key, self.kept):
+            self.link(link.url)
+        self._changed()
 
     def _leave_idle(self) -> None:
         now = anyio.current_time()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import anyio
 from anyio.abc import SocketStream
 
@@ -11,13 +13,17 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 HEAD_START_S = 0.25  # delay before the next address is tried (RFC 8305 section 5)
 
 
-async def connect_tcp(host: HostPort) -> SocketStream:
+async def connect_tcp(host: HostPort, allows: Callable[[str], bool] | None = None) -> SocketStream:
     """Connect to ``host`` by racing its IP addresses (Happy Eyeballs). The caller must apply a timeout.
 
     If no address answers promptly, we try the first address again, because TCP takes 1 s to retransmit a lost
-    SYN. Raises OSError if the name does not resolve or all attempts fail.
+    SYN. Raises OSError if the name does not resolve, ``allows`` refuses all its IPs, or all attempts fail.
     """
     addresses = await resolve_host(host)
+    if addresses and allows:
+        addresses = tuple(address for address in addresses if allows(address.host))
+        if not addresses:
+            raise OSError(None, f"{host.host} leads into a private network, and only a stranger has named it")
     connected: list[SocketStream] = []
     errors = [OSError(None, f"{host.host} has no address")]
 

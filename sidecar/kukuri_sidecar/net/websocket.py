@@ -19,7 +19,6 @@ from kukuri_sidecar.net.http import CONNECT_TIMEOUT_S, load_client, needs_tls, o
 if TYPE_CHECKING:
     import ssl
 
-    import httpcore
     from wsproto.connection import Connection
 
 READ_BYTES = 65_536
@@ -53,6 +52,7 @@ class WebSocket:
         max_message_bytes: int,
         leftover: bytes = b"",
         protocol: str = "",
+        local_ip: str | None = None,
     ) -> None:
         """``read`` returns ``b""`` at EOF; ``leftover`` holds bytes already read past the HTTP handshake."""
         from wsproto.connection import Connection, ConnectionType
@@ -60,6 +60,7 @@ class WebSocket:
         kind = ConnectionType.CLIENT if is_client else ConnectionType.SERVER
         self._connection: Connection = Connection(kind)
         self.protocol = protocol  # the subprotocol that the server has chosen
+        self.local_ip = local_ip
         self._leftover = leftover
         self._read, self._write = read, write
         self._writing = anyio.Lock()
@@ -146,12 +147,13 @@ async def connect(
     proxy_url: str | None,
     headers: Iterable[tuple[str, str]] = (),
     max_message_bytes: int,
+    allows: Callable[[str], bool] | None = None,
 ) -> AsyncIterator[WebSocket]:
-    """Open a WebSocket at an http or https URL.
+    """Open a WebSocket at an http or https URL. Without a proxy, ``allows`` judges the server's IP addresses.
 
     Raises RelayUnavailable if connecting fails, and WebSocketEnded if the connection breaks later.
     """
-    loaded = await to_thread.run_sync(_load, needs_tls(url, proxy_url))
+    context = await to_thread.run_sync(_load, needs_tls(url, proxy_url))
     import httpcore
     from wsproto.utilities import generate_accept_token, generate_nonce
 
@@ -165,7 +167,7 @@ async def connect(
         *headers,
     ]
     broken = (httpcore.NetworkError, httpcore.TimeoutException, httpcore.ProtocolError, anyio.EndOfStream)
-    pool = open_pool(*loaded, proxy_url)
+    pool = open_pool(context, proxy_url, allows=allows)
     timeout = {"timeout": {"connect": CONNECT_TIMEOUT_S, "read": CONNECT_TIMEOUT_S}}
     is_open = False
     try:
@@ -196,7 +198,12 @@ async def connect(
 
             is_open = True
             websocket = WebSocket(
-                read, write, is_client=True, max_message_bytes=max_message_bytes, protocol=protocol
+                read,
+                write,
+                is_client=True,
+                max_message_bytes=max_message_bytes,
+                protocol=protocol,
+                local_ip=(stream.get_extra_info("client_addr") or (None,))[0],
             )
             try:
                 yield websocket
@@ -212,7 +219,7 @@ async def connect(
             await pool.aclose()
 
 
-def _load(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLContext | None]:
+def _load(with_tls: bool) -> ssl.SSLContext | None:
     """Import wsproto and load the HTTP client. This blocks, so call it in a thread.
 
     Importing wsproto takes 11 ms and 0.5 MiB of memory.

@@ -13,6 +13,7 @@ from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.dht.dht_service import DhtService
 from kukuri_sidecar.node.direct.direct import DirectMessages
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
+from kukuri_sidecar.node.discovery.rechecks import Rechecks
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.insight import Insight
 from kukuri_sidecar.node.live_config import LiveConfig
@@ -21,6 +22,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.persistence.persistence import Autosave, Restorer
 from kukuri_sidecar.node.persistence.startup_state import StartupState
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.reachability.address_discovery import AddressDiscovery
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.reachability.port_mapping import PortMapping
@@ -66,8 +68,10 @@ class Node:
         self.providers = providers = add(ProviderRegistry())
         self.peers = peers = add(PeerPool(context, transport, state.book, providers))
         self.local = local = add(LocalEndpoint(context, endpoint, dht, self.home))
+        peers.on_punching.connect(add(AddressDiscovery(context, endpoint, self.home, local)).refresh)
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))
+        self.rechecks = add(Rechecks(context, self.discovery))
         self.udp = add(UdpMonitor(context, transport, dht, local, self.discovery))
         # Services start in the order in which they are added. Add the health monitor (Insight) early, so that
         # it is running by the time discovery first becomes healthy.

@@ -45,21 +45,23 @@ class LocalFacts(Struct, frozen=True):
     """Status of LAN discovery.
 
     ``links`` counts the network links that we multicast on. ``heard`` counts received multicast messages,
-    including our own.
+    including our own. ``is_deaf`` means that nothing has arrived since we last sent.
     """
 
     links: int
     heard: int
     error: str | None
+    is_deaf: bool = False
 
 
 class RelayFacts(Struct, frozen=True):
     """Status of our relay connections.
 
-    ``home`` is the URL of the relay through which peers reach us. ``wanted`` counts the configured relays.
-    ``failing`` counts the configured relays that reject us or do not respond.
+    ``home`` is the URL of the relay through which peers reach us, while we are connected to it. ``wanted``
+    counts the configured relays, and ``failing`` those that reject us or do not respond, for ``reasons``.
     """
 
     home: str | None = None
     wanted: int = 0
     failing: int = 0
+    reasons: tuple[str, ...] = ()

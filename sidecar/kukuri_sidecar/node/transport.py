@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Callable, Sequence
 
@@ -9,11 +10,12 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.net.hosts import use_fallback
-from kukuri_sidecar.net.proxies import proxy_for
+from kukuri_sidecar.net.interfaces import links
+from kukuri_sidecar.net.proxies import unusable_variables
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicConfig, QuicEndpoint
 from kukuri_sidecar.net.relay_paths import Datagram, RelayPaths
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.config.lower_layers import binds, cannot_bind, quic_limits
+from kukuri_sidecar.node.config.lower_layers import binds, cannot_bind, proxy_of, quic_limits
 from kukuri_sidecar.node.config.public_servers import (
     check_test_guard,
     fallback_resolvers,
@@ -23,6 +25,8 @@ from kukuri_sidecar.node.config.public_servers import (
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.relay_url import distinct_relays
+
+_log = logging.getLogger(__name__)
 
 
 class Transport(Service):
@@ -65,6 +69,8 @@ class Transport(Service):
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Bind the sockets and serve. Raises InvalidConfig when an address cannot be bound."""
         use_fallback(fallback_resolvers(self._config))
+        for name in () if self._config.net.proxy_url else unusable_variables(os.environ):
+            _log.warning("%s names no http, https or socks5 proxy, and cannot be used", name)
         async with anyio.create_task_group() as tasks:
             try:
                 await tasks.start(self.endpoint.run)
@@ -77,25 +83,21 @@ class Transport(Service):
         await self.endpoint.close_all(0, "", max(0.0, deadline - anyio.current_time()))
 
     def configure(self, config: Config) -> None:
-        """Apply a new configuration.
-
-        All relay connections are closed if relays are now disabled, or if the relay token or the
-        proxy changed.
-        """
-        before, self._config = self._config, config
+        """Apply a new configuration, which may close relay connections or open them again."""
+        self._config = config
         use_fallback(fallback_resolvers(config))
         self.endpoint.configure(quic_limits(config))
         self.relays.is_on = config.relay.mode != "disabled"
-        if not self.relays.is_on:
+        if self.relays.is_on:
+            self.relays.reconfigure()
+        else:
             self.endpoint.close_relayed()
-        new, old = ((one.relay.token, one.net.proxy_url) for one in (config, before))
-        if not self.relays.is_on or new != old:
             self.relays.leave_all()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Reconnect to the relays if this machine has moved to another network."""
-        if NetworkChange.MOVED in change:
-            self.relays.network_changed()
+        """Replace the relay connections whose local address is gone, and check the others."""
+        if change & (NetworkChange.MOVED | NetworkChange.BRIDGES):
+            self.relays.network_changed({str(one.ip) for link in links() for one in link.addresses})
 
     def fill(self) -> Fill:
         """Return the usage of the connection and relay limits, as name -> (used, limit)."""
@@ -110,7 +112,7 @@ class Transport(Service):
         return self.accept(connection) if self.accept else None
 
     def _proxy_for(self, url: str) -> str | None:
-        return proxy_for(url, self._config.net.proxy_url, os.environ)
+        return proxy_of(self._config, url)
 
     def _token_for(self, url: str) -> str | None:
         return relay_token(self._config, url)

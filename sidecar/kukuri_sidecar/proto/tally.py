@@ -9,7 +9,7 @@ MAX_SERVERS = 32
 class Tally:
     """Cumulative counts of queries by outcome. Cancelled queries are neither ``ok`` nor ``failed``."""
 
-    __slots__ = ("failed", "failing", "last_error", "ok", "ok_at", "queries")
+    __slots__ = ("failed", "failing", "last_error", "last_reason", "ok", "ok_at", "queries")
 
     def __init__(self) -> None:
         self.queries = 0
@@ -17,6 +17,7 @@ class Tally:
         self.failed = 0
         self.ok_at: float | None = None  # Time of the last answer, in monotonic seconds.
         self.last_error: str | None = None  # The error kind of the last failed query.
+        self.last_reason = ""  # Its cause in words, if known.
         self.failing: dict[str, int] = {}  # Number of consecutive failures of each server.
 
     def asked(self) -> None:
@@ -29,14 +30,14 @@ class Tally:
         self.ok_at = now
         self._note(server, 0)
 
-    def missed(self, server: str, error: str) -> None:
+    def missed(self, server: str, error: str, reason: str = "") -> None:
         """Count a query that ``server`` refused or never answered. ``error`` names the kind of failure."""
         self.failed += 1
-        self.last_error = error
+        self.last_error, self.last_reason = error, reason
         self._note(server, self.failing.get(server, 0) + 1)
 
     def forget(self) -> None:
-        """Clear the per-server failure counts but keep the totals. Call this when the server list changes."""
+        """Clear the per-server failure counts, after a change of servers or network. The totals stay."""
         self.failing.clear()
 
     def _note(self, server: str, failures: int) -> None:

@@ -120,7 +120,7 @@ PROOFS: dict[str, Proof] = {
     "net.port_hours": Proof(3, lambda node: service(node, PortRotation)._hours, 3),
     "net.proxy_url": Proof(
         "http://127.0.0.1:11",
-        lambda node: "http://127.0.0.1:11" in recipe(node, "pkarr").args,
+        lambda node: ("http://127.0.0.1:11",) in recipe(node, "pkarr").args,
         True,
     ),
     "relay.mode": Proof(

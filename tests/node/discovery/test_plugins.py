@@ -156,13 +156,11 @@ def not_there(_: EndpointId) -> None:
 
 
 @pytest.mark.parametrize("factory", [not_there, Plain])
-async def test_a_plugin_that_cannot_be_loaded_is_left_out(
-    factory: Factory, caplog: pytest.LogCaptureFixture
-) -> None:
-    registry = ProviderRegistry()
-    with anyio.fail_after(10):
-        await Plugin(Entry(factory), registry, US).run()
-    assert registry.names("resolve") == ()
+async def test_a_plugin_that_cannot_be_loaded_is_tried_again(factory, caplog, monkeypatch):
+    monkeypatch.setattr(plugins, "RESTART_MIN_S", 0.01)
+    factories = [lambda _: Good(), factory]
+    async with plugin(lambda own_id: factories.pop()(own_id)) as registry:
+        assert registry.names("resolve") == ("python:ours",)
     assert "python:ours cannot be used" in caplog.text
 
 

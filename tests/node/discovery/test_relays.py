@@ -64,7 +64,7 @@ async def provider(
 ) -> AsyncIterator[PkarrRecords]:
     one = PkarrRecords(
         urls,
-        None,
+        (None,) * len(urls),
         secret,
         Freshness(wall_ms),
         lambda: (),

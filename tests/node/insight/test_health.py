@@ -18,6 +18,7 @@ from kukuri_sidecar.node.insight.health import (
     MAX_FAILURES,
     MIN_EVIDENCE,
     MIN_GOOD_NODES,
+    RECENT_S,
     SETTLE_S,
     SILENCE_S,
     SLOW_HOST_BYTES,
@@ -45,6 +46,7 @@ STATES: dict[str, set[State]] = {
     "rpc": {"ok", "degraded", "failed"},
 }
 _reached: dict[str, set[State]] = defaultdict(set)
+_ran = set()
 
 
 @dataclass
@@ -92,12 +94,14 @@ def topics(joined: int = 0, joining: int = 0, isolated: int = 0) -> TopicHealth:
     return TopicHealth(joined, joining, isolated, 0)
 
 
-@pytest.fixture(scope="module", autouse=True)
+@pytest.fixture(autouse=True)
 def _every_state_is_reached(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Only when the whole file runs: a single test reaches only some of the states."""
+    """Only once this process has run the whole file: a single test reaches only some of the states."""
     yield
+    _ran.add(request.node)
+    items = {item for item in request.session.items if item.module is request.module}
     whole = {name for name in globals() if name.startswith("test_")}
-    if whole <= {item.originalname for item in request.session.items if item.module is request.module}:
+    if _ran == items and whole <= {item.originalname for item in items}:
         assert _reached == STATES
 
 
@@ -155,7 +159,7 @@ def test_one_server_that_answers_is_enough(name: str) -> None:
     node = Node()
     node.become(**{name: tally})
     assert node.state(name) == "idle"
-    tally.answered("a", 0.0)
+    tally.answered("a", node.now)
     tally.missed("b", "dns_failure")
     node.become()
     assert node.state(name) == "ok"
@@ -168,9 +172,11 @@ def test_one_server_that_answers_is_enough(name: str) -> None:
     node.become(SETTLE_S)
     assert node.state(name) == "failed"
     assert node.health.components[name].verdict.last_error == "dns_failure"
-    tally.answered("b", 0.0)
-    node.become()
+    tally.answered("b", node.now)
+    node.become(RECENT_S - 1)
     assert node.state(name) == "ok"
+    node.become(1.0)
+    assert node.state(name) == "idle", "an old answer says nothing about now"
 
 
 def test_local() -> None:
@@ -236,7 +242,7 @@ def test_one_dead_peer_after_a_quiet_hour_proves_nothing() -> None:
     node.become(3600.0, datagrams_sent=100, datagrams_received=100, dht=dht(20, responses=50))
     node.count(10, datagrams_sent=8)  # packets of a dial that takes ten seconds
     node.become(3600.0)
-    assert node.state("udp") == "ok"
+    assert node.state("udp") == "idle"
 
 
 def test_peers() -> None:

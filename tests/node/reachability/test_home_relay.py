@@ -23,6 +23,8 @@ class Relays:
         self.kept = ()
         self.latencies: dict[str, float] = {}
         self.asked: list[str] = []
+        self.failures: dict[str, str] = {}
+        self.failure = self.failures.get
 
     def link(self, url: str) -> None:
         self.asked.append(url)
@@ -40,6 +42,8 @@ class Home:
         self.relays = Relays()
         self.moves: list[str | None] = []
         context = SimpleNamespace(config=among([]), check_addresses=lambda: self.moves.append(self.relay.url))
+        self.told = []
+        context.network_changed = self.told.append
         self.relay = HomeRelay(context, SimpleNamespace(relays=self.relays, relay_changed=Signal()))
 
     async def answer(self, **latencies: float | None) -> None:
@@ -107,3 +111,20 @@ async def test_in_another_network_the_home_must_prove_itself_again(home: Home) -
     await home.answer(far=0.2)
     await anyio.sleep(MEASURE_S + 0.1)
     assert home.moves == ["near", None, "far"]
+
+
+async def test_the_choice_is_open_until_every_relay_has_failed(home):
+    home.relays.failures.update(near="refused", dead="refused")
+    await home.answer()
+    await anyio.sleep(3 * PATIENCE_S)
+    assert (home.relay.is_choosing, home.told) == (True, [])
+    home.relays.failures["far"] = "no answer in time"
+    await home.answer()
+    await home.relay.chosen()
+    assert (home.relay.is_choosing, len(home.told)) == (False, 1)
+    home.relay.reselect()
+    assert home.relay.is_choosing, "another network is another chance"
+    await anyio.sleep(PATIENCE_S - 0.1)
+    assert home.relay.is_choosing
+    await anyio.sleep(0.2)
+    assert not home.relay.is_choosing

@@ -64,8 +64,8 @@ class NetConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     proxy_url: Annotated[
         str | None,
         Meta(
-            description="HTTP or HTTPS proxy for pkarr relays and iroh relays. null: the proxy that the "
-            "environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`)."
+            description="HTTP, HTTPS or SOCKS5 proxy for pkarr relays and iroh relays. null: the proxy that "
+            "the environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`)."
         ),
     ] = None
 
@@ -365,7 +365,11 @@ class LocalConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     """Discovery on the local network by multicast."""
 
     interfaces: Annotated[
-        list[str], Meta(max_length=16, description="Names of the network interfaces to use. Empty: all.")
+        list[str],
+        Meta(
+            max_length=16,
+            description="Names of the network interfaces to use; their addresses come first. Empty: all.",
+        ),
     ] = []
     probe_iroh_nodes: Annotated[
         bool,
@@ -383,8 +387,8 @@ class PublishConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         Literal["auto", "none", "relay", "direct", "all"],
         Meta(
             description="At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only "
-            "the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay "
-            "is in use, otherwise IP addresses."
+            "the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL; IP addresses "
+            "only if no relay is configured or all of them have failed."
         ),
     ] = "auto"
     dht: Annotated[

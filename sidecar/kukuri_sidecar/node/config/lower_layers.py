@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+import os
 
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.net.proxies import proxy_for
 from kukuri_sidecar.net.quic import QuicLimits
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.meaning import bind_address
@@ -57,6 +59,11 @@ def dht_config(config: Config) -> DhtCoreConfig:
 def uses_dht(config: Config) -> bool:
     """Return whether to use the DHT. It is off in relay-only mode, which must hide our IP address."""
     return config.enable_dht and config.relay.mode != "only"
+
+
+def proxy_of(config: Config, url: str) -> str | None:
+    """Return the proxy for ``url``. Relay-only mode hides our IP address, so it never bypasses a proxy."""
+    return proxy_for(url, config.net.proxy_url, os.environ, is_strict=config.relay.mode == "only")
 
 
 def binds(config: Config) -> tuple[SocketAddr | None, SocketAddr | None]:

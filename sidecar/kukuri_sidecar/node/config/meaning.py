@@ -64,7 +64,9 @@ def validate_config(config: Config) -> None:
             "relay.token: up to 4096 printable ASCII characters expected", field="relay.token", index=None
         )
     if config.net.proxy_url is not None and not is_proxy_url(config.net.proxy_url):
-        raise InvalidConfig("net.proxy_url: an http or https URL expected", field="net.proxy_url", index=None)
+        raise InvalidConfig(
+            "net.proxy_url: an http, https or socks5 URL expected", field="net.proxy_url", index=None
+        )
     for name in ("up_bytes_per_s", "down_bytes_per_s"):
         if 0 < getattr(config.bandwidth, name) < LEAST_CAP_BYTES_PER_S:
             field = f"bandwidth.{name}"

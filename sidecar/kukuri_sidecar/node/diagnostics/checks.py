@@ -23,6 +23,7 @@ from kukuri_sidecar.errors import (
     RateLimited,
     Refused,
 )
+from kukuri_sidecar.net.obstacles import Obstacle
 from kukuri_sidecar.node.diagnostics.findings import Found, Reach, Snapshot, best
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.wire.rendezvous_key import EPOCH_OVERLAP_S, EPOCH_S
@@ -87,13 +88,15 @@ def udp_egress(found: Found) -> CheckVerdict:
     if found.alive is Reach.ANSWERED:
         return CheckVerdict("ok", "connected peers answer")
     if asked and all(reach is Reach.NO_ROUTE for reach in asked):
+        if _has_relay(now):
+            return CheckVerdict("fail", "there is no route but to a relay or proxy", "udp_blocked")
         return CheckVerdict("fail", "there is no route to anybody", "offline")
     silent = asked.count(Reach.SILENT)
     if silent >= MIN_SILENT_HOSTS or (silent and found.alive is Reach.SILENT):
         evidence = f"nothing came back from {_count(silent, 'address', 'es')}"
         others = [relay.reach for relay in found.relays or ()]
         others += [found.resolver.reach] if found.resolver else []
-        is_all = bool(others) and not any(reach in HEARD for reach in others)
+        is_all = bool(others) and not any(reach in HEARD for reach in others) and not _has_relay(now)
         return CheckVerdict("fail", evidence, "no_internet" if is_all else "udp_blocked")
     return _skipped("nobody was asked who is sure to answer")
 
@@ -300,6 +303,8 @@ def bootstrap_configured(found: Found) -> CheckVerdict:
     count = len(found.now.config.bootstrap_peers)
     if count or found.peers:
         return CheckVerdict("ok", f"{_count(count, 'peer')} in the configuration")
+    if _has_relay(found.now) and _lacks_dht(found):
+        return CheckVerdict("warn", "none, and the DHT cannot be used here", "use_invitation")
     if _has_isolated_topic(found.now):
         return CheckVerdict("warn", "none, and a topic has found nobody", "no_bootstrap")
     return CheckVerdict("ok", "none is needed")
@@ -310,6 +315,8 @@ def bootstrap_configured(found: Found) -> CheckVerdict:
 
 def dht_enabled(found: Found) -> CheckVerdict:
     """Check that the DHT is enabled."""
+    if found.now.config.relay.mode == "only":
+        return _skipped("relay mode `only` does not use it")
     if found.now.config.enable_dht:
         return CheckVerdict("ok", "switched on")
     if found.now.connected and not _has_isolated_topic(found.now):
@@ -365,6 +372,8 @@ def pkarr_relays(found: Found) -> CheckVerdict:
     evidence = f"{answers} of {_count(len(found.relays), 'relay')} answered"
     if answers:
         return CheckVerdict("ok", evidence)
+    if obstacle := next((relay.obstacle for relay in found.relays if relay.obstacle), None):
+        return _obstructed("fail", evidence, obstacle, found.now)
     if _is_failing(captive_portal(found)) or udp_egress(found).advice_id in ("offline", "no_internet"):
         return _skipped("no internet")
     is_nameless = best([relay.reach for relay in found.relays]) is Reach.NO_NAME
@@ -380,13 +389,17 @@ def relay_each(found: Found) -> CheckVerdict:
     served = sum(one.reach is Reach.ANSWERED for one in found.carriers)
     evidence = f"{served} of {_count(len(found.carriers), 'relay')} ready"
     if served == len(found.carriers):
+        if found.now.unusable_proxies:
+            return _obstructed("warn", evidence, Obstacle.PROXY_UNUSABLE, found.now)
         return CheckVerdict("ok", evidence)
+    is_needed = found.now.config.relay.mode == "only" or _is_failing(udp_egress(found))
+    status: Status = "fail" if is_needed and not served else "warn"
+    if obstacle := next((one.obstacle for one in found.carriers if one.obstacle), None):
+        return _obstructed(status, evidence, obstacle, found.now)
     if _is_failing(captive_portal(found)) or udp_egress(found).advice_id in ("offline", "no_internet"):
         return _skipped("no internet")
     if refusals := sum(one.is_refusal for one in found.carriers):
         evidence = f"{evidence}, {refusals} full or closed to us"
-    is_needed = found.now.config.relay.mode == "only" or _is_failing(udp_egress(found))
-    status: Status = "fail" if is_needed and not served else "warn"
     return CheckVerdict(status, evidence, "relay_refuses" if refusals else "relay_dead")
 
 
@@ -474,7 +487,7 @@ CHECKS: tuple[Check, ...] = (
     _check("topic.same_id", topic_same_id, *_UDP, "topics"),
     _check("port.conflict", port_conflict, "local"),
     _check("messages", messages),
-    _check("bootstrap.configured", bootstrap_configured, "peers", "topics"),
+    _check("bootstrap.configured", bootstrap_configured, *_UDP, "carriers", "topics"),
     _check("local.multicast", local_multicast, "local"),
     _check("dht.own_record", dht_own_record, *_UDP, "own_record"),
     _check("dns.own_record", dns_own_record, "resolver"),
@@ -498,6 +511,23 @@ def _skipped(why: str) -> CheckVerdict:
 
 def _is_failing(verdict: CheckVerdict) -> bool:
     return verdict.status == "fail"
+
+
+def _obstructed(status: Status, evidence: str, obstacle: Obstacle, now: Snapshot) -> CheckVerdict:
+    names = f" ({', '.join(now.unusable_proxies)})" if obstacle is Obstacle.PROXY_UNUSABLE else ""
+    return CheckVerdict(status, f"{evidence}; {obstacle}{names}", obstacle.name.lower())
+
+
+def _has_relay(now: Snapshot) -> bool:
+    return now.components.relay.state == "ok"
+
+
+def _lacks_dht(found: Found) -> bool:
+    if found.now.config.relay.mode == "only":
+        return True
+    hosts = found.dht_hosts.each if found.dht_hosts else ()
+    is_unheard = bool(hosts) and Reach.ANSWERED not in hosts and not found.now.dht_good_nodes
+    return is_unheard or _is_failing(udp_egress(found))
 
 
 def _has_isolated_topic(now: Snapshot) -> bool:

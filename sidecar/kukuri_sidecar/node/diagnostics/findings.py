@@ -8,6 +8,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from kukuri_sidecar.figures import Components
+from kukuri_sidecar.net.obstacles import Obstacle
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.topics.info import TopicStatus
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -57,6 +58,7 @@ class Relay(Struct, frozen=True):
     is_portal: bool = False  # True if something like a captive portal answered instead of the relay.
     # Why the TLS certificate was rejected ("date" or "untrusted"); None if it was not rejected.
     certificate: str | None = None
+    obstacle: Obstacle | None = None
 
 
 class Carrier(Struct, frozen=True):
@@ -64,6 +66,7 @@ class Carrier(Struct, frozen=True):
 
     reach: Reach
     is_refusal: bool = False  # True if the relay is reachable but denies us access.
+    obstacle: Obstacle | None = None
 
 
 class BootstrapPeer(Struct, frozen=True):
@@ -115,6 +118,7 @@ class Snapshot(Struct, frozen=True):
     copy_reports: int = 0  # Number of peers that recently reported a second process with our endpoint id.
     # Number of remote endpoint ids that were recently in use by two processes at the same time.
     copied_peers: int = 0
+    unusable_proxies: tuple[str, ...] = ()  # Names of environment variables.
 
 
 class Found(Struct):

@@ -16,6 +16,7 @@ from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.installed import installed
 from kukuri_sidecar.node.discovery.local_topics import LocalTopics
 from kukuri_sidecar.node.discovery.provider import Policy
+from kukuri_sidecar.node.discovery.publisher import Publication
 from kukuri_sidecar.node.discovery.sources import SourceContext, wanted_sources
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 class _OwnEndpoint(Protocol):
     def addresses(self) -> tuple[SocketAddr, ...]: ...
     def data(self, policy: Policy) -> EndpointData: ...
+    async def settled(self) -> None: ...
 
 
 class DiscoveryService(Discovery, Service):
@@ -45,6 +47,7 @@ class DiscoveryService(Discovery, Service):
     ) -> None:
         super().__init__(own.data, emit=context.emit, rng=context.rng, instants=Instants(context.wall_ms))
         self._context = context
+        self._own = own
         self._shared = SourceContext(
             identity=context.secret,
             dht=dht,
@@ -66,6 +69,11 @@ class DiscoveryService(Discovery, Service):
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._run_plugins)
             await super().run(task_status=task_status)
+
+    async def publish(self, sinks: Sequence[str] | None) -> list[Publication]:
+        """Publish as soon as we know whether we have a home relay, which decides what the record says."""
+        await self._own.settled()
+        return await super().publish(sinks)
 
     def configure(self, config: Config) -> None:
         """Start, stop or replace discovery sources to match the new configuration."""

@@ -71,6 +71,7 @@ class LocalNetwork:
         self._multicast = Multicast(self._received)
         self._data = EndpointData()
         self._reached = 0  # Counts the network interfaces on which the last datagram was sent.
+        self._is_deaf = False  # True from a send until anything arrives, normally our own copy.
         self._is_running = anyio.Event()
         self._news = anyio.Event()
 
@@ -151,7 +152,7 @@ class LocalNetwork:
         The message count includes our own looped-back messages.
         """
         error = Offline.kind if self._multicast.last_error else None
-        return LocalFacts(len(self._multicast.links), self._core.counters.received, error)
+        return LocalFacts(len(self._multicast.links), self._core.counters.received, error, self._is_deaf)
 
     @property
     def is_port_taken(self) -> bool:
@@ -198,6 +199,7 @@ class LocalNetwork:
         self._feed(AnnounceRecord(record))
 
     def _received(self, data: bytes, sender: str) -> None:
+        self._is_deaf = False
         self._feed(MulticastReceived(data, sender))
 
     def _feed(self, event: LocalInput) -> None:
@@ -214,7 +216,7 @@ class LocalNetwork:
         for effect in effects:
             match effect:
                 case SendMulticast(data, is_ipv6):
-                    self._reached = self._multicast.send(data, is_ipv6)
+                    self._reached, self._is_deaf = self._multicast.send(data, is_ipv6), True
                     if is_question(data):
                         self._tally.asked()
                         if not self._reached:

@@ -5,7 +5,6 @@ Sources: iroh 1.4.1 src/address_lookup/pkarr.rs; the relay specification of the 
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
 from functools import partial
@@ -17,7 +16,6 @@ import anyio
 from kukuri_sidecar.errors import DecodeError, RateLimited, Refused, RelayUnavailable, SidecarError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.net.http import HttpAnswer, HttpClient
-from kukuri_sidecar.net.proxies import proxy_for
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.parallel import as_answered
 from kukuri_sidecar.node.discovery.provider import MAX_RELAYS, Disclosure, Discovered, worth_a_dial
@@ -49,7 +47,7 @@ class PkarrRecords:
     def __init__(
         self,
         urls: tuple[str, ...],
-        proxy_url: str | None,
+        proxy_urls: tuple[str | None, ...],
         identity: SecretKey,
         freshness: Freshness,
         own_addresses: Callable[[], tuple[SocketAddr, ...]],
@@ -61,7 +59,7 @@ class PkarrRecords:
     ) -> None:
         self._urls = urls
         tally.forget()
-        self._relays = [_Relay(url, proxy_for(url, proxy_url, os.environ), timeout_s, tally) for url in urls]
+        self._relays = [_Relay(*pair, timeout_s, tally) for pair in zip(urls, proxy_urls, strict=True)]
         self._identity = identity
         self._freshness = freshness
         self._own_addresses = own_addresses
@@ -229,7 +227,7 @@ class _Relay:
         try:
             answer = await self._exchange(method, key, body)
         except SidecarError as exc:
-            self._tally.missed(self._url, exc.kind)
+            self._tally.missed(self._url, exc.kind, str(exc.details.get("reason", "")))
             raise
         self._tally.answered(self._url, anyio.current_time())
         return answer

@@ -14,6 +14,8 @@ import threading
 from collections.abc import Iterable
 from contextlib import aclosing
 from functools import partial
+from itertools import count
+from random import SystemRandom
 from typing import TYPE_CHECKING, cast
 
 import anyio
@@ -27,6 +29,7 @@ from kukuri_sidecar.events import ProviderRequestEvent
 from kukuri_sidecar.node.discovery.installed import EntryPoint
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider, Sink
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, is_relay_url
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
@@ -40,6 +43,7 @@ PREFIX = "python:"
 # A plugin with this many requests waiting to start is considered hung, and further requests are refused.
 MAX_UNHEARD = 32
 STOP_PATIENCE_S = 0.1  # A plugin gets this long to clean up when the node stops.
+RESTART_MIN_S, RESTART_MAX_S = 5.0, 3_600.0  # A plugin may fail to load because the network is not up yet.
 
 _log = logging.getLogger(__name__)
 
@@ -62,7 +66,12 @@ class Plugin:
         self._backlog = 0
 
     async def run(self) -> None:
-        """Import and register the plugin, then serve until cancelled. A load failure is only logged."""
+        """Import and register the plugin, then serve until cancelled. After a failure, try again."""
+        for failures in count(1):
+            await self._serve()
+            await anyio.sleep(backoff(failures, SystemRandom(), least_s=RESTART_MIN_S, most_s=RESTART_MAX_S))
+
+    async def _serve(self) -> None:
         portal = await _own_loop(self._name)
         try:
             provider: DiscoveryProvider = await portal.call_async(self._make, abandon_on_cancel=True)

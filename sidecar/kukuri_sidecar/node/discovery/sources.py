@@ -10,7 +10,7 @@ from msgspec import Struct
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.config.lower_layers import uses_dht
+from kukuri_sidecar.node.config.lower_layers import proxy_of, uses_dht
 from kukuri_sidecar.node.config.public_servers import fallback_resolvers
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.dht import DhtRecords
@@ -96,7 +96,7 @@ def _pkarr(config: Config, node: SourceContext) -> Iterable[Source]:
     records = partial(
         PkarrRecords,
         tuple(config.pkarr.relays),
-        config.net.proxy_url,
+        tuple(proxy_of(config, url) for url in config.pkarr.relays),
         node.identity,
         node.freshness,
         node.own_addresses,

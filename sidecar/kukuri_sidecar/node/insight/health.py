@@ -6,13 +6,14 @@ is reported at once. The reported start time of a state is not affected by this 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from math import inf
 
 from msgspec import Struct, field
 
 from kukuri_sidecar.errors import StorageError, UdpBlocked
 from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
+from kukuri_sidecar.net.obstacles import REMEDIES, obstacle_of
 from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.proto.tally import Tally
@@ -25,6 +26,8 @@ SETTLE_S = 5.0
 GRACE_S = 30.0
 MIN_GOOD_NODES = 8  # The DHT is degraded if its routing table has fewer good nodes (BEP 5) than this.
 DHT_ANSWER_S = 900.0  # The DHT counts as failed if no node has responded for this long.
+# DNS, pkarr and UDP are ok for this long after an answer, which is two of pkarr's publishing intervals.
+RECENT_S = 600.0
 # Health stays degraded for this long after an event was dropped or a publish call was rate-limited.
 LAG_S = 60.0
 # UDP counts as unhealthy once we have been sending for this long without receiving any datagram.
@@ -105,6 +108,7 @@ class _Times(Struct):
     dht_on: float = inf
     dht_answered: float = -inf
     sent: float = -inf
+    received: float = -inf
     # The time at which we sent the oldest unanswered datagram. Receiving any datagram resets this to None.
     unanswered: float | None = None
     # Subtract this baseline from ``datagrams_sent`` to get the number of unanswered datagrams.
@@ -160,6 +164,10 @@ class HealthWatch:
         is_other = before != (self.overall, self.online)
         return Changes() if is_first else Changes(changed, is_other)
 
+    def is_bad(self, name: str) -> bool:
+        """Return whether the component is reported as degraded or failed."""
+        return self.components[name].verdict.state in _BADNESS
+
     def _update_times(self, facts: Facts, before: Facts, now: float) -> None:
         times = self._times
         if facts.dht is None:
@@ -170,6 +178,8 @@ class HealthWatch:
                 times.dht_answered = now
         if facts.datagrams_received > before.datagrams_received or not facts.datagrams_sent:
             times.unanswered, times.unanswered_from = None, facts.datagrams_sent
+        if facts.datagrams_received > (before.datagrams_received if times.received > -inf else 0):
+            times.received = now
         if facts.datagrams_sent > before.datagrams_sent:
             times.sent = now
             times.refused_from = facts.datagrams_refused
@@ -197,11 +207,11 @@ def judge(facts: Facts, times: _Times, now: float) -> dict[str, HealthVerdict]:
     """Return each component's instantaneous health. The caller debounces the results."""
     return {
         "dht": _dht(facts, times, now),
-        "dns": _servers(facts.dns, "server"),
-        "pkarr": _servers(facts.pkarr, "relay"),
+        "dns": _servers(facts.dns, "server", now),
+        "pkarr": _servers(facts.pkarr, "relay", now),
         "relay": _relay(facts.relay),
         "local": _local(facts, times, now),
-        "udp": _udp(facts, times),
+        "udp": _udp(facts, times, now),
         "peers": _peers(facts, times, now),
         "topics": _topics(facts, times, now),
         "messages": _messages(facts, times, now),
@@ -228,7 +238,7 @@ def _dht(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     return HealthVerdict("failed", "no node answers", "offline")
 
 
-def _servers(tally: Tally | None, noun: str) -> HealthVerdict:
+def _servers(tally: Tally | None, noun: str, now: float) -> HealthVerdict:
     """Return the health of a group of DNS servers or pkarr relays; it is ok if any of them responds."""
     if tally is None:
         return OFF
@@ -237,10 +247,18 @@ def _servers(tally: Tally | None, noun: str) -> HealthVerdict:
         return HealthVerdict("idle", "nothing had to be asked yet")
     well = sum(not failures for failures in tally.failing.values())
     of_all = f"of {asked} {noun}{'s' if asked > 1 else ''}"
-    if well:
+    if well and tally.ok_at is not None and now < tally.ok_at + RECENT_S:
         return HealthVerdict("ok", f"{well} {of_all} answer{'s' if well == 1 else ''}")
+    if not list(tally.failing.values())[-1]:  # The last query was answered, but long ago.
+        return HealthVerdict("idle", "nothing had to be asked lately")
     is_chance = tally.ok > 0 and min(tally.failing.values()) < MAX_FAILURES
-    return HealthVerdict("degraded" if is_chance else "failed", f"no answer {of_all}", tally.last_error)
+    detail = _explain([tally.last_reason]) or f"no answer {of_all}"
+    return HealthVerdict("degraded" if is_chance else "failed", detail, tally.last_error)
+
+
+def _explain(reasons: Iterable[str]) -> str | None:
+    """Return the first of the ``reasons`` for which we know a remedy, with that remedy."""
+    return next((f"{one}. {REMEDIES[kind]}" for one in reasons if (kind := obstacle_of(one))), None)
 
 
 def _relay(relay: RelayFacts | None) -> HealthVerdict:
@@ -252,9 +270,9 @@ def _relay(relay: RelayFacts | None) -> HealthVerdict:
         return HealthVerdict("idle", "none of our own is configured")
     if relay.failing < relay.wanted:
         return HealthVerdict("starting", "no relay serves us yet")
-    return HealthVerdict(
-        "failed", f"no answer of {relay.wanted} relay{'s' if relay.wanted > 1 else ''}", "relay_unavailable"
-    )
+    silence = f"no answer of {relay.wanted} relay{'s' if relay.wanted > 1 else ''}"
+    detail = _explain(relay.reasons) or ": ".join([silence, *relay.reasons[:1]])
+    return HealthVerdict("failed", detail, "relay_unavailable")
 
 
 def _local(facts: Facts, times: _Times, now: float) -> HealthVerdict:
@@ -265,14 +283,14 @@ def _local(facts: Facts, times: _Times, now: float) -> HealthVerdict:
         if local.error:
             return HealthVerdict("failed", "the network refuses multicast", local.error)
         return HealthVerdict("idle", "there is no local network")
-    if local.heard:
+    if local.heard and not local.is_deaf:
         return HealthVerdict("ok", f"on {local.links} network{'s' if local.links > 1 else ''}")
-    if now < times.local_on + GRACE_S:
+    if not local.heard and now < times.local_on + GRACE_S:
         return HealthVerdict("starting", "nothing was heard yet")
     return HealthVerdict("degraded", "not even our own questions come back")
 
 
-def _udp(facts: Facts, times: _Times) -> HealthVerdict:
+def _udp(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     if facts.udp is Udp.BLOCKED:
         where = "a firewall on this machine" if facts.is_udp_shut_here else "the network"
         return HealthVerdict("failed", f"{where} lets no UDP through", UdpBlocked.kind, is_certain=True)
@@ -287,7 +305,9 @@ def _udp(facts: Facts, times: _Times) -> HealthVerdict:
             if facts.dht and facts.has_dht_contacts:
                 return HealthVerdict("failed", f"{count} datagrams left, none came", "offline")
             return HealthVerdict("degraded", f"{count} datagrams left, none came", "dial_timeout")
-    if not facts.datagrams_received:
+    if now >= max(times.received, times.sent) + RECENT_S:
+        return HealthVerdict("idle", "nothing had to be sent lately")
+    if now >= times.received + RECENT_S:
         return HealthVerdict("starting", "nothing came yet")
     return HealthVerdict("ok", "datagrams leave and arrive")
 

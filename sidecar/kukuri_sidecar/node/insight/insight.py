@@ -40,6 +40,7 @@ from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
+from kukuri_sidecar.node.discovery.rechecks import Rechecks
 from kukuri_sidecar.node.insight.health import Facts, HealthWatch
 from kukuri_sidecar.node.insight.rates import MINUTE_S, Rates
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -84,6 +85,7 @@ class NodeView(Protocol):
     local: LocalEndpoint
     udp: UdpMonitor
     discovery: DiscoveryService
+    rechecks: Rechecks
     rendezvous: Rendezvous
     peers: PeerPool
     topics: Topics
@@ -124,9 +126,10 @@ class Insight(Service):
         now, facts = anyio.current_time(), self.facts()
         self._rates.note(now, self._traffic_totals())
         changes = self._health.observe(facts, now)
+        judged = self._health
+        self._services.rechecks.failing(name for name in SOURCES if name != "dht" and judged.is_bad(name))
         if not changes:
             return facts
-        judged = self._health
         self._emit(HealthChangedEvent(judged.overall, judged.online.value, dict(changes.components)))
         for source in SOURCES:
             if source in changes.components:

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
-from kukuri_sidecar.wire.relay_url import distinct_relays
+from kukuri_sidecar.wire.relay_url import distinct_relays, is_among
 
 MAX_PEERS = 1024  # The address book holds this many peers, which is also how many are saved to disk.
 # Each address source (DHT, gossip, ...) may supply this many addresses per peer, so a lying source cannot
@@ -130,6 +130,11 @@ class AddressBook:
         if entry is None:
             return False
         return host == entry.proven or any(host in entry.by_origin.get(origin, ()) for origin in HOST_ORIGINS)
+
+    def is_relay_from_host(self, url: str) -> bool:
+        """Return whether the application has named the relay for some peer, as in a ticket."""
+        named = (entry.relays.get(origin, ()) for entry in self._entries.values() for origin in HOST_ORIGINS)
+        return any(is_among(url, urls) for urls in named if urls)
 
     def origins(self, endpoint_id: EndpointId) -> tuple[str, ...]:
         """Return the names of the sources that reported the peer (such as "dht"), earliest first."""

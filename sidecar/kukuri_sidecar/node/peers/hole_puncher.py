@@ -21,6 +21,7 @@ from kukuri_sidecar.net.connection import Connection
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.discovery.provider import worth_a_dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
+from kukuri_sidecar.node.service import Signal
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.quic.punching import Punching, PunchPing, SendAddresses, Step
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -40,6 +41,7 @@ class HolePuncher:
     def __init__(self, config: Config, rate_limit: DialRateLimit, timer_queue: TimerQueue) -> None:
         self.own_addresses: Callable[[], Iterable[SocketAddr]] = tuple
         self.connections: Callable[[], Iterable[Connection]] = tuple
+        self.on_punching: Signal[[]] = Signal()  # Fires when an attempt needs our public address.
         self._rate_limit = rate_limit
         self._timer_queue = timer_queue
         self._punchings: dict[Connection, Punching] = {}
@@ -168,6 +170,7 @@ class HolePuncher:
 
         The request is our own protocol extension, so Rust iroh nodes ignore it.
         """
+        self.on_punching()
         if self._seen or any(map(_is_global, self.own_addresses())):
             return
         others = (one for one in self.connections() if one not in self._queried)

@@ -41,7 +41,7 @@ from kukuri_sidecar.node.peers.protocols import AlpnHandler
 from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecords, drop_forgotten, record_of
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
-from kukuri_sidecar.node.peers.third_party_addresses import worth_learning
+from kukuri_sidecar.node.peers.third_party_addresses import may_reach_relay, worth_learning
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.node.states import PeerState
@@ -132,6 +132,10 @@ class PeerPool(Service):
         self._upgrades.endpoint = self._dials.endpoint = transport.endpoint
         self.admission.registry = providers
         transport.endpoint.on_announced = self._punches.announced
+        transport.relays.may_reach = lambda url, ip: may_reach_relay(
+            url, ip, book, self._punches.own_addresses(), self._config.relay.urls
+        )
+        self.on_punching = self._punches.on_punching
         transport.accept = self.accepted
         transport.connection_moved.connect(self.moved)
         transport.note_received.connect(self.noted)

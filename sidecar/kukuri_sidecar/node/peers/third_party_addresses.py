@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from kukuri_sidecar.node.discovery.provider import allowed_relay_urls, worth_a_dial
-from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS
+from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS, AddressBook
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
@@ -32,3 +32,14 @@ def worth_learning(
             url for url in relays if is_among(url, own_relays) or allowed_relay_urls([relay_key(url)], own)
         )
     return hosts, relays
+
+
+def may_reach_relay(
+    url: str, ip: str, book: AddressBook, own_addresses: Iterable[SocketAddr], own_relays: Collection[str]
+) -> bool:
+    """Return whether to connect to a relay at the IP address that its name has resolved to.
+
+    A stranger's name must pass the same test as a literal address, or it could lead to any local service.
+    """
+    is_harmless = bool(allowed_relay_urls([f"http://{HostPort(ip, 80)}/"], own_addresses))
+    return is_harmless or is_among(url, own_relays) or book.is_relay_from_host(url)

@@ -30,7 +30,9 @@ class HomeRelay(Service):
         self.url: str | None = None
         self._paths = transport.relays
         self._changed = context.check_addresses
+        self._network_changed = context.network_changed
         self._urls = home_relays(context.config)
+        self._has_failed = not self._urls  # True once no candidate is left, until we choose again.
         self._news = anyio.Event()
         self._must_reselect = False  # True if relay selection must restart. ``reselect`` sets this flag.
         transport.relay_changed.connect(self.tell)
@@ -48,8 +50,18 @@ class HomeRelay(Service):
 
     def reselect(self) -> None:
         """Restart home relay selection, after the network or the configured relays have changed."""
-        self._must_reselect = True
+        self._must_reselect, self._has_failed = True, False
         self.tell()
+
+    @property
+    def is_choosing(self) -> bool:
+        """Whether we have no home relay, but may get one soon."""
+        return self.url is None and bool(self._urls) and not self._has_failed
+
+    async def chosen(self) -> None:
+        """Wait until we have a home relay or know that there is none."""
+        while self.is_choosing:
+            await self._news.wait()
 
     def tell(self) -> None:
         """Wake the tasks that are waiting for the state of a relay connection to change."""
@@ -57,21 +69,23 @@ class HomeRelay(Service):
         news.set()
 
     def facts(self) -> RelayFacts:
-        """Return (home relay URL, configured relay count, failing relay count) for the health check."""
-        failing = sum(self._paths.is_failing(url) for url in self._urls)
-        return RelayFacts(self.url, len(self._urls), failing)
+        """Return the state of the connections to the configured relays, for the health check."""
+        reasons = [str(error.details["reason"]) for error in map(self._paths.failure, self._urls) if error]
+        home = self.url if self.url and self._is_measured(self.url) else None
+        return RelayFacts(home, len(self._urls), len(reasons), tuple(reasons))
 
     async def ask(self, url: str) -> RelayUnavailable | None:
         """Wait until the relay connection succeeds or fails, connecting if needed. There is no timeout.
 
-        Returns None if the relay has accepted us, otherwise the connection error.
+        Returns None if the relay has answered a ping, otherwise the connection error.
         """
         link = self._paths.link(url)
+        while link and not (self._is_measured(url) or link.is_down):
+            await self._news.wait()
+            link = self._paths.link_in_use(link.key)  # A network change may have replaced it.
         if link is None:
             return RelayUnavailable(f"{url}: too many relays", url=url, reason="too many relays")
-        while not (link.is_served or link.is_down):
-            await self._news.wait()
-        return None if link.is_served else link.error
+        return link.error
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Select a home relay, and select again whenever it fails. This does not delay startup."""
@@ -82,20 +96,28 @@ class HomeRelay(Service):
             self._must_reselect = False
             if self.url not in self._urls:
                 self._move(None)
+            if not self._urls:
+                self._give_up()
             self._paths.kept = self._urls
             for url in self._urls:
                 self._paths.link(url)
             with anyio.move_on_after(PATIENCE_S):
-                await self._until(lambda: any(map(self._is_measured, self._urls)))
-            if not (self._must_reselect or any(map(self._is_measured, self._urls))):
+                await self._until(self._is_any_measured)
+            if not (self._must_reselect or self._is_any_measured()):
                 self._move(None)  # No relay responded in time, so stop advertising the previous home relay.
-                await self._until(lambda: any(map(self._is_measured, self._urls)))
+                await self._until(
+                    lambda: self._is_any_measured() or all(map(self._paths.failure, self._urls))
+                )
+                if not (self._must_reselect or self._is_any_measured()):
+                    self._give_up()
+                await self._until(self._is_any_measured)
             with anyio.move_on_after(MEASURE_S):
                 await self._until(lambda: all(map(self._is_measured, self._urls)))
             measured = list(filter(self._is_measured, self._urls))
             if measured and not self._must_reselect:
                 home = min(measured, key=lambda url: self._paths.latency_s(url) or 0.0)
                 self._paths.kept = (home,)
+                self._has_failed = False
                 self._move(home)
                 await self._while_served(home)
 
@@ -121,6 +143,17 @@ class HomeRelay(Service):
         if url != self.url:
             self.url = url
             self._changed()
+            self.tell()
+
+    def _give_up(self) -> None:
+        """Let the records that wait for a home relay name our IP addresses instead."""
+        if not self._has_failed:
+            self._has_failed = True
+            self._network_changed(NetworkChange.HOME_RELAY)
+            self.tell()
+
+    def _is_any_measured(self) -> bool:
+        return any(map(self._is_measured, self._urls))
 
     def _is_measured(self, url: str) -> bool:
         return self._paths.latency_s(url) is not None

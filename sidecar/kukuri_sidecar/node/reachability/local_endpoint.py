@@ -11,7 +11,7 @@ from anyio.abc import TaskStatus
 from kukuri_sidecar import __version__
 from kukuri_sidecar.common_types import API_VERSION, Address, AddressSource
 from kukuri_sidecar.events import NodeChangedEvent
-from kukuri_sidecar.net.interfaces import local_addresses
+from kukuri_sidecar.net.interfaces import ranked_links, usable_addresses
 from kukuri_sidecar.net.network_watch import SystemChange, watch
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
@@ -35,6 +35,8 @@ class LocalEndpoint(Service):
     def __init__(self, context: NodeContext, endpoint: QuicEndpoint, dht: Dht, home: HomeRelay) -> None:
         # The external address that the router forwards to us; ``PortMapping`` sets it.
         self.mapped: SocketAddr | None = None
+        # Our public addresses as the home relay sees them; ``AddressDiscovery`` sets them.
+        self.seen_by_relay: tuple[SocketAddr, ...] = ()
         # ``UdpMonitor`` sets this when the network appears to block UDP.
         self.is_udp_blocked = False
         self._context = context
@@ -43,6 +45,7 @@ class LocalEndpoint(Service):
         self._dht = dht
         self._home = home
         self._interfaces: Sequence[str] = ()
+        self._outer: frozenset[str] = frozenset()  # Those of ``_interfaces`` that lead out of this machine.
         self._reported: NodeChangedEvent | None = None
         context.check_addresses.connect(self.check)
 
@@ -58,12 +61,15 @@ class LocalEndpoint(Service):
 
     def check(self, cause: SystemChange = SystemChange.ADDRESSES) -> None:
         """Notify the other services and the host application if our network, addresses or relay changed."""
-        before, self._interfaces = self._interfaces, local_addresses()
-        change = NetworkChange(0)
-        if self._interfaces != before or cause is not SystemChange.ADDRESSES:
-            change |= NetworkChange.MOVED
+        outer, bridges = ranked_links(self._context.config.local.interfaces)
+        all_before, self._interfaces = self._interfaces, usable_addresses(outer + bridges)
+        before, self._outer = self._outer, frozenset(usable_addresses(outer))
+        change = NetworkChange(0) if set(all_before) == set(self._interfaces) else NetworkChange.BRIDGES
+        if self._outer != before or cause is not SystemChange.ADDRESSES:
+            change = NetworkChange.MOVED
+            self.seen_by_relay = ()
             self.is_udp_blocked = False  # the new network may allow UDP even if the old network blocked it
-        if not set(before) <= set(self._interfaces):
+        if not before <= set(self._interfaces):
             change |= NetworkChange.INTERFACE_LOST
         status = self.status()
         if self._reported and status.addresses != self._reported.addresses:
@@ -112,7 +118,13 @@ class LocalEndpoint(Service):
 
     def data(self, policy: Policy) -> EndpointData:
         """Return the addresses and relay URLs that the privacy ``policy`` allows us to publish."""
+        if policy == "auto" and self._home.is_choosing:
+            return EndpointData()
         return select(policy, self.addresses(), [self._home.url] if self._home.url else ())
+
+    async def settled(self) -> None:
+        """Wait until ``data`` knows whether we have a home relay."""
+        await self._home.chosen()
 
     def peer_data(self) -> bytes:
         """Encode the peer data that we gossip: our relay, our addresses and, if enabled, our capabilities."""
@@ -141,4 +153,6 @@ class LocalEndpoint(Service):
         if config.relay.mode == "only":
             return ()
         advertised, seen = config.net.advertise, self._dht.public_addresses
-        return own_addresses(self._endpoint.bound, self._interfaces, advertised, seen, self.mapped)
+        return own_addresses(
+            self._endpoint.bound, self._interfaces, advertised, seen, self.mapped, self.seen_by_relay
+        )

@@ -22,21 +22,24 @@ def own_addresses(
     advertised: Iterable[str],
     seen_by_dht: Iterable[SocketAddr] = (),
     mapped: SocketAddr | None = None,
+    seen_by_relay: Iterable[SocketAddr] = (),
 ) -> tuple[tuple[SocketAddr, AddressSource], ...]:
     """Return the addresses at which we may be reachable, as (address, source) pairs.
 
     The source is ``advertised`` (configured), ``port_mapping`` (mapped by the router), ``dht_vote`` (observed
-    by DHT nodes) or ``interface``.
+    by DHT nodes), ``relay`` (observed by the home relay) or ``interface``.
 
     A wildcard socket contributes every interface address of its IP family, or loopback if the machine has no
-    addresses. If the result would exceed ``MAX_OWN_ADDRESSES``, we drop interface addresses, keeping a
-    balance of IPv4 and IPv6.
+    addresses. If the result would exceed ``MAX_OWN_ADDRESSES``, we drop the last interface addresses,
+    keeping a balance of IPv4 and IPv6.
     """
     found: dict[SocketAddr, AddressSource] = {SocketAddr.parse(text): "advertised" for text in advertised}
     if mapped:
         found.setdefault(mapped, "port_mapping")
     for address in seen_by_dht:
         found.setdefault(address, "dht_vote")
+    for address in seen_by_relay:
+        found.setdefault(address, "relay")
     own: dict[SocketAddr, None] = {}
     for address in bound:
         hosts: Sequence[str] = [address.host]

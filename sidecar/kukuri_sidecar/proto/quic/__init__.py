@@ -13,6 +13,7 @@ Other modules subclass aioquic:
 - ``bounded`` grants flow control credit only for data that the application has read.
 - ``congestion`` tolerates random loss.
 - ``multipath`` and ``migration`` implement the QUIC extensions needed to reach an iroh node behind a NAT.
+- ``address_discovery`` asks a relay for our public address.
 
 ``fast_receive``, ``fast_send`` and ``fast_acks`` process common packets in a fifth of aioquic's CPU time and
 leave all other packets to aioquic. Tests compare these fast paths with aioquic on the same packets.

@@ -58,6 +58,7 @@ class RelayClient:
 
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
+        self.has_answered = False  # True after the first pong, which shows that the relay really works.
         self.undecodable = 0
         # The relay's URL, which we sign when we authenticate in protocol version 3. None in version 2.
         self.signed_url: str | None = None
@@ -92,7 +93,7 @@ class RelayClient:
             case wire.RelayPong():
                 if frame.data != self._ping:
                     return []
-                self._ping, self._due = None, now + PING_S
+                self._ping, self._due, self.has_answered = None, now + PING_S, True
                 return [Answered(now - self._pinged_at)]
             case wire.Restarting():
                 self._restart_s = min(frame.reconnect_in_ms / 1000, MAX_RESTART_S)
@@ -112,11 +113,16 @@ class RelayClient:
             raise RelayEnded("silent")
         return [self._new_ping(now)]
 
+    def check(self, now: float) -> None:
+        """Make the next ping due at once, because the connection may have died."""
+        if self.is_served and self._ping is None:
+            self._due = now
+
     def pause_s(self, failures: int) -> float:
         """Return how long to wait before reconnecting, after ``failures`` failed connections in a row."""
-        if self._restart_s is not None:
+        if self._restart_s is not None and self.has_answered:
             return self._restart_s + RETRY_MIN_S * self._rng.random()
-        return retry_pause_s(failures, self._rng)
+        return max(self._restart_s or 0.0, retry_pause_s(failures, self._rng))
 
     def _prove(self, frame: wire.Frame, now: float) -> list[Effect]:
         match frame:

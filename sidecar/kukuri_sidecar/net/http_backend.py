@@ -1,0 +1,150 @@
+"""The connections on which httpcore speaks: direct, tunnelled by CONNECT, or through SOCKS5.
+
+Importing this module takes 20 ms and 2 MiB, so ``http.load_client`` does it in a thread.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+from base64 import b64encode
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from http import HTTPStatus
+from typing import Any, cast
+
+import anyio
+import httpcore
+import socksio
+from httpcore._async.socks_proxy import _init_socks5_connection
+from httpcore._backends.anyio import AnyIOStream
+
+from kukuri_sidecar.net.obstacles import Obstacle
+from kukuri_sidecar.net.proxies import Proxy, parse_proxy, unusable_variables
+from kukuri_sidecar.net.tcp import connect_tcp
+from kukuri_sidecar.net.tls import start_tls
+from kukuri_sidecar.wire.addr import HostPort
+
+BROKEN = (httpcore.NetworkError, httpcore.TimeoutException, httpcore.ProtocolError)
+
+
+class _Stream(AnyIOStream):
+    """Reports every TLS failure as an error of httpcore, which itself lets ssl.SSLError through."""
+
+    async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:  # noqa: ASYNC109
+        with _translated():
+            return await super().read(max_bytes, timeout)
+
+    async def write(self, buffer: bytes, timeout: float | None = None) -> None:  # noqa: ASYNC109
+        with _translated():
+            await super().write(buffer, timeout)
+
+    async def start_tls(
+        self,
+        ssl_context: ssl.SSLContext,
+        server_hostname: str | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109 - httpcore dictates this parameter
+    ) -> httpcore.AsyncNetworkStream:
+        try:
+            with _translated(), anyio.fail_after(timeout):
+                return _Stream(await start_tls(self._stream, ssl_context, server_hostname or ""))
+        except BaseException:
+            await anyio.aclose_forcefully(self._stream)
+            raise
+
+
+class Backend(httpcore.AnyIOBackend):
+    """Connects through ``proxy_url`` if it is set, otherwise to an IP address that ``allows`` accepts."""
+
+    def __init__(
+        self, context: ssl.SSLContext | None, proxy_url: str | None, allows: Callable[[str], bool] | None
+    ) -> None:
+        self._context = context
+        self._proxy_url = proxy_url
+        self._allows = allows
+
+    async def connect_tcp(
+        self,
+        host: str,
+        port: int,
+        timeout: float | None = None,  # noqa: ASYNC109 - httpcore dictates this parameter
+        *_: Any,
+        **__: Any,
+    ) -> httpcore.AsyncNetworkStream:
+        """Open a stream to the server. Raises httpcore's ProxyError, ConnectTimeout or ConnectError."""
+        if self._proxy_url is None:
+            with _translated(), anyio.fail_after(timeout):
+                return _Stream(await connect_tcp(HostPort(host, port), self._allows))
+        proxy = parse_proxy(self._proxy_url)
+        if proxy is None:
+            names = ", ".join(unusable_variables(os.environ))
+            raise httpcore.ProxyError(f"{Obstacle.PROXY_UNUSABLE} ({names})")
+        try:
+            with _translated(), anyio.fail_after(timeout):
+                stream: httpcore.AsyncNetworkStream = _Stream(await connect_tcp(proxy.host))
+        except BROKEN as exc:
+            raise httpcore.ProxyError(f"{Obstacle.PROXY_DEAD} ({exc})") from exc
+        try:
+            with _translated(), anyio.fail_after(timeout):
+                if proxy.scheme.startswith("socks"):
+                    return await _socks(stream, proxy, HostPort(host, port))
+                if proxy.scheme == "https" and self._context:
+                    stream = await stream.start_tls(self._context, proxy.host.host)
+                return await _tunnel(stream, proxy, HostPort(host, port))
+        except BaseException:
+            with anyio.CancelScope(shield=True):
+                await stream.aclose()
+            raise
+
+
+async def _tunnel(
+    stream: httpcore.AsyncNetworkStream, proxy: Proxy, server: HostPort
+) -> httpcore.AsyncNetworkStream:
+    """Send CONNECT. httpcore's own tunnel always starts TLS, so it cannot carry a plain WebSocket."""
+    target = str(server).encode()
+    url = httpcore.URL(scheme=proxy.scheme, host=proxy.host.host, port=proxy.host.port, target=target)
+    headers = [(b"Host", target)]
+    if proxy.login:
+        headers.append((b"Proxy-Authorization", b"Basic " + b64encode(b":".join(proxy.login))))
+    connection = httpcore.AsyncHTTP11Connection(url.origin, stream)
+    response = await connection.handle_async_request(httpcore.Request("CONNECT", url, headers=headers))
+    status = response.status
+    if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+        raise httpcore.ProxyError(f"{Obstacle.PROXY_LOGIN} (status {status})")
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        raise httpcore.ProxyError(f"no answer to the proxy (status {status})")
+    if status >= HTTPStatus.MULTIPLE_CHOICES:
+        raise httpcore.ProxyError(f"{Obstacle.PROXY_FORBIDS} (status {status})")
+    return cast("httpcore.AsyncNetworkStream", response.extensions["network_stream"])
+
+
+async def _socks(
+    stream: httpcore.AsyncNetworkStream, proxy: Proxy, server: HostPort
+) -> httpcore.AsyncNetworkStream:
+    """Let the proxy resolve the name, also for ``socks5``, so that no DNS query leaves this machine."""
+    try:
+        await _init_socks5_connection(stream, host=server.host.encode(), port=server.port, auth=proxy.login)
+    except socksio.SOCKSError as exc:
+        raise httpcore.ProxyError(f"{Obstacle.PROXY_DEAD} (not in SOCKS5)") from exc
+    except httpcore.ProxyError as exc:
+        if "could not connect" not in str(exc):
+            raise httpcore.ProxyError(f"{Obstacle.PROXY_LOGIN} (SOCKS5)") from exc
+        if "not allowed" in str(exc):
+            raise httpcore.ProxyError(f"{Obstacle.PROXY_FORBIDS} (SOCKS5)") from exc
+        raise
+    return stream
+
+
+@contextmanager
+def _translated() -> Iterator[None]:
+    try:
+        yield
+    except TimeoutError as exc:
+        raise httpcore.ConnectTimeout("no connection in time") from exc
+    except ssl.SSLCertVerificationError as exc:
+        why = getattr(exc, "verify_message", None) or exc
+        raise httpcore.ConnectError(f"{Obstacle.CERTIFICATE} ({why})") from exc
+    except OSError as exc:
+        raise httpcore.ConnectError(exc.strerror or str(exc)) from exc
+    except (anyio.BrokenResourceError, anyio.EndOfStream) as exc:
+        raise httpcore.ConnectError("closed during the TLS handshake") from exc

@@ -1,0 +1,186 @@
+"""A developer's laptop: container bridges, a VPN, and networks that come and go."""
+
+from contextlib import suppress
+
+import anyio
+import pytest
+
+from e2e.hosts import are_neighbors, exchange, health_of, meet, new_topic, ticket_of, until
+from lab.internet import NETWORK, internet
+from lab.machines import VPN_MTU, add_bridges, add_card, laptop
+from lab.net import lab, needs_lab
+from peers.serve import serving
+from peers.sidecar import RpcError, node
+
+pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_lab]
+
+ALONE = {"net": {"port_mapping": False}, "enable_dht": False}
+
+
+@pytest.mark.parametrize("interfaces", [[], ["eth0"]])
+async def test_two_laptops_with_the_same_bridges_meet_nearby(interfaces):
+    config = ALONE | {"enable_local": True, "local": {"interfaces": interfaces}}
+    config["net"] = {"bind_v4": "0.0.0.0:4433", "port_mapping": False}
+    with lab(network="192.168") as net:
+        hosts = net.host(), net.host()
+        for host in hosts:
+            add_bridges(host)
+            add_card(host, "tun0", "10.8.0.2/24")
+        async with (
+            node(prefix=hosts[0].prefix, config=config) as one,
+            node(prefix=hosts[1].prefix, config=config) as two,
+        ):
+            assert await ticket_of(one, kind="address") == f"{one.endpoint_id}@{hosts[0].address}:4433"
+            topic = new_topic()
+            await one.join(topic)
+            await two.join(topic)
+            await are_neighbors(topic, one, two)
+
+
+async def test_a_laptop_behind_a_vpn_meets_a_home_by_name():
+    async with (
+        internet(rtt_s=0.02, nodes=12) as (net, config),
+        node(prefix=laptop(net).prefix, config=config) as roaming,
+        node(prefix=net.host(nat="home").prefix, config=config) as home,
+    ):
+        for one in (home, roaming):
+            topic = (await one.call("topic.join", topic="garden", mode="signed"))["topic_id"]
+        await are_neighbors(topic, home, roaming, timeout_s=90)
+        await roaming.wait("peer.state", 60, state="connected", path="direct")
+        await exchange(topic, roaming, home, 1_000, size=3_000)
+
+
+def fragments(host):
+    names, values = (line.split() for line in host.read("/proc/net/snmp").splitlines()[:2])
+    return int(values[names.index("FragCreates")])
+
+
+@pytest.mark.parametrize("where", ["own interface", "further along"])
+@pytest.mark.parametrize("when", ["from the start", "later"])
+async def test_large_messages_pass_a_smaller_mtu(where, when):
+    def shrink():
+        net.mtu(near, VPN_MTU)
+        if where == "own interface":
+            near.ip(f"link set eth0 mtu {VPN_MTU}")
+
+    with lab(delay_s=0.01) as net:
+        near, far, topic = net.host(), net.host(), new_topic()
+        if when == "from the start":
+            shrink()
+        async with (
+            node(prefix=near.prefix, config=ALONE) as one,
+            node(prefix=far.prefix, config=ALONE) as two,
+        ):
+            await meet(topic, one, two, mode="signed")
+            await exchange(topic, one, two, 50, size=3_000)
+            shrink()
+            await exchange(topic, one, two, 50, size=3_000)
+            assert fragments(near) == 0
+            assert not [event for event in one.events if event["type"] == "topic.neighbor_down"]
+
+
+def connections_to(host, address):
+    """Return the local ends of the host's established TCP connections to ``address``."""
+    remote = bytes(map(int, reversed(address.split(".")))).hex().upper()
+    rows = [line.split() for line in host.read("/proc/net/tcp").splitlines()[1:]]
+    return [row[1] for row in rows if row[2].startswith(remote) and row[3] == "01"]
+
+
+async def test_a_relay_connection_lives_as_long_as_its_address():
+    async def has_address(prefix):
+        return any(row["address"].startswith(prefix) for row in (await one.call("node.info"))["addresses"])
+
+    async def is_without(prefix):
+        return not await has_address(prefix)
+
+    async def is_replaced():
+        return set(connections_to(host, relay.address)) - set(before)
+
+    with lab() as net:
+        relay, host = net.host(), net.host()
+        config = ALONE | {"relay": {"urls": [f"http://{relay.address}/"]}}
+        async with (
+            serving("relay", "--bind", f"{relay.address}:80", prefix=relay.prefix),
+            node(prefix=host.prefix, config=config) as one,
+        ):
+            await health_of(one, "relay", "ok")
+            before = connections_to(host, relay.address)
+            assert len(before) == 1
+            for name in ("docker0", "usb0"):
+                add_card(host, name, "172.17.0.1/16")
+                await until(lambda: has_address("172.17."), f"address of {name}")
+                host.ip(f"link del {name}")
+                await until(lambda: is_without("172.17."), f"end of {name}")
+                assert connections_to(host, relay.address) == before
+            host.move()
+            await until(is_replaced, "new connection")
+            await health_of(one, "relay", "ok")
+
+
+async def test_addresses_are_published_only_after_the_relay_has_failed():
+    """Connecting to the relay takes about 6 s, at the start and again after a move."""
+
+    async def record():
+        await anyio.sleep(0.25)
+        try:
+            found = await reader.call("discovery.resolve", endpoint_id=one.endpoint_id, sources=["dns"])
+        except RpcError:
+            return [], []
+        return [row["address"] for row in found["addresses"]], found["relay_urls"]
+
+    async def names_the_relay():
+        addresses, relays = await record()
+        assert not addresses
+        return relays and (await one.call("health.get"))["components"]["relay"]["state"] == "ok"
+
+    async def has_no_relay():
+        return (await one.call("node.info"))["relay_url"] is None
+
+    async def names_addresses():
+        return (await record())[0]
+
+    with lab(network=NETWORK) as net:
+        relay, server, host = net.host(), net.host(), net.host()
+        net.far(relay, delay_s=0.6)
+        bind = ("--bind", f"{server.address}:80", "--dns", f"{server.address}:53")
+        config = ALONE | {"relay": {"urls": [f"http://{relay.address}/"]}}
+        config["pkarr"] = {"relays": [f"http://{server.address}"]}
+        reading = ALONE | {"dns": {"servers": [f"{server.address}:53"], "origins": ["iroh.test."]}}
+        async with (
+            serving("pkarr-relay", *bind, prefix=server.prefix),
+            serving("relay", "--bind", f"{relay.address}:80", prefix=relay.prefix) as served,
+            node(prefix=server.prefix, config=reading) as reader,
+            node(prefix=host.prefix, config=config) as one,
+        ):
+            await until(names_the_relay, "record with the relay")
+            host.move()
+            await until(has_no_relay, "lost relay")
+            await until(names_the_relay, "record with the relay after the move")
+            net.far(relay, delay_s=0)
+            served.process.terminate()
+            await until(names_addresses, "record with addresses")
+
+
+async def test_a_strangers_relay_name_does_not_lead_to_this_machine(tmp_path):
+    """The stranger's record names a relay whose name resolves to our loopback; the host's ticket may."""
+
+    async def connect_by_ticket():
+        with suppress(RpcError):  # The relay connection is tried again at most once a second.
+            return (await ours.call("peer.connect", peer=await ticket_of(stranger)))["path"]
+
+    (tmp_path / "hosts").write_text("127.0.0.1 relay.example.org\n")
+    mount = ["sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(tmp_path / "hosts")]
+    url = "http://relay.example.org/"
+    with lab(network=NETWORK) as net:
+        host = net.host()
+        prefix, records = [*host.prefix, *mount], {"pkarr": {"relays": ["http://127.0.0.1:8080"]}}
+        async with (
+            serving("pkarr-relay", "--bind", "127.0.0.1:8080", prefix=host.prefix),
+            serving("relay", "--bind", "127.0.0.1:80", prefix=host.prefix),
+            node(prefix=prefix, config=records | {"relay": {"mode": "only", "urls": [url]}}) as stranger,
+            node(prefix=prefix, config=ALONE | records) as ours,
+        ):
+            await stranger.wait("discovery.published", sink="pkarr", ok=True)
+            with pytest.raises(RpcError, match="private network"):
+                await ours.call("peer.connect", peer=stranger.endpoint_id)
+            assert await until(connect_by_ticket, "connection") == "relay"

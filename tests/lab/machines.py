@@ -1,0 +1,109 @@
+"""Hosts as people have them: a developer's laptop, and a desk in an office. Needs root and Linux."""
+
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from lab.net import CAN_RUN
+from lab.router import DEBIAN, START_S
+
+TINYPROXY, MICROSOCKS = (DEBIAN / "usr" / "bin" / name for name in ("tinyproxy", "microsocks"))
+needs_proxies = pytest.mark.skipif(
+    not (CAN_RUN and TINYPROXY.exists()), reason="needs Linux, root and Debian's proxies (make fetches them)"
+)
+BRIDGES = ("docker0", *(f"br-{number:012x}" for number in range(4)), "virbr0", "vmnet8", "lab-bridge")
+VPN_MTU = 1420
+PROXY_PORT = 3128
+
+
+def add_card(host, name, address):
+    """Add an interface that leads nowhere."""
+    host.ip(f"tuntap add {name} mode tap", f"addr add {address} dev {name}", f"link set {name} up")
+
+
+def add_bridges(host):
+    """Give the host eight networks of containers and virtual machines, one with a name that tells nothing."""
+    for number, name in enumerate(BRIDGES):
+        add_card(host, name, f"172.{17 + number}.0.1/16")
+
+
+def laptop(net):
+    """Add a host with eight bridges, whose only way out is a VPN behind a router."""
+    host = net.host(nat="home")
+    add_bridges(host)
+    add_card(host, "wlan0", "192.168.250.10/24")
+    host.ip("link set eth0 down", f"link set eth0 name wg0 mtu {VPN_MTU} up", "route add default dev wg0")
+    net.mtu(host, VPN_MTU)
+    return host
+
+
+def office(net, proxy):
+    """Add a host that sends no UDP, and reaches nothing but the host ``proxy``."""
+    host = net.host(nat="home")
+    host.ip(
+        "route add blackhole default table 99",
+        "rule add pref 10 ipproto udp lookup 99",
+        f"rule add pref 11 to {proxy.address} lookup main",
+        "rule add pref 12 lookup 99",
+    )
+    return host
+
+
+@contextmanager
+def _listening(host, port, command):
+    with subprocess.Popen([*host.prefix, *map(str, command)], stdout=subprocess.DEVNULL) as process:
+        try:
+            deadline = time.monotonic() + START_S
+            while f":{port:04X} 00000000:0000 0A" not in host.read("/proc/net/tcp"):
+                assert process.poll() is None, command
+                assert time.monotonic() < deadline, command
+                time.sleep(0.02)
+            yield
+        finally:
+            process.kill()
+
+
+@contextmanager
+def http_proxy(host, folder, password):
+    """Run Debian's tinyproxy for the user `me`; yields its address."""
+    settings = folder / "tinyproxy.conf"
+    settings.write_text(f"Port {PROXY_PORT}\nListen {host.address}\nBasicAuth me {password}\n")
+    with _listening(host, PROXY_PORT, [TINYPROXY, "-d", "-c", settings]):
+        yield f"{host.address}:{PROXY_PORT}"
+
+
+@contextmanager
+def socks_proxy(host, password):
+    """Run Debian's microsocks for the user `me`; yields its address."""
+    with _listening(host, 1080, [MICROSOCKS, "-i", host.address, "-u", "me", "-P", password]):
+        yield f"{host.address}:1080"
+
+
+@contextmanager
+def private_tls(host, folder):
+    """Serve the host's port 80 by TLS at port 443; yields the file of the private authority."""
+    authority, server = folder / "authority.pem", folder / "server.pem"
+    new = [
+        "openssl",
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-nodes",
+        "-days",
+        "2",
+    ]
+    signed = ["-CA", authority, "-addext", f"subjectAltName=IP:{host.address}"]
+    signed += ["-addext", "basicConstraints=CA:FALSE"]
+    for path, more in ((authority, ["-addext", "keyUsage=keyCertSign"]), (server, signed)):
+        line = [*new, "-subj", f"/CN={path.stem}", *more, "-keyout", path, "-out", path]
+        subprocess.run(line, check=True, capture_output=True)
+    front = Path(__file__).parents[1] / "peers" / "tls_front.py"
+    with _listening(host, 443, [sys.executable, front, host.address, server]):
+        yield authority
