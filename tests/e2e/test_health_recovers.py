@@ -16,7 +16,7 @@ from peers.sidecar import ROOT, RpcError, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.net, pytest.mark.long, needs_router]
 
-PAGE = (ROOT / "docs" / "health.md").read_text()
+PAGE = (ROOT / "docs/health.md").read_text()
 ROWS = re.findall(r"^\| `(\w+)` \|.*\| (\d+) s.*\| (\d+) s \|$", PAGE, re.MULTILINE)
 STATED_S = {name: (int(noticed), int(recovered)) for name, noticed, recovered in ROWS}
 BUSY_S = 15  # for a machine that runs other tests
@@ -74,11 +74,13 @@ async def test_the_components_of_the_network():
 
     async def relay_and_neighbourhood():
         host = net.host(nat="home")
-        async with node(prefix=host.prefix, config=config | {"enable_local": True}) as one:
-            async with noticed(one, "relay", "local") as is_noticed:
-                nft(host, "-f", "-", text=DEAF)
-                await is_noticed()
-                nft(host, "flush", "ruleset")
+        async with (
+            node(prefix=host.prefix, config=config | {"enable_local": True}) as one,
+            noticed(one, "relay", "local") as is_noticed,
+        ):
+            nft(host, "-f", "-", text=DEAF)
+            await is_noticed()
+            nft(host, "flush", "ruleset")
 
     async def members():
         host, alone = net.host(), {"net": {"bind_v6": None}, "enable_dht": False}
