@@ -111,10 +111,10 @@ def test_half_a_window_is_the_step_of_credit() -> None:
     client.pump()
     net.run(5)
     stream = inbound._quic._streams[up]
-    inbound.consume(up, WINDOW // 2 - 1)
+    inbound.consume(up, WINDOW // 4 - 1)
     assert stream.max_stream_data_local == WINDOW
     inbound.consume(up, 1)
-    assert stream.max_stream_data_local == WINDOW + WINDOW // 2
+    assert stream.max_stream_data_local == WINDOW + WINDOW // 4
     inbound.consume(up, 10 * WINDOW)  # more than was read: only unread bytes count
     assert stream.max_stream_data_local == 2 * WINDOW
     assert outstanding(inbound) <= CONNECTION_WINDOW
