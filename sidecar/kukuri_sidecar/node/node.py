@@ -68,6 +68,7 @@ class Node:
         self.providers = providers = add(ProviderRegistry())
         self.peers = peers = add(PeerPool(context, transport, state.book, providers))
         self.local = local = add(LocalEndpoint(context, endpoint, dht, self.home))
+        transport.relays.may_reach = peers.may_reach_relay
         peers.on_punching.connect(add(AddressDiscovery(context, endpoint, self.home, local)).refresh)
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))

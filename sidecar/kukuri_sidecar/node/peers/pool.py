@@ -132,9 +132,6 @@ class PeerPool(Service):
         self._upgrades.endpoint = self._dials.endpoint = transport.endpoint
         self.admission.registry = providers
         transport.endpoint.on_announced = self._punches.announced
-        transport.relays.may_reach = lambda url, ip: may_reach_relay(
-            url, ip, book, self._punches.own_addresses(), self._config.relay.urls
-        )
         self.on_punching = self._punches.on_punching
         transport.accept = self.accepted
         transport.connection_moved.connect(self.moved)
@@ -317,6 +314,10 @@ class PeerPool(Service):
         if peer and peer.connections and origin in ("ticket", "bootstrap"):
             self._doubt(peer, hint.hosts)
         return bool(fresh or fresh_relays)
+
+    def may_reach_relay(self, url: str, ip: str) -> bool:
+        """Return whether to connect to a relay at the IP address that its name has resolved to."""
+        return may_reach_relay(url, ip, self.book, self._punches.own_addresses(), self._config.relay.urls)
 
     def is_in_doubt(self, endpoint_id: EndpointId) -> bool:
         """Return whether the connection has been silent since the host named other addresses of the peer."""
