@@ -121,6 +121,11 @@ class PortMapping(Service):
 
     async def _listen(self, gateway: str, own: str) -> None:
         """Listen for the router's restart announcements, so that a lost port mapping is restored promptly."""
+        while True:
+            await self._listen_once(gateway, own)
+            await anyio.sleep(REST_S)
+
+    async def _listen_once(self, gateway: str, own: str) -> None:
         from kukuri_sidecar.wire.pcp import MAX_BYTES
 
         group, port = ANNOUNCEMENTS
