@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar import common_types
 from kukuri_sidecar.figures import Component, Components
+from kukuri_sidecar.net.obstacles import Obstacle
 from kukuri_sidecar.node.config.fields import Config, RelayConfig
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.node.diagnostics.checks import (
@@ -121,7 +122,13 @@ CASES: list[tuple[Found, list[str]]] = [
     (found(), []),
     (Found(NOW), []),  # no probe succeeded, so no conclusion is possible
     (found({"interfaces": 0}, dht_hosts=hosts(), alive=None), ["offline"]),
-    (found(dht_hosts=hosts(Reach.NO_ROUTE), alive=None), ["offline"]),
+    (found(dht_hosts=hosts(Reach.NO_ROUTE), alive=None, relays=(Relay(SILENT),)), ["offline"]),
+    (found(dht_hosts=hosts(Reach.NO_ROUTE), alive=None), ["udp_blocked"]),  # a proxy is the only way out
+    (found(dht_hosts=DEAD, alive=None, peers=()), ["udp_blocked", "use_invitation"]),
+    (found({"config": ONLY}, dht_hosts=None, peers=()), ["use_invitation"]),
+    *((found(carriers=(Carrier(SILENT, obstacle=one),)), [one.name.lower()]) for one in Obstacle),
+    (found(relays=(Relay(SILENT, obstacle=Obstacle.PROXY_LOGIN),)), ["proxy_login"]),
+    (found({"unusable_proxies": ("ALL_PROXY",)}), ["proxy_unusable"]),
     (found(dht_hosts=hosts(Reach.FORBIDDEN, Reach.FORBIDDEN), alive=None), ["udp_blocked_locally"]),
     (found(dht_hosts=hosts(), alive=Reach.FORBIDDEN), ["udp_blocked_locally"]),
     (found(dht_hosts=hosts(SILENT, SILENT), alive=None), ["udp_blocked"]),

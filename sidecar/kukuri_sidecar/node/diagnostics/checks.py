@@ -88,15 +88,15 @@ def udp_egress(found: Found) -> CheckVerdict:
     if found.alive is Reach.ANSWERED:
         return CheckVerdict("ok", "connected peers answer")
     if asked and all(reach is Reach.NO_ROUTE for reach in asked):
-        if _has_relay(now):
-            return CheckVerdict("fail", "there is no route but to a relay or proxy", "udp_blocked")
+        if any(relay.reach in HEARD for relay in found.relays or ()):
+            return CheckVerdict("fail", "there is a route only to a server or proxy", "udp_blocked")
         return CheckVerdict("fail", "there is no route to anybody", "offline")
     silent = asked.count(Reach.SILENT)
     if silent >= MIN_SILENT_HOSTS or (silent and found.alive is Reach.SILENT):
         evidence = f"nothing came back from {_count(silent, 'address', 'es')}"
         others = [relay.reach for relay in found.relays or ()]
         others += [found.resolver.reach] if found.resolver else []
-        is_all = bool(others) and not any(reach in HEARD for reach in others) and not _has_relay(now)
+        is_all = bool(others) and not any(reach in HEARD for reach in others)
         return CheckVerdict("fail", evidence, "no_internet" if is_all else "udp_blocked")
     return _skipped("nobody was asked who is sure to answer")
 
