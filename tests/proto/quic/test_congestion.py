@@ -88,10 +88,8 @@ def _fill(client: Host, dialled, up: int) -> None:
 def test_messages_arrive_in_time_over_a_lossy_path(
     loss: float, rate: int, limit_s: float, seed: int, is_acked_late: bool
 ) -> None:
-    seconds = 5 if rate == 100 else 2
-    times = delivery_times(
-        NAME, loss=loss, rate=rate, seconds=seconds, seed=seed, is_acked_late=is_acked_late
-    )
+    # A loss in the last round trip waits for a timer; in 5 s those messages are at most the last 1 %.
+    times = delivery_times(NAME, loss=loss, rate=rate, seconds=5, seed=seed, is_acked_late=is_acked_late)
     assert times[int(0.99 * len(times))] <= limit_s
 
 
