@@ -56,7 +56,7 @@ def _default_gateway() -> str | None:
 
 def parse_routes(table: str) -> str | None:
     """Return the gateway of the default route with the lowest metric in ``/proc/net/route``."""
-    return next((gateway for _, gateway, _ in _default_routes(table) if gateway != "0.0.0.0"), None)  # noqa: S104
+    return next((gateway for _, gateway, _ in _default_routes(table) if gateway != "0.0.0.0"), None)  # noqa: S104 - not a bind
 
 
 def _default_routes(table: str) -> list[tuple[int, str, str]]:

@@ -158,7 +158,7 @@ def needs_tls(url: str, proxy_url: str | None) -> bool:
 @cache
 def load_client(with_tls: bool) -> ssl.SSLContext | None:
     """Import httpcore, and return a TLS context if one is wanted. Blocks, so call it in a thread."""
-    import kukuri_sidecar.net.http_backend  # noqa: F401
+    import kukuri_sidecar.net.http_backend  # noqa: F401 - imported here to keep it off the event loop
 
     if not with_tls:
         return None

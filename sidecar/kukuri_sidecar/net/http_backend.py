@@ -31,11 +31,11 @@ BROKEN = (httpcore.NetworkError, httpcore.TimeoutException, httpcore.ProtocolErr
 class _Stream(AnyIOStream):
     """Reports every TLS failure as an error of httpcore, which itself lets ssl.SSLError through."""
 
-    async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:  # noqa: ASYNC109
+    async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:  # noqa: ASYNC109 - inherited
         with _translated():
             return await super().read(max_bytes, timeout)
 
-    async def write(self, buffer: bytes, timeout: float | None = None) -> None:  # noqa: ASYNC109
+    async def write(self, buffer: bytes, timeout: float | None = None) -> None:  # noqa: ASYNC109 - inherited
         with _translated():
             await super().write(buffer, timeout)
 
