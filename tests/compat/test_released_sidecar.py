@@ -69,8 +69,9 @@ async def test_each_reads_the_record_and_the_ticket_of_the_other() -> None:
         released.node(config=server.config(pkarr=True)) as old,
         node(config=server.config(pkarr=True)) as ours,
     ):
+        for host in (old, ours):
+            await host.wait("discovery.published", sink="pkarr", ok=True)
         for seeker, other in ((ours, old), (old, ours)):
-            await other.wait("discovery.published", sink="pkarr", ok=True)
             found = await seeker.call("discovery.resolve", endpoint_id=other.endpoint_id, sources=["pkarr"])
             assert [row["address"] for row in found["addresses"]] == other.info["bound"]
             ticket = (await other.call("node.ticket"))["ticket"]
