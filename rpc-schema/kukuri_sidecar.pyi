@@ -3,7 +3,7 @@ from typing import Any, Literal, Protocol, TypeAlias, overload
 
 from typing_extensions import Required, TypedDict, Unpack
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "limit_reached", "rate_limited"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -36,6 +36,117 @@ class BandwidthFigures(TypedDict, total=False):
     """Messages that had to wait before they were sent to a neighbour."""
     shed: Required[int]
     """Messages of others that were not passed on to a neighbour in full, only announced to it."""
+
+class BlobAddParams(TypedDict, total=False):
+    """Params of `blob.add`. Give either `path` or `data_b64`."""
+    path: str | None
+    """Absolute path of a file. It is not copied: it is served while it stays unchanged."""
+    data_b64: str | None
+    """Up to 750 KiB in standard base64, which the node stores."""
+    topic_id: str | None
+    """A joined topic. If it is private, only its members can fetch the blob."""
+
+class BlobAddResult(TypedDict, total=False):
+    """Result of `blob.add`."""
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    size: Required[int]
+    """Size of the blob in bytes."""
+    ticket: Required[str]
+    """An iroh blob ticket: the hash, and this node with its addresses."""
+
+class BlobGetParams(TypedDict, total=False):
+    """Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`."""
+    ticket: str | None
+    """An iroh blob ticket (`blob…`). Pasted text is cleaned."""
+    hash: str | None
+    """The blob, if there is no ticket."""
+    peers: list[str]
+    """Further peers that may have it."""
+    topic_id: str | None
+    """A joined topic whose members are asked too. The blob of a private topic needs this, and is then served only to that topic."""
+    path: str | None
+    """Absolute path of the file to write, in a folder that exists. null: the node's store."""
+    overwrite: bool
+    """Replace a file at `path`."""
+    max_bytes: int
+    """Refuse a larger blob before it is downloaded."""
+    timeout_ms: int
+    """Give up after this many milliseconds without progress."""
+
+class BlobGetResult(TypedDict, total=False):
+    """Result of `blob.get`."""
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    size: Required[int]
+    """Size of the blob in bytes."""
+    path: Required[str]
+    """The verified file. One in the node's store must not be changed."""
+    data_b64: Required[str | None]
+    """The content, if no `path` was given and it has at most 750 KiB."""
+    received_bytes: Required[int]
+    """How much of the blob this call has downloaded."""
+
+class BlobInfo(TypedDict, total=False):
+    """A blob that this node has added, has fetched or has begun to fetch."""
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    size: Required[int]
+    """Size of the blob in bytes."""
+    state: Required[Literal["changed", "complete", "partial"]]
+    """`complete`: it is served. `changed`: its file was changed, moved or deleted. `partial`: its download is under way or was interrupted."""
+    path: Required[str | None]
+    """The application's file; null if the node stores the data."""
+    public: Required[bool]
+    """true: whoever knows the hash can fetch it."""
+    topic_ids: Required[list[str]]
+    """The private topics whose members can fetch it."""
+    ticket: Required[str]
+    """An iroh blob ticket: the hash, and this node with its addresses."""
+
+class BlobListParams(TypedDict, total=False):
+    """Params of `blob.list`."""
+    limit: int
+    """Maximum number of entries per page."""
+    cursor: str | None
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+
+class BlobListResult(TypedDict, total=False):
+    """Result of `blob.list`."""
+    blobs: Required[list[BlobInfo]]
+    """One page, ordered by hash."""
+    cursor: Required[str | None]
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+
+class BlobProgressEvent(EventHeader, total=False):
+    """A file is being hashed, downloaded or uploaded. Each transfer reports up to five times a second."""
+    type: Required[Literal["blob.progress"]]
+    task: Required[Literal["add", "get", "serve"]]
+    """`add`, `get`: a call of that method. `serve`: a peer is fetching the blob."""
+    request_id: Required[str | int | None]
+    """`id` of the call; null for `serve`."""
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    bytes: Required[int]
+    """How much is through, with what an earlier attempt has left. A download is verified after its last byte, and goes back if a part was false."""
+    size: Required[int]
+    """Size of the blob in bytes."""
+    bytes_per_s: Required[int]
+    """The rate since the last event."""
+    endpoint_id: Required[str | None]
+    """The other side; null for `add`."""
+    path: Required[Literal["direct", "relay"] | None]
+    """Whether a relay carries the transfer; null for `add`."""
+
+class BlobRemoveParams(TypedDict, total=False):
+    """Params of `blob.remove`."""
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 hex digits or in base32. Pasted text is cleaned."""
+
+class BlobRemoveResult(TypedDict, total=False):
+    """Result of `blob.remove`."""
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
 
 class BootstrapFigures(TypedDict, total=False):
     """Metrics for the configured `bootstrap_peers`."""
@@ -548,6 +659,8 @@ class LimitsConfig(TypedDict, total=False):
     """Inbound handshakes per second, from all peers together; twice as many in a burst. Under load, clients must first prove their address (QUIC Retry)."""
     connections_per_ip: int
     """Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network."""
+    blob_store_bytes: int
+    """Disk space for blobs that were added or fetched without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`."""
     dht_queries: int
     """Maximum number of DHT queries that wait for an answer at the same time."""
 
@@ -1481,7 +1594,7 @@ class TopicStateEvent(EventHeader, total=False):
     reason: Required[str | None]
     """Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed."""
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload
@@ -1629,6 +1742,26 @@ class Call(Protocol):
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
     ) -> TopicInviteResult:
         """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
+    @overload
+    def __call__(
+        self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
+    ) -> BlobAddResult:
+        """Offer a file to other peers, and return its hash and a ticket."""
+    @overload
+    def __call__(
+        self, method: Literal["blob.get"], /, *, timeout_s: float = ..., **params: Unpack[BlobGetParams]
+    ) -> BlobGetResult:
+        """Download a blob, verify it, and from then on serve it too."""
+    @overload
+    def __call__(
+        self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
+    ) -> BlobListResult:
+        """List the blobs that this node serves, and unfinished downloads."""
+    @overload
+    def __call__(
+        self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
+    ) -> BlobRemoveResult:
+        """Stop serving or fetching a blob, and delete what the node stores of it. The application's file stays."""
     @overload
     def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
@@ -1796,6 +1929,26 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
     ) -> TopicInviteResult:
         """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
+    ) -> BlobAddResult:
+        """Offer a file to other peers, and return its hash and a ticket."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.get"], /, *, timeout_s: float = ..., **params: Unpack[BlobGetParams]
+    ) -> BlobGetResult:
+        """Download a blob, verify it, and from then on serve it too."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
+    ) -> BlobListResult:
+        """List the blobs that this node serves, and unfinished downloads."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
+    ) -> BlobRemoveResult:
+        """Stop serving or fetching a blob, and delete what the node stores of it. The application's file stays."""
     @overload
     async def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]

@@ -17,6 +17,7 @@ PAGE_LIMIT = 64
 # characters such as white space and quotes.
 MAX_PEER_TEXT_CHARS = 16_384
 MAX_TIMEOUT_MS = 300_000  # the longest timeout that an RPC request may ask for
+MAX_BLOB_BYTES = 64 << 30
 
 EndpointIdHex = Annotated[
     str,
@@ -60,6 +61,15 @@ MessageIdHex = Annotated[
         min_length=64,
         max_length=64,
         description="A message id: 32 bytes, as 64 lower-case hex digits.",
+    ),
+]
+BlobHashHex = Annotated[
+    str,
+    Meta(
+        pattern="^[0-9a-f]{64}$",
+        min_length=64,
+        max_length=64,
+        description="The BLAKE3 hash of a blob, as 64 lower-case hex digits.",
     ),
 ]
 PeerText = Annotated[

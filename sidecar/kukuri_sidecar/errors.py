@@ -2,7 +2,7 @@
 
 A SidecarError is sent to the application. Its ``kind`` is a stable name for programs to match, such as
 "storage_error". Its message is for people and may change. Error codes are grouped by subject: process and
-profile (10xx), peers (11xx), network (12xx), topics (13xx) and limits (14xx).
+profile (10xx), peers (11xx), network (12xx), topics (13xx), limits (14xx) and files (15xx).
 
 A DecodeError means that external input is malformed. It is never sent to the application.
 
@@ -336,3 +336,54 @@ class RateLimited(SidecarError):
     """Too many calls in a short time. Try again after `retry_after_ms` milliseconds."""
 
     kind, code, retryable = "rate_limited", 1401, True
+
+
+# --- Error codes 15xx: files ---------------------------------------------------------------------------
+
+
+class UnknownBlob(SidecarError):
+    """No peer that was asked has the blob, or may give it to this node. Ask later, or name other peers."""
+
+    kind, code, retryable = "unknown_blob", 1500, True
+
+
+class BlobTooLarge(SidecarError):
+    """The blob has `size` bytes, but only `limit` are allowed."""
+
+    kind, code = "blob_too_large", 1501
+
+
+class BlobCorrupt(SidecarError):
+    """A provider has sent false data, and no other has the blob. Nothing was written to `path`."""
+
+    kind, code = "blob_corrupt", 1502
+
+
+class SourceChanged(SidecarError):
+    """The file has changed since it was added, or while it was read. Its owner must add it again."""
+
+    kind, code = "source_changed", 1503
+
+
+class TransferStalled(SidecarError):
+    """The download has made no progress within `timeout_ms`. The same call resumes it."""
+
+    kind, code, retryable = "transfer_stalled", 1504, True
+
+
+class DiskFull(SidecarError):
+    """The disk is full. Free some space; the same call then resumes a download."""
+
+    kind, code, retryable = "disk_full", 1505, True
+
+
+class FileError(SidecarError):
+    """A file cannot be used; `operation` says what failed and `reason` why. Check path and permissions."""
+
+    kind, code = "file_error", 1506
+
+
+class FileExists(SidecarError):
+    """There is a file at `path` already. Choose another path, or pass `overwrite`."""
+
+    kind, code = "file_exists", 1507

@@ -9,6 +9,7 @@ from msgspec import Meta, Struct
 
 from kukuri_sidecar.common_types import (
     Address,
+    BlobHashHex,
     CheckId,
     CheckStatus,
     EndpointIdHex,
@@ -521,6 +522,31 @@ class TopicPublishedEvent(Event, tag="topic.published"):
     ] = None
 
 
+BlobTask = Literal["add", "get", "serve"]
+
+
+class BlobProgressEvent(Event, tag="blob.progress"):
+    """A file is being hashed, downloaded or uploaded. Each transfer reports up to five times a second."""
+
+    task: Annotated[
+        BlobTask,
+        Meta(description="`add`, `get`: a call of that method. `serve`: a peer is fetching the blob."),
+    ]
+    request_id: Annotated[str | int | None, Meta(description="`id` of the call; null for `serve`.")]
+    hash: BlobHashHex
+    bytes: Annotated[
+        int,
+        Meta(
+            description="How much is through, with what an earlier attempt has left. A download is verified "
+            "after its last byte, and goes back if a part was false."
+        ),
+    ]
+    size: Annotated[int, Meta(description="Size of the blob in bytes.")]
+    bytes_per_s: Annotated[int, Meta(description="The rate since the last event.")]
+    endpoint_id: Annotated[EndpointIdHex | None, Meta(description="The other side; null for `add`.")]
+    path: Annotated[Path | None, Meta(description="Whether a relay carries the transfer; null for `add`.")]
+
+
 class LogEvent(Event, tag="log"):
     """A new log line. Sent only to subscriptions that name the type `log`."""
 
@@ -565,6 +591,7 @@ EVENTS: tuple[type[Event], ...] = (
     TopicRestoredEvent,
     TopicInvalidEvent,
     TopicPublishedEvent,
+    BlobProgressEvent,
     LogEvent,
     LaggedEvent,
 )

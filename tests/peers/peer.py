@@ -85,13 +85,15 @@ async def rust_peer(
     relay_certificate: str | None = None,
     quiet: bool = False,
     signed: bool = False,
+    blobs: Path | None = None,
     rust_log: str = "warn",
     prefix: Sequence[str] = (),
 ) -> AsyncIterator["RustPeer"]:
     """Start a peer, with `prefix` before its command, and wait until its socket is bound.
 
     `relay_certificate` is the certificate of a relay that also reports public addresses. A `quiet` peer
-    reports no messages. A `signed` peer signs and verifies them as a sidecar does.
+    reports no messages. A `signed` peer signs and verifies them as a sidecar does. With a folder for
+    `blobs` it runs iroh-blobs too.
 
     It publishes its addresses at the pkarr relay `publish` and looks peers up at `pkarr` and `dns`
     (`ip:port/origin`); without any of them it knows only the addresses it is given. It is reachable at
@@ -112,6 +114,7 @@ async def rust_peer(
         ("--dns", dns),
         ("--relay", relay),
         ("--relay-certificate", relay_certificate),
+        ("--blobs", blobs and str(blobs)),
     ):
         if value is not None:
             command += [name, value]

@@ -180,7 +180,9 @@ class Sidecar:
         method = self._asked.pop(request_id, None)
         if "error" in answer:
             error = RpcError(answer["error"])
-            if "internal_error" in str(error):  # only the log has the cause, and it comes through another pipe
+            if "internal_error" in str(
+                error
+            ):  # only the log has the cause, and it comes through another pipe
                 await anyio.sleep(0.2)
                 error.add_note("\n".join(self.log[-12:]))
             assert method is None or error.kind in declared_errors(method), f"{method} may not answer {error}"

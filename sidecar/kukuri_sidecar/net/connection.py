@@ -142,6 +142,15 @@ class Connection:
         """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
         return self._core.open_uni()
 
+    def open_bi(self) -> int:
+        """Open a bidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
+        return self._core.open_bi()
+
+    def widen(self, stream_id: int, extra_bytes: int) -> None:
+        """Make the stream's flow control window ``extra_bytes`` larger than usual. The caller bounds the sum."""
+        self._core.widen(stream_id, extra_bytes)
+        self._endpoint.wake()
+
     def send(self, stream_id: int, data: bytes, *, end: bool = False) -> None:
         """Queue data, which is sent at the end of this event loop iteration.
 

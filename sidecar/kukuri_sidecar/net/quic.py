@@ -177,6 +177,11 @@ class QuicEndpoint:
         return iter(list(self._connections.values()))
 
     @property
+    def alpns(self) -> list[str]:
+        """The protocols that we accept."""
+        return self._core.alpns
+
+    @property
     def counters(self) -> QuicCounters:
         """Counters of the QUIC protocol."""
         return self._core.counters
@@ -216,6 +221,10 @@ class QuicEndpoint:
     def accept_alpn(self, alpn: str) -> None:
         """Accept inbound connections with this protocol too."""
         self._core.accept_alpn(alpn)
+
+    def refund_handshake(self, address: SocketAddr) -> None:
+        """Give the network of ``address`` one handshake back."""
+        self._core.refund_handshake(address, anyio.current_time())
 
     def bind(self, v4: SocketAddr | None, v6: SocketAddr | None, *, anew: bool = False) -> UdpSockets:
         """Bind sockets to new local addresses, without using them yet. Raises OSError on failure.

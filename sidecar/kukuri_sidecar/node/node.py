@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.dht.dht_service import DhtService
 from kukuri_sidecar.node.direct.direct import DirectMessages
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
@@ -83,6 +84,7 @@ class Node:
         self.history = add(History(context, peers, topics, state.profile, state.topics))
         add(topics)
         self.direct = add(DirectMessages(context, peers))
+        self.blobs = add(Blobs(context, peers, topics, state.profile))
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))
         add(Restorer(context, state, peers, topics))

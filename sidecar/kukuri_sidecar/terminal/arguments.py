@@ -7,7 +7,7 @@ from typing import NoReturn
 
 from kukuri_sidecar.serve import add_modes
 
-COMMANDS = ("doctor", "watch", "chat", "resolve", "completion")
+COMMANDS = ("doctor", "watch", "chat", "send", "receive", "resolve", "completion")
 
 OVERVIEW = """\
 Without a command it serves one host by JSON-RPC 2.0 on stdin and stdout; logs go to stderr.
@@ -20,6 +20,8 @@ examples:
   kukuri-sidecar chat holiday --history      also read what was said before you came
   kukuri-sidecar chat family --private       make a private topic, print its invitation
   echo hello | kukuri-sidecar chat holiday   send one line, wait until it has arrived
+  kukuri-sidecar send rose.jpg               print a ticket, and serve the file
+  kukuri-sidecar receive TICKET rose.jpg     fetch and verify it
   kukuri-sidecar watch --topic holiday       peers, topics and rates, live
   kukuri-sidecar resolve ID --json           where is an endpoint?
   source <(kukuri-sidecar completion bash)   complete commands with Tab
@@ -76,6 +78,17 @@ def make_parser() -> argparse.ArgumentParser:
         command.add_argument(
             "--exact", action="store_true", help="use the topic name as typed; default: trimmed and in NFC"
         )
+
+    send = _add(commands, "send", "serve a file, and print the ticket that fetches it")
+    send.add_argument("file", metavar="FILE")
+    send.add_argument("--once", action="store_true", help="end when one peer has the file")
+
+    receive = _add(commands, "receive", "fetch the file of a ticket; run it again to resume")
+    receive.add_argument("ticket", metavar="TICKET")
+    receive.add_argument(
+        "path", metavar="PATH", nargs="?", default=".", help="in a folder, the file is named by its hash"
+    )
+    receive.add_argument("--overwrite", action="store_true", help="replace a file at PATH")
 
     resolve = _add(commands, "resolve", "find the addresses of an endpoint")
     resolve.add_argument("id", metavar="ID", help="an endpoint id, ID@HOST:PORT or a ticket")

@@ -89,7 +89,7 @@ class Host:
         try:
             self._process.stdin.write(json.dumps(request).encode() + b"\n")
             self._process.stdin.flush()
-            answer = None if self._is_closed else answers.get(timeout=REQUEST_TIMEOUT_S)
+            answer = None if self._is_closed else _await(answers, is_endless=method.startswith("blob."))
         except (OSError, ValueError, Empty):
             answer = None
         finally:
@@ -128,3 +128,11 @@ class Host:
     def _answer_all(self, answer: Json | None) -> None:
         for waiting in list(self._answers.values()):
             waiting.put(answer)
+
+
+def _await(answers: SimpleQueue[Json | None], *, is_endless: bool) -> Json | None:
+    """Return the answer. Raises Empty after the time limit, unless the call takes as long as its file."""
+    while is_endless:
+        with suppress(Empty):  # On Windows, Ctrl-C does not interrupt a wait.
+            return answers.get(timeout=0.2)
+    return answers.get(timeout=REQUEST_TIMEOUT_S)

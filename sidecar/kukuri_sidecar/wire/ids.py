@@ -62,6 +62,13 @@ class MessageId(_Id):
     _codec = "message_id"
 
 
+class BlobHash(_Id):
+    """BLAKE3-256 of a blob's content."""
+
+    __slots__ = ()
+    _codec = "blob_hash"
+
+
 class DhtNodeId(_Id):
     """The 160-bit id of a Mainline DHT node (BEP 5, BEP 42)."""
 

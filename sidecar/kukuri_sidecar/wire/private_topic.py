@@ -71,6 +71,10 @@ class TopicKeys:
         """Return whether a frame is a valid ``proof``, whether it asks or answers."""
         return hmac.compare_digest(body, self.proof(binding, prover, is_answer=is_answer(body)))
 
+    def blob_proof(self, blob_hash: bytes, binding: bytes, prover: EndpointId) -> bytes | None:
+        """Return what shows that ``prover`` may have a blob on this connection; a keeper has no proof."""
+        return None if self.is_keeper else _derive(self.secret, b"blob" + blob_hash + prover + binding)
+
     def __repr__(self) -> str:
         return f"TopicKeys(of {self.topic_id.short()})"
 

@@ -203,6 +203,15 @@ class LimitsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             "public /24 (IPv4) or /48 (IPv6) network.",
         ),
     ] = 8
+    blob_store_bytes: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=1 << 40,
+            description="Disk space for blobs that were added or fetched without a `path`, and for the hashes "
+            "of all blobs (0.4 % of their size). Above that: error `limit_reached`.",
+        ),
+    ] = 1 << 30
     dht_queries: Annotated[
         int,
         Meta(

@@ -16,6 +16,8 @@ class Bandwidth:
         """``carried`` returns the node's total (bytes sent, bytes received), including non-gossip traffic."""
         self.is_adaptive = config.adaptive
         self.is_up_capped = False  # True if an upload cap is set; without a cap ``up_wait_s`` returns 0.
+        self.up_bytes_per_s = 0
+        self.is_down_capped = False
         self.counters = HeldCounters()
         self._carried = carried
         self._caps = (0, 0)
@@ -33,7 +35,8 @@ class Bandwidth:
                 Allowance(cap, total) if cap else None
                 for cap, total in zip(caps, self._carried(), strict=True)
             )
-            self.is_up_capped = self._up is not None
+            self.is_up_capped, self.is_down_capped = self._up is not None, self._down is not None
+            self.up_bytes_per_s = config.up_bytes_per_s
 
     def up_wait_s(self, now: float) -> float:
         """Return the seconds until the next payload may be sent, 0.0 if it may be sent now."""

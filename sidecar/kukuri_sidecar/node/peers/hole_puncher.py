@@ -63,7 +63,7 @@ class HolePuncher:
         """Look for a direct path to a peer that we dialled through a relay."""
         if self.is_on and connection.path == "relay":
             self._request_observed_address()
-            punching = self._punchings.setdefault(connection, Punching())
+            punching = self._punching(connection)
             now = anyio.current_time()
             if not connection.is_iroh:
                 self._take(connection, punching.begin(now))
@@ -110,7 +110,7 @@ class HolePuncher:
             self._handle_observed_address(connection, message)
             return
         now = anyio.current_time()
-        punching = self._punchings.setdefault(connection, Punching())
+        punching = self._punching(connection)
         if message.is_answer:
             self._take(
                 connection, punching.answered(message.number, self._allowed(message.addresses, now), now)
@@ -123,6 +123,13 @@ class HolePuncher:
                 )
             else:
                 self.begin(connection)
+
+    def _punching(self, connection: Connection) -> Punching:
+        if connection not in self._punchings:
+            # The pool is not told when a connection of another protocol closes.
+            for closed in [one for one in (*self._punchings, *self._queried) if one.is_closed]:
+                self.end(closed)
+        return self._punchings.setdefault(connection, Punching())
 
     def _restart(self) -> None:
         for connection in list(self._punchings):

@@ -84,6 +84,11 @@ class Links:
         """The total of queued and unacknowledged bytes over all peers."""
         return sum(link.backlog_bytes for link in map(self.get, self.peers) if link)
 
+    @property
+    def wait_for_bandwidth(self) -> bool:
+        """Whether messages wait for the upload cap."""
+        return bool(self._turns)
+
     async def wait_acknowledged(self) -> None:
         """Wait until all connected peers have acknowledged all our data. There is no timeout."""
         while self.backlog_bytes:

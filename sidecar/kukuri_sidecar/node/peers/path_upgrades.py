@@ -108,16 +108,21 @@ class PathUpgrades:
             peer.looks = 1 if at_once else peer.looks + 1
             peer.look_at = now + backoff(peer.looks, self._rng, least_s=LOOK_S, most_s=LOOK_MOST_S)
         if connection.path == "relay":
-            connection.try_addresses(
-                SocketAddr(*host)
-                for host in self._book.hosts(endpoint_id)
-                if is_ip_literal(host)
-                and (self._book.is_vouched_for(endpoint_id, host) or self._rate_limit.may(host.host, now))
-            )
-            self._punches.begin(connection)
+            self.leave_relay(connection)
         else:
             relays = (self.endpoint.relay_address(endpoint_id, url) for url in self._book.relays(endpoint_id))
             connection.try_addresses(address for address in relays if address)
+
+    def leave_relay(self, connection: Connection) -> None:
+        """Try the direct addresses of a peer that we have dialled through a relay, and punch holes."""
+        endpoint_id, now = connection.peer, anyio.current_time()
+        connection.try_addresses(
+            SocketAddr(*host)
+            for host in self._book.hosts(endpoint_id)
+            if is_ip_literal(host)
+            and (self._book.is_vouched_for(endpoint_id, host) or self._rate_limit.may(host.host, now))
+        )
+        self._punches.begin(connection)
 
     def _replace(self, endpoint_id: EndpointId, peer: PeerRecord, connection: Connection, now: float) -> None:
         """Dial a peer directly if it reached us through a relay and does not take part in hole punching.

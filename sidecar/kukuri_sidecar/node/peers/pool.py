@@ -41,6 +41,7 @@ from kukuri_sidecar.node.peers.protocols import AlpnHandler
 from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecords, drop_forgotten, record_of
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
+from kukuri_sidecar.node.peers.side_dials import SideDials
 from kukuri_sidecar.node.peers.third_party_addresses import may_reach_relay, worth_learning
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service, Signal
@@ -84,7 +85,7 @@ class PeerPool(Service):
         self.on_opinion: Signal[[]] = Signal()
         self.on_sidecar: Signal[EndpointId] = Signal()  # Fires when a peer first advertises capabilities.
         self.links = Links(context, self._peers, transport.endpoint.carried, self._lost)
-        self._handlers: dict[str, AlpnHandler] = {}
+        self._handlers: dict[str, tuple[AlpnHandler, int]] = {}
         self._rate_limit = DialRateLimit()
         self._eviction = EvictionPolicy(
             config=config,
@@ -119,6 +120,15 @@ class PeerPool(Service):
             announce=self._announce,
             unreachable=self._unreachable,
         )
+        self._side_dials = SideDials(
+            config=config,
+            endpoint=transport.endpoint,
+            records=self._peers,
+            book=book,
+            rate_limit=self._rate_limit,
+            searches=self._searches,
+            make_room=self._eviction.make,
+        )
         self.leases = Leases(
             records=self._peers,
             links=self.links,
@@ -137,10 +147,35 @@ class PeerPool(Service):
         transport.connection_moved.connect(self.moved)
         transport.note_received.connect(self.noted)
 
-    def serve(self, alpn: str, handler: AlpnHandler) -> None:
+    def serve(self, alpn: str, handler: AlpnHandler, per_peer: int = 1 + MAX_SPARE_CONNECTIONS) -> None:
         """Accept connections with this ALPN, and give those of admitted peers to ``handler``."""
-        self._handlers[alpn] = handler
+        self._handlers[alpn] = handler, per_peer
         self._endpoint.accept_alpn(alpn)
+
+    async def open(self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler) -> Connection:
+        """Return our outbound connection with this ALPN, dialling if there is none. Hold a lease to keep it.
+
+        ``handler`` gets a new connection. Raises the errors of ``dial``.
+        """
+
+        def established(connection: Connection) -> ConnectionUser:
+            self.leases.watch(endpoint_id, alpn)
+            if connection.path == "relay" and self._config.relay.mode == "fallback":
+                self._upgrades.leave_relay(connection)
+            return handler(connection)
+
+        self._require_dialable(endpoint_id)
+        try:
+            connection = await self._side_dials.open(endpoint_id, alpn, established)
+        except SidecarError as exc:
+            raise self._dials.explain(exc) from None
+        self._require_dialable(endpoint_id)  # The host may have blocked the peer meanwhile.
+        return connection
+
+    def refund_handshake(self, connection: Connection) -> None:
+        """Do not count an inbound connection against its network's rate of handshakes."""
+        if connection.address:
+            self._endpoint.refund_handshake(connection.address)
 
     def rank_by(self, topics_of: Callable[[EndpointId], tuple[TopicId, ...]]) -> None:
         """Set the function that returns the topics in which a peer is our neighbour."""
@@ -174,6 +209,7 @@ class PeerPool(Service):
         self._config = config
         for part in (
             self._dials,
+            self._side_dials,
             self._searches,
             self._punches,
             self._upgrades,
@@ -305,7 +341,7 @@ class PeerPool(Service):
         peer = self._peers.get(hint.endpoint_id)
         if (fresh or fresh_relays) and peer:
             peer.retry_at = -inf
-            if dial := peer.dial:
+            for dial in filter(None, (peer.dial, *peer.side_dials.values())):
                 for host in fresh if self._config.relay.mode != "only" else ():
                     dial.add(host, is_trusted=self.book.is_vouched_for(hint.endpoint_id, host))
                 dial.add_relays(fresh_relays)
@@ -544,11 +580,12 @@ class PeerPool(Service):
         peer, alpn = connection.peer, connection.alpn
         same = [one for one in self._endpoint.connections if one.peer == peer and one.alpn == alpn]
         others = [one for one in same if one is not connection and not one.is_closed]
-        if len(others) > MAX_SPARE_CONNECTIONS or self.reputation.refuses(peer):
+        handler, per_peer = self._handlers[alpn]
+        if len(others) >= per_peer or self.reputation.refuses(peer):
             connection.close(0, "not wanted")
             return NOBODY
         self.leases.watch(peer, alpn)
-        return self._handlers[alpn](connection)
+        return handler(connection)
 
     def _established(self, connection: Connection, origin: str | None) -> ConnectionUser:
         endpoint_id = connection.peer
@@ -611,17 +648,19 @@ class PeerPool(Service):
     def moved(self, connection: Connection) -> None:
         """Record that a connection has migrated to another path."""
         peer = self._peers.get(connection.peer)
+        if connection.address:
+            self._punches.end(connection)
         if peer is None or connection not in peer.connections:
             return
         if address := connection.address:
             self.book.prove(connection.peer, address, self._wall_ms())
-            self._punches.end(connection)
         self._report_path(connection.peer, peer)
 
     def noted(self, connection: Connection, data: bytes) -> None:
         """Pass a received QUIC datagram to its two possible handlers: hole punching and clock queries."""
         self._punches.noted(connection, data)
-        self.hellos.noted(connection, data)
+        if connection.alpn == GOSSIP_ALPN:
+            self.hellos.noted(connection, data)
 
     def _report_path(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
         """Notify the application if the peer's path has switched between direct and relay."""

@@ -1,7 +1,8 @@
 """How a protocol plugs into the pool.
 
-A protocol with connections of its own calls ``PeerPool.serve`` with its ALPN. One that shares the gossip
-connection calls ``PeerPool.links.serve`` with its stream header. Either holds a lease while it needs a peer.
+A protocol with connections of its own calls ``PeerPool.serve`` and ``PeerPool.open`` with its ALPN. One that
+shares the gossip connection calls ``PeerPool.links.serve`` with its stream header. Either holds a lease while
+it needs a peer.
 """
 
 from __future__ import annotations

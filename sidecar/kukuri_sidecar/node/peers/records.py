@@ -34,6 +34,7 @@ class PeerRecord(Struct):
     doubted_at: float = -inf
     doubted_for: tuple[HostPort, ...] = ()
     dial: Dial | None = None  # This is None unless a dial is in progress.
+    side_dials: dict[str, Dial] = field(default_factory=dict)  # The running dials of other ALPNs.
     failures: int = 0
     retry_at: float = -inf  # The dial backoff ends at this monotonic time.
     last_error: SidecarError | None = None
@@ -117,7 +118,7 @@ def drop_forgotten(records: PeerRecords, endpoint_id: EndpointId, peer: PeerReco
 def _drop_idle(records: PeerRecords) -> None:
     wanted = None
     for endpoint_id, peer in records.items():
-        if peer.connections or peer.dial:
+        if peer.connections or peer.dial or peer.side_dials:
             continue
         if not (peer.is_for_host or peer.is_kept):
             del records[endpoint_id]

@@ -20,6 +20,9 @@ class SendTurns:
         self._timer_queue = timer_queue
         self._links: dict[Link, None] = {}
 
+    def __len__(self) -> int:
+        return len(self._links)
+
     def wait(self, link: Link) -> None:
         """Add ``link`` to the queue of links that wait for upload bandwidth."""
         if not self._links:

@@ -24,7 +24,6 @@ from kukuri_sidecar.node.states import Online
 from kukuri_sidecar.wire.addr import EndpointAddr, HostPort, SocketAddr
 from kukuri_sidecar.wire.capabilities import OURS, encode_capabilities
 from kukuri_sidecar.wire.endpoint_info import EndpointData
-from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.peer_data import encode_peer_data
 from kukuri_sidecar.wire.ticket import encode_ticket
 
@@ -92,7 +91,7 @@ class LocalEndpoint(Service):
             addresses=[Address(str(address), source) for address, source in self._addresses_with_sources()],
             relay_url=self._home.url,
             nat=nat(self._interfaces, self._dht.public_ports),
-            alpns=[GOSSIP_ALPN],
+            alpns=self._endpoint.alpns,
             version=__version__,
             api_version=API_VERSION,
         )

@@ -326,6 +326,13 @@ class Topics(Service):
         """Return whether the host keeps up with the topic's messages."""
         return self._around.has_room(topic_id.hex())
 
+    def known_members(self, topic_id: TopicId) -> Sequence[EndpointId]:
+        """Return the peers that are or may be in a topic, our neighbours first."""
+        topic = self._topics.get(topic_id)
+        if topic is None:
+            return ()
+        return [*topic.join.neighbors, *self.swarm.passive_view(topic_id), *reversed(topic.join.candidates)]
+
     def topics_of(self, endpoint_id: EndpointId) -> tuple[TopicId, ...]:
         """Return the topics in which the peer is our neighbour."""
         return tuple(t.topic_id for t in self._topics.values() if endpoint_id in t.join.neighbors)

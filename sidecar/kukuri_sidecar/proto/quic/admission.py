@@ -174,6 +174,10 @@ class HandshakeAdmission:
             return None
         return Admitted(original_cid, header.destination_cid, bool(header.token))
 
+    def refund(self, address: Address, now: float) -> None:
+        """Give the network of ``address`` one handshake back."""
+        self._prefix(address).charge(now, -1)
+
     def _prefix(self, address: Address) -> TokenBucket:
         prefix = prefix_of(address[0])
         bucket = self._prefixes.get(prefix)

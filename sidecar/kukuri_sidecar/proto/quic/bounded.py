@@ -6,7 +6,7 @@ never reads it, and buffers 512 KiB per epoch before the peer is authenticated. 
 - The peer may send one window beyond what the application has consumed, per stream and per connection.
 - All reassembly buffers together, including their gaps, fit into the connection window.
 - A stream buffers at most 256 out-of-order byte ranges. aioquic alone would allow 64 ranges plus one for each
-  buffered KiB.
+  buffered KiB, up to 1,024; that is the limit of a widened stream.
 - Each epoch accepts at most 64 KiB of CRYPTO data in total, and buffers at most 64 out-of-order byte ranges.
 
 We grant credit in steps of a quarter of a window. With halves, a fast sender waits for credit and loses a
@@ -101,6 +101,7 @@ class BoundedConnection(QuicConnection):
         # Key: the id of a fully received stream. Value: how many of its bytes the application has not read.
         self._ended: dict[int, int] = {}
         self._sizes: dict[int, int] = {}
+        self._extra: dict[int, int] = {}  # By how many bytes the windows of some streams are wider.
         self._freed: set[int] = set()  # Ids of the streams whose send buffer was freed after a reset.
         self._ack_delay = limits.ack_delay_s
         # A window of 0 stops aioquic from raising MAX_DATA by itself; only ``_credit`` raises it.
@@ -301,6 +302,7 @@ class BoundedConnection(QuicConnection):
             reading.unread += size
         if is_end:
             del self._readings[stream_id]
+            self._extra.pop(stream_id, None)
             self._keep_unread(stream_id, reading.unread)
         return not reading.is_dropped
 
@@ -311,6 +313,7 @@ class BoundedConnection(QuicConnection):
         the application then needs no reset event.
         """
         reading = self._readings.pop(stream_id, None) or _Reading()
+        self._extra.pop(stream_id, None)
         stream = self._streams.get(stream_id)
         total = reading.consumed + reading.unread
         if stream is not None:
@@ -343,9 +346,17 @@ class BoundedConnection(QuicConnection):
         reading.consumed += count
         self._credit(count)
         stream = self._streams.get(stream_id)
-        window = self._limits.stream_window_bytes
+        window = self._limits.stream_window_bytes + self._extra.get(stream_id, 0)
         if stream is not None and reading.consumed + window >= stream.max_stream_data_local + window // 4:
             stream.max_stream_data_local = reading.consumed + window
+
+    def widen(self, stream_id: int, extra_bytes: int) -> None:
+        """Add ``extra_bytes`` to the windows of a stream and the connection, until the stream ends."""
+        stream = self._streams.get(stream_id)
+        if stream is not None and not stream.receiver.is_finished:
+            self._extra[stream_id] = extra_bytes
+            self._readings.setdefault(stream_id, _Reading())
+            self.consume(stream_id, 0)
 
     def stop_receiving(self, stream_id: int, code: int) -> None:
         """Send STOP_SENDING, and discard the stream's unread data and any data that still arrives.
@@ -358,6 +369,7 @@ class BoundedConnection(QuicConnection):
         reading = self._readings.setdefault(stream_id, _Reading())
         if reading.is_dropped:
             return
+        self._extra.pop(stream_id, None)
         self._credit(reading.unread)
         reading.consumed += reading.unread
         reading.unread = 0
@@ -366,7 +378,7 @@ class BoundedConnection(QuicConnection):
 
     def _credit(self, count: int) -> None:
         self._consumed += count
-        window = self._limits.connection_window_bytes
+        window = self._limits.connection_window_bytes + sum(self._extra.values())
         target = self._consumed + window
         if target >= self._local_max_data.value + window // 4:
             self._local_max_data.value = target
@@ -382,11 +394,15 @@ class BoundedConnection(QuicConnection):
 
     def open_uni(self) -> int:
         """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
-        stream_id = self.get_next_available_stream_id(is_unidirectional=True)
-        if stream_id // 4 >= self._remote_max_streams_uni:
-            raise LimitReached(
-                "the peer allows no more streams", limit="quic.streams", max=self._remote_max_streams_uni
-            )
+        return self._open(self.get_next_available_stream_id(True), self._remote_max_streams_uni)
+
+    def open_bi(self) -> int:
+        """Open a bidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
+        return self._open(self.get_next_available_stream_id(False), self._remote_max_streams_bidi)
+
+    def _open(self, stream_id: int, most: int) -> int:
+        if stream_id // 4 >= most:
+            raise LimitReached("the peer allows no more streams", limit="quic.streams", max=most)
         self.send_stream_data(stream_id, b"")
         return stream_id
 
@@ -525,7 +541,7 @@ class BoundedConnection(QuicConnection):
         if frame_type & STREAM_END and context.epoch is Epoch.ONE_RTT:
             self._space.ack_at = context.time
         stream = self._streams.get(stream_id)
-        if stream is not None and len(stream.receiver._ranges) > MAX_RANGES:
+        if stream is not None and len(stream.receiver._ranges) > MAX_RANGES and stream_id not in self._extra:
             raise _broken(frame_type, "too many gaps", QuicErrorCode.INTERNAL_ERROR)
 
     # Derive the stateless reset tokens from a key, so they survive a restart; aioquic's are random.

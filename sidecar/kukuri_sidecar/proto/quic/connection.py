@@ -423,6 +423,16 @@ class ConnectionCore:
         """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
         return self._quic.open_uni()
 
+    def open_bi(self) -> int:
+        """Open a bidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
+        return self._quic.open_bi()
+
+    def widen(self, stream_id: int, extra_bytes: int) -> None:
+        """Make the stream's flow control window ``extra_bytes`` larger than usual."""
+        if not self.is_closed:
+            self._quic.widen(stream_id, extra_bytes)
+            self._touch()
+
     def send(self, stream_id: int, data: bytes, *, is_end: bool) -> None:
         """Queue data for the next ``transmit``.
 

@@ -156,6 +156,15 @@ class EndpointCore:
         self._alpns.append(alpn)
         self.configure(self._limits)
 
+    def refund_handshake(self, address: Address, now: float) -> None:
+        """Give the network of ``address`` one handshake back."""
+        self._admission.refund(address, now)
+
+    @property
+    def alpns(self) -> list[str]:
+        """The protocols that we accept."""
+        return list(self._alpns)
+
     def dial(
         self, peer: EndpointId | None, alpn: str, candidates: Sequence[Address], now: float, deadline: float
     ) -> ConnectionCore:

@@ -60,6 +60,10 @@ _LATE = (
     "topic.list",
     "topic.history",
     "topic.invite",
+    "blob.add",
+    "blob.get",
+    "blob.list",
+    "blob.remove",
     "health.get",
     "metrics.get",
     "diagnostics.run",
@@ -73,6 +77,7 @@ METHODS: dict[str, Handler] = {**_EARLY, **dict.fromkeys(_LATE, _NotLoaded())}
 def contract() -> dict[str, Method]:
     """Import and return all methods, in the order in which the API reference lists them."""
     from kukuri_sidecar.rpc.methods import (
+        blobs,
         configuration,
         direct,
         discovery,
@@ -109,6 +114,10 @@ def contract() -> dict[str, Method]:
         topic_list.topic_list,
         history.topic_history,
         invitations.topic_invite,
+        blobs.blob_add,
+        blobs.blob_get,
+        blobs.blob_list,
+        blobs.blob_remove,
         insight.health_get,
         insight.metrics_get,
         insight.diagnostics_run,

@@ -1,5 +1,7 @@
 //! Input lines: the commands, and the formats of a peer's address.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, bail};
 use iroh::{EndpointAddr, EndpointId};
 use iroh_gossip::TopicId;
@@ -67,6 +69,16 @@ pub enum Command {
         peer: String,
         #[serde(default = "ten_seconds")]
         timeout_ms: u64,
+    },
+    /// Serve a file; answers with `hash` and `ticket`.
+    BlobAdd {
+        path: PathBuf,
+    },
+    /// Fetch a blob, or some ranges of its chunks, into `path`.
+    BlobGet {
+        ticket: String,
+        path: PathBuf,
+        chunks: Option<Vec<(u64, u64)>>,
     },
     Stats {},
     /// Leave every topic and close the endpoint; the process stays for `stats` and `quit`.

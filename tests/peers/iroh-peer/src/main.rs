@@ -8,11 +8,13 @@
 //! UDP. `--relay-certificate HEX` is the relay's certificate for QUIC address discovery.
 //! `--quiet` counts messages without printing them, for tests with many nodes.
 //! `--signed` signs every message and verifies those of others, in the sidecar's envelope; a bad one is an `invalid` event.
+//! `--blobs DIR` runs iroh-blobs too, with its store in that folder.
 //! First line out: `{"event":"ready","endpoint_id","addresses","ticket","pid","max_message_size"}`.
 //! Commands: `commands::Command`, each with an optional `id` that its `ok` or `error` carries.
 //! Events: `ready ok error neighbor_up neighbor_down received invalid lagged left connection_up connection_down`, each with
 //! `ts_us` (Unix time). Ends at EOF on stdin or `quit`; `RUST_LOG` selects what is logged to stderr.
 
+mod blobs;
 mod commands;
 mod connections;
 mod envelope;
@@ -103,6 +105,7 @@ fn read_options(mut args: impl Iterator<Item = String>) -> Result<Options> {
         relay_certificate: None,
         quiet: false,
         signed: false,
+        blobs: None,
     };
     while let Some(name) = args.next() {
         let mut value = || args.next().with_context(|| format!("{name} needs a value"));
@@ -132,6 +135,7 @@ fn read_options(mut args: impl Iterator<Item = String>) -> Result<Options> {
             "--relay" => options.relay = Some(value()?),
             "--relay-only" => options.relay_only = true,
             "--signed" => options.signed = true,
+            "--blobs" => options.blobs = Some(value()?.into()),
             "--quiet" => options.quiet = true,
             "--relay-certificate" => {
                 options.relay_certificate = Some(HEXLOWER.decode(value()?.as_bytes())?);

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -18,6 +19,7 @@ use iroh::{
     protocol::Router,
     tls::CaTlsConfig,
 };
+use iroh_blobs::{BlobsProtocol, api::Store, store::fs::FsStore};
 use iroh_gossip::{Gossip, TopicId};
 use iroh_mainline_address_lookup::DhtAddressLookup;
 use iroh_mdns_address_lookup::MdnsAddressLookup;
@@ -29,6 +31,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use crate::{
+    blobs,
     commands::{Command, Request, parse_peer},
     connections::Connections,
     output::Output,
@@ -69,6 +72,8 @@ pub struct Options {
     pub quiet: bool,
     /// Sign and verify every message.
     pub signed: bool,
+    /// The folder of the blob store.
+    pub blobs: Option<PathBuf>,
 }
 
 pub struct Node {
@@ -80,6 +85,7 @@ pub struct Node {
     output: Output,
     is_quiet: bool,
     signing_key: Option<SecretKey>,
+    store: Option<Store>,
 }
 
 impl Node {
@@ -150,11 +156,16 @@ impl Node {
             gossip = gossip.max_message_size(size);
         }
         let gossip = gossip.spawn(endpoint.clone());
-        let router = Router::builder(endpoint)
-            .accept(iroh_gossip::ALPN, gossip.clone())
-            .spawn();
+        let mut router = Router::builder(endpoint).accept(iroh_gossip::ALPN, gossip.clone());
+        let mut store = None;
+        if let Some(folder) = options.blobs {
+            let opened = FsStore::load(folder).await?;
+            router = router.accept(iroh_blobs::ALPN, BlobsProtocol::new(&opened, None));
+            store = Some(opened.into());
+        }
         Ok(Self {
-            router,
+            router: router.spawn(),
+            store,
             gossip,
             lookup,
             connections,
@@ -165,11 +176,10 @@ impl Node {
         })
     }
 
-    /// The fields of `ready`: id and addresses.
-    pub fn ready(&self) -> Value {
+    fn addr(&self) -> EndpointAddr {
         let endpoint = self.router.endpoint();
-        let sockets = endpoint.bound_sockets();
-        let mut addr = sockets
+        let mut addr = endpoint
+            .bound_sockets()
             .iter()
             .fold(EndpointAddr::new(endpoint.id()), |addr, socket| {
                 addr.with_ip_addr(*socket)
@@ -177,6 +187,13 @@ impl Node {
         for url in endpoint.addr().relay_urls() {
             addr = addr.with_relay_url(url.clone());
         }
+        addr
+    }
+
+    /// The fields of `ready`: id and addresses.
+    pub fn ready(&self) -> Value {
+        let endpoint = self.router.endpoint();
+        let (sockets, addr) = (endpoint.bound_sockets(), self.addr());
         json!({
             "endpoint_id": endpoint.id().to_string(),
             "addresses": sockets.iter().map(SocketAddr::to_string).collect::<Vec<_>>(),
@@ -298,6 +315,27 @@ impl Node {
                     parse_peer(&peer)?,
                     Duration::from_millis(timeout_ms),
                 );
+                Ok(None)
+            }
+            Command::BlobAdd { path } => {
+                let store = self.store.clone().context("start with --blobs")?;
+                blobs::add(store, self.addr(), path).await.map(Some)
+            }
+            Command::BlobGet {
+                ticket,
+                path,
+                chunks,
+            } => {
+                let store = self.store.clone().context("start with --blobs")?;
+                let getting =
+                    blobs::get(store, self.router.endpoint().clone(), ticket, path, chunks);
+                let (id, output) = (id.clone(), self.output.clone());
+                tokio::spawn(async move {
+                    match getting.await {
+                        Ok(fields) => output.ok(&id, "blob_get", fields),
+                        Err(error) => output.error(&id, "blob_get", format!("{error:#}")),
+                    }
+                });
                 Ok(None)
             }
             Command::Stats {} => Ok(Some(self.stats())),

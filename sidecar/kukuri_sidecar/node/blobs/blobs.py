@@ -1,0 +1,84 @@
+"""The service for files. To save memory, it imports the implementation on first use."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import anyio
+from anyio.abc import TaskGroup, TaskStatus
+
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.topics import Topics
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.blobs.transfers import Transfers
+
+ALPN = "/iroh-bytes/4"
+FOLDER = "blobs"
+MAX_BLOBS = 10_000
+MAX_DOWNLOADS = 8  # Further ones wait.
+MAX_UPLOADS = 64
+MAX_WINDOW_BYTES = 12 << 20  # What all downloads together may have under way, beyond QUIC's usual windows.
+CONNECTIONS_PER_PEER = 16  # kukuri opens one for each blob.
+FIRST_SWEEP_S, SWEEP_S = 60.0, 3_600.0
+
+
+class Blobs(Service):
+    """Accepts connections of iroh-blobs, and removes expired partial files."""
+
+    _tasks: TaskGroup
+
+    def __init__(
+        self, context: NodeContext, peers: PeerPool, topics: Topics, profile: Profile | None
+    ) -> None:
+        self._context = context
+        self._peers = peers
+        self._topics = topics
+        self._folder = profile.path / FOLDER if profile else None
+        self._transfers: Transfers | None = None
+        peers.serve(ALPN, lambda connection: self.transfers.uploads.accept(connection), CONNECTIONS_PER_PEER)
+
+    @property
+    def transfers(self) -> Transfers:
+        """The object that adds, fetches and serves files."""
+        if self._transfers is None:
+            from kukuri_sidecar.node.blobs.transfers import Transfers
+
+            self._transfers = Transfers(self._context, self._peers, self._topics, self._folder, self._tasks)
+        return self._transfers
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Hold the tasks of all transfers until cancelled."""
+        try:
+            async with anyio.create_task_group() as self._tasks:
+                task_status.started()
+                await anyio.sleep(FIRST_SWEEP_S)
+                while True:
+                    if self._transfers or (self._folder and await anyio.Path(self._folder).exists()):
+                        await self.transfers.sweep()
+                    await anyio.sleep(SWEEP_S)
+        finally:
+            if self._transfers:
+                self._transfers.store.close()
+
+    def fill(self) -> Fill:
+        """Return the usage of each limit, as name -> (used, maximum)."""
+        blobs, size, downloads, window, uploads = self._transfers.usage() if self._transfers else [0] * 5
+        return {
+            "blobs": (blobs, MAX_BLOBS),
+            "blob_store_bytes": (size, self._context.config.limits.blob_store_bytes),
+            "blob_downloads": (downloads, MAX_DOWNLOADS),
+            "blob_window_bytes": (window, MAX_WINDOW_BYTES),
+            "blob_uploads": (uploads, MAX_UPLOADS),
+        }
+
+    def observable(self) -> Sequence[str]:
+        """Say what files reveal, if any were used."""
+        line = (
+            "whoever knows the hash of a file outside private topics can fetch it from this node; "
+            "the peers that are asked for a file learn its hash"
+        )
+        return [line] if self._transfers else []

@@ -1,0 +1,115 @@
+"""Opens, reads and renames the files of the host. Everything here blocks: call it in a thread."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import BinaryIO
+
+from kukuri_sidecar.errors import DiskFull, FileError, FileExists, SourceChanged
+from kukuri_sidecar.node.storage.profile import with_retries
+from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, Node, pair_offset, tree_of
+from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES, PAIR_BYTES, VALUE_BYTES, chunk_values
+
+Stamp = tuple[int, int]
+"""Size and modification time in ns. A file counts as unchanged while it keeps them."""
+
+_NONBLOCK = getattr(os, "O_NONBLOCK", 0)  # Without it, opening a FIFO would hang.
+
+
+@contextmanager
+def typed_errors(operation: str) -> Iterator[None]:
+    """Turn an OSError into DiskFull or FileError. The text has no path, because it may end up in a report."""
+    try:
+        yield
+    except OSError as exc:
+        reason = exc.strerror or type(exc).__name__
+        if exc.errno in (errno.ENOSPC, errno.EDQUOT):
+            raise DiskFull("the disk is full: free some space, then call again to go on") from exc
+        raise FileError(f"cannot {operation} the file: {reason}", operation=operation, reason=reason) from exc
+
+
+def stamp_of(status: os.stat_result) -> Stamp:
+    """Return the stamp of a file."""
+    return status.st_size, status.st_mtime_ns
+
+
+def put_in_place(finished: Path, target: Path, *, overwrite: bool) -> None:
+    """Rename a file. Raises FileExists, also if ``target`` has appeared a moment ago."""
+    if not overwrite:
+        try:
+            os.link(finished, target)
+        except OSError:  # The target exists, or the file system has no hard links.
+            refuse_existing(target)
+        else:
+            with_retries(finished.unlink)
+            return
+    with_retries(lambda: finished.replace(target))
+
+
+def refuse_existing(target: Path) -> None:
+    """Raise FileExists if anything has this path."""
+    if os.path.lexists(target):
+        raise FileExists("the file exists: choose another path, or pass `overwrite`")
+
+
+class Source:
+    """An open file whose reads raise SourceChanged once it differs from its ``stamp``."""
+
+    def __init__(self, path: Path, stamp: Stamp | None = None, tree: Path | None = None) -> None:
+        if not stat.S_ISREG(path.stat().st_mode):
+            raise OSError(errno.EINVAL, "it is a folder or a device, and only single files can be sent")
+        self._file = open(path, "rb", opener=lambda name, flags: os.open(name, flags | _NONBLOCK))  # noqa: SIM115
+        self.stamp = stamp or stamp_of(os.fstat(self._file.fileno()))
+        self.size = self.stamp[0]
+        self._tree_path = tree
+        self._tree: BinaryIO | None = None
+
+    def close(self) -> None:
+        """Close the file and its tree."""
+        self._file.close()
+        if self._tree:
+            self._tree.close()
+
+    def read(self, start: int, size: int) -> bytes:
+        """Return up to ``size`` bytes."""
+        self._file.seek(start)
+        data = self._file.read(size)
+        is_whole = len(data) == max(0, min(size, self.size - start))
+        if not is_whole or stamp_of(os.fstat(self._file.fileno())) != self.stamp:
+            raise SourceChanged("the file has changed: add it again")
+        return data
+
+    def respond(self, nodes: Sequence[Node]) -> bytes:
+        """Return a part of a response. The data of its ``nodes`` must lie close together."""
+        inner = [node for node in nodes if node[2] - node[0] <= GROUP_CHUNKS]
+        first = inner[0][0] // GROUP_CHUNKS * GROUP_CHUNKS if inner else 0
+        groups = -(-(inner[-1][2] - first) // GROUP_CHUNKS) if inner else 0
+        data = memoryview(self.read(first * CHUNK_BYTES, groups * GROUP_BYTES))
+        parts: list[bytes | memoryview] = []
+        values, values_from = b"", 0
+        for start, cut, end in nodes:
+            if cut == end:
+                parts.append(data[(start - first) * CHUNK_BYTES : (end - first) * CHUNK_BYTES])
+            elif end - start > GROUP_CHUNKS:
+                parts.append(self._pair(cut))
+            else:  # The tree has no pairs inside a group.
+                if start >= values_from + len(values) // VALUE_BYTES:
+                    chunks = data[(start - first) * CHUNK_BYTES : (end - first) * CHUNK_BYTES]
+                    values, values_from = chunk_values(bytes(chunks), start), start
+                for low, high in (
+                    (start - values_from, cut - values_from),
+                    (cut - values_from, end - values_from),
+                ):
+                    parts.append(tree_of(values[low * VALUE_BYTES : high * VALUE_BYTES])[1])
+        return b"".join(parts)
+
+    def _pair(self, cut: int) -> bytes:
+        assert self._tree_path is not None  # noqa: S101 - whoever serves a file passes its tree
+        self._tree = self._tree or self._tree_path.open("rb")
+        self._tree.seek(pair_offset(cut))
+        return self._tree.read(PAIR_BYTES)

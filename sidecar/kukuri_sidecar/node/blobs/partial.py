@@ -1,0 +1,102 @@
+"""A download on disk: the groups so far and their tree, in two files beside the target."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+from pathlib import Path
+from typing import BinaryIO
+
+from anyio import to_thread
+from blake3 import blake3
+
+from kukuri_sidecar.node.blobs.files import Source, Stamp, put_in_place, stamp_of
+from kukuri_sidecar.node.blobs.hashing import first_false, hash_up_to
+from kukuri_sidecar.node.blobs.store import PARTIAL_SUFFIX, TREE_SUFFIX
+from kukuri_sidecar.wire.bao import GROUP_BYTES
+from kukuri_sidecar.wire.chaining_values import PAIR_BYTES
+from kukuri_sidecar.wire.ids import BlobHash
+
+NAME_CHARS = 48  # With this much of the target's name, ours stays below 255 bytes.
+_NO_LINK = getattr(os, "O_NOFOLLOW", 0)  # In a shared folder, somebody may have put a link at our name.
+
+
+def partial_path(target: Path, blob_hash: BlobHash, audience: str) -> Path:
+    """Return where a download is written. Another audience must not get what one has supplied."""
+    mark = blake3(blob_hash + audience.encode() + os.fsencode(target.name)).hexdigest(6)
+    return target.with_name(f"{target.name[:NAME_CHARS]}.{mark}{PARTIAL_SUFFIX}")
+
+
+class Partial:
+    """Grows by whole groups. Its data is unverified until ``verify`` has returned None."""
+
+    def __init__(self, path: Path, blob_hash: BlobHash, size: int) -> None:
+        """Open or create the files. This blocks."""
+        self.path, self.tree_path = path, Path(f"{path}{TREE_SUFFIX}")
+        self.size = size
+        self._hash = blob_hash
+        self._hasher = blake3()
+        self._data = _open(path)
+        try:
+            self._tree = _open(self.tree_path)
+        except OSError:
+            self._data.close()
+            raise
+        groups = min(
+            self._data.seek(0, os.SEEK_END) // GROUP_BYTES,
+            self._tree.seek(0, os.SEEK_END) // PAIR_BYTES,
+            max(0, size - 1) // GROUP_BYTES,
+        )
+        self.written = groups * GROUP_BYTES
+        self._is_resumed = bool(groups)
+
+    def close(self) -> None:
+        """Close the files, which stay."""
+        self._data.close()
+        self._tree.close()
+
+    async def go_on_at(self, offset: int) -> None:
+        """Drop all from ``offset`` on, which is the start of a group."""
+
+        def cut() -> Source:
+            for file, size in ((self._data, offset), (self._tree, offset // GROUP_BYTES * PAIR_BYTES)):
+                file.truncate(size)
+                file.seek(size)
+            return Source(self.path)
+
+        with closing(await to_thread.run_sync(cut)) as source:
+            self._hasher = await hash_up_to(source, offset)
+        self.written = offset
+
+    def append(self, data: bytes, tree: bytes) -> None:
+        """Write the next groups. This blocks."""
+        for file, more in ((self._tree, tree), (self._data, data)):
+            rest = memoryview(more)
+            while rest:
+                rest = rest[file.write(rest) :]
+        self._hasher.update(data)
+        self.written += len(data)
+
+    async def verify(self) -> int | None:
+        """Return the offset of the first false group of the complete file, if it has one."""
+        has_false_data = self._hasher.digest() != self._hash
+        if not (has_false_data or self._is_resumed):  # A crash may have damaged the tree alone.
+            return None
+        with closing(await to_thread.run_sync(Source, self.path)) as source:
+            with await to_thread.run_sync(self.tree_path.open, "rb") as tree:
+                offset = await first_false(self._hash, source, tree, has_false_data=has_false_data)
+        return offset or 0 if has_false_data else offset
+
+    def finish(self, target: Path, *, overwrite: bool) -> Stamp:
+        """Give the verified file its name. This blocks."""
+        os.fsync(self._data.fileno())
+        self.close()
+        put_in_place(self.path, target, overwrite=overwrite)
+        return stamp_of(target.stat())
+
+
+def _open(path: Path) -> BinaryIO:
+    """Open without a buffer, so that a full disk shows at the write and not at the close."""
+    return open(
+        path, "r+b", 0, opener=lambda name, flags: os.open(name, flags | os.O_CREAT | _NO_LINK, 0o666)
+    )

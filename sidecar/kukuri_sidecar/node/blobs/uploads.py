@@ -1,0 +1,184 @@
+"""Answers the requests of iroh-blobs."""
+
+from __future__ import annotations
+
+import hmac
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing, suppress
+
+import anyio
+from anyio import to_thread
+from anyio.abc import TaskGroup
+
+from kukuri_sidecar.errors import DecodeError, FileError, SourceChanged
+from kukuri_sidecar.events import Emit
+from kukuri_sidecar.net.quic import Connection, ConnectionUser
+from kukuri_sidecar.node.blobs.blobs import ALPN, MAX_UPLOADS
+from kukuri_sidecar.node.blobs.files import Source
+from kukuri_sidecar.node.blobs.progress import Progress
+from kukuri_sidecar.node.blobs.store import EVERYBODY, Held, Store
+from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.wire.bao import GROUP_CHUNKS, LAST_CHUNK, SIZE_BYTES, Node, walk
+from kukuri_sidecar.wire.blob_request import (
+    BUSY,
+    CHANGED,
+    FORBIDDEN,
+    MAX_REQUEST_BYTES,
+    UNAVAILABLE,
+    Get,
+    decode_get,
+)
+from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+MAX_UPLOADS_PER_PEER = 16
+PATIENCE_S = 30.0  # for a request to arrive, and for the next acknowledgement
+# All uploads share this much memory for unacknowledged data. One takes at most enough for 40 MB/s at 50 ms.
+SHARED_BACKLOG_BYTES, ONE_BACKLOG_BYTES = 6 << 20, 2 << 20
+SLICE_S = 0.02  # Under a cap, a message waits at most this long behind a file.
+# A connection that was served returns its handshake to its network's allowance, up to this rate for all.
+REFUNDS_PER_S = 20.0
+
+_log = logging.getLogger(__name__)
+
+
+class Uploads:
+    """Serves each blob of the store to its audience."""
+
+    def __init__(
+        self,
+        peers: PeerPool,
+        topics: Topics,
+        store: Callable[[], Awaitable[Store]],
+        emit: Emit,
+        tasks: TaskGroup,
+    ) -> None:
+        self.running: Counter[EndpointId] = Counter()
+        self._peers = peers
+        self._topics = topics
+        self._store = store
+        self._emit = emit
+        self._tasks = tasks
+        self._turn = anyio.Lock()
+        self._readers = anyio.CapacityLimiter(2)  # More threads would only compete with the event loop.
+        self._refunds = TokenBucket(REFUNDS_PER_S, 3 * REFUNDS_PER_S)
+
+    def accept(self, connection: Connection) -> ConnectionUser:
+        """Return the receiver of an inbound connection's events."""
+        return Channel(connection, lambda stream: self._tasks.start_soon(self._serve, stream))
+
+    async def _serve(self, stream: Stream) -> None:
+        connection, leases = stream.connection, self._peers.leases
+        try:
+            code = await self._answer(stream)
+        except (StreamBroken, TimeoutError):
+            code = UNAVAILABLE
+        except (SourceChanged, FileError, OSError) as exc:
+            _log.warning("a shared file has changed or cannot be read (%s): add it again", type(exc).__name__)
+            code = UNAVAILABLE if connection.is_iroh else CHANGED
+        finally:
+            stream.close()
+            leases.release(connection.peer, stream, ALPN)
+        if code:
+            connection.reset(stream.id, code)
+
+    async def _answer(self, stream: Stream) -> int | None:
+        """Send the response, or return the code with which to refuse."""
+        connection, peer = stream.connection, stream.connection.peer
+        with anyio.fail_after(PATIENCE_S):
+            request = await stream.receive_all(MAX_REQUEST_BYTES)
+        try:
+            get = decode_get(request)
+        except DecodeError:
+            return FORBIDDEN
+        if len(request) > MAX_REQUEST_BYTES:
+            return FORBIDDEN
+        store = await self._store()
+        held = store.held.get(get.hash)
+        if held is None or not self._may_have(connection, get, held):
+            return UNAVAILABLE  # An outsider must not learn whether we have it.
+        if self.running.total() >= MAX_UPLOADS or self.running[peer] >= MAX_UPLOADS_PER_PEER:
+            return BUSY
+        self._peers.leases.hold(peer, stream, ALPN)
+        if stream.id == 0 and self._refunds.take(anyio.current_time()):
+            self._peers.refund_handshake(connection)
+        self.running[peer] += 1
+        try:
+            with closing(await to_thread.run_sync(store.open, get.hash, held)) as source:
+                return await self._send(stream, get, source, store)
+        finally:
+            self.running -= Counter([peer])
+
+    def _may_have(self, connection: Connection, get: Get, held: Held) -> bool:
+        if EVERYBODY in held.audiences:
+            return True
+        for audience in held.audiences:
+            keys = self._topics.keys_of(TopicId.from_hex(audience))
+            proof = keys and keys.blob_proof(get.hash, connection.binding, connection.peer)
+            if proof and hmac.compare_digest(proof, get.proof):
+                return True
+        return False
+
+    async def _send(self, stream: Stream, get: Get, source: Source, store: Store) -> int | None:
+        connection, size = stream.connection, source.size
+        progress = Progress(self._emit, "serve", get.hash) if get.edges not in ((), LAST_CHUNK) else None
+        if progress:
+            progress.begin(min(size, get.edges[0] * CHUNK_BYTES))
+        head = size.to_bytes(SIZE_BYTES, "little") if get.edges else b""
+        sent = 0
+        for nodes in _batches(walk(size, get.edges), lambda: self._backlog_bytes() // 4 // CHUNK_BYTES):
+            data = await to_thread.run_sync(source.respond, nodes, limiter=self._readers)
+            if get.hash not in store.held:
+                return UNAVAILABLE
+            await self._write(stream, head + data)
+            head, sent = b"", sent + len(head) + len(data)
+            if progress:
+                done = nodes[-1][0] * CHUNK_BYTES - connection.backlog(stream.id)
+                progress.note(max(0, done), size, connection)
+        connection.send(stream.id, b"", end=True)
+        with suppress(StreamBroken):  # The getter may close together with its last acknowledgement.
+            await stream.drain(0, PATIENCE_S)
+        if progress and len(get.edges) & 1 and connection.acked(stream.id) >= sent:
+            progress.note(size, size, connection)
+        return None
+
+    async def _write(self, stream: Stream, data: bytes) -> None:
+        links, bandwidth = self._peers.links, self._peers.links.bandwidth
+        at = 0
+        while at < len(data):
+            await stream.drain(3 * self._backlog_bytes() // 4, PATIENCE_S)
+            size = len(data) - at
+            if cap := bandwidth.up_bytes_per_s:
+                size = min(size, max(CHUNK_BYTES, int(cap * SLICE_S)))
+                async with self._turn:
+                    while (wait_s := bandwidth.up_wait_s(anyio.current_time())) or links.wait_for_bandwidth:  # noqa: ASYNC110
+                        await anyio.sleep(max(wait_s, SLICE_S / 4))
+                    bandwidth.promise(size, anyio.current_time())
+            stream.connection.send(stream.id, data[at : at + size])
+            at += size
+
+    def _backlog_bytes(self) -> int:
+        return min(ONE_BACKLOG_BYTES, SHARED_BACKLOG_BYTES // max(1, self.running.total()))
+
+
+def _batches(nodes: Iterator[Node], chunks: Callable[[], int]) -> Iterator[list[Node]]:
+    """Group nodes whose data lies within ``chunks()``. A batch ends with a cut group, which costs 3 ms."""
+    batch: list[Node] = []
+    limit = 0
+    for node in nodes:
+        start, cut, end = node
+        group = start - start % GROUP_CHUNKS
+        if start >= limit:
+            if batch:
+                yield batch
+            batch, limit = [], group + max(1, chunks() // GROUP_CHUNKS) * GROUP_CHUNKS
+        if cut < end <= start + GROUP_CHUNKS:
+            limit = group + GROUP_CHUNKS
+        batch.append(node)
+    if batch:
+        yield batch

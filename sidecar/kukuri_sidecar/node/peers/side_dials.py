@@ -1,0 +1,76 @@
+"""Dials the connections of protocols that have an ALPN of their own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from kukuri_sidecar.net.quic import Connection, QuicEndpoint
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.dial import Dial
+from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
+from kukuri_sidecar.node.peers.protocols import AlpnHandler
+from kukuri_sidecar.node.peers.records import PeerRecords, record_of
+from kukuri_sidecar.node.peers.searches import PeerSearches
+from kukuri_sidecar.wire.addr import HostPort
+from kukuri_sidecar.wire.ids import EndpointId
+
+
+class SideDials:
+    """Keeps one outbound connection per peer and ALPN. The protocol bounds how many it dials at once."""
+
+    def __init__(
+        self,
+        *,
+        config: Config,
+        endpoint: QuicEndpoint,
+        records: PeerRecords,
+        book: AddressBook,
+        rate_limit: DialRateLimit,
+        searches: PeerSearches,
+        make_room: Callable[[], None],
+    ) -> None:
+        self._config = config
+        self._endpoint = endpoint
+        self._records = records
+        self._book = book
+        self._rate_limit = rate_limit
+        self._searches = searches
+        self._make_room = make_room
+
+    def configure(self, config: Config) -> None:
+        """Store the new configuration for future dials."""
+        self._config = config
+
+    async def open(self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler) -> Connection:
+        """Return the connection, dialling if there is none. Raises the errors of ``Dial.run``."""
+        peer = record_of(self._records, endpoint_id)
+        while running := peer.side_dials.get(alpn):
+            await running.done.wait()
+        for one in self._endpoint.connections:
+            if (one.peer, one.alpn) == (endpoint_id, alpn) and not (one.inbound or one.is_closed):
+                return one
+        book, mode = self._book, self._config.relay.mode
+        # The path of a gossip connection is known to work, even through a router that drops other packets.
+        places = [(HostPort(*one.address), True) for one in peer.connections if one.address]
+        places += [(host, book.is_vouched_for(endpoint_id, host)) for host in book.hosts(endpoint_id)]
+        relays = [*filter(None, (one.relay_url for one in peer.connections)), *book.relays(endpoint_id)]
+        self._make_room()
+        dial = Dial(endpoint_id, self._endpoint, self._rate_limit, prefers_relays=mode == "prefer")
+        peer.side_dials[alpn] = dial
+        try:
+            connection = await dial.run(
+                alpn,
+                handler,
+                places if mode != "only" else (),
+                partial(self._searches.run, endpoint_id, peer) if self._searches.may_begin(peer) else None,
+                relay_urls=relays if mode != "disabled" else (),
+                timeout_s=self._config.connect.timeout_ms / 1000,
+                is_here=lambda: False,
+            )
+        finally:
+            del peer.side_dials[alpn]
+            dial.done.set()
+        assert connection is not None  # noqa: S101 - only ``is_here`` ends a dial without one
+        return connection

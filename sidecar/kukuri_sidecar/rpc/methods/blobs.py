@@ -1,0 +1,331 @@
+"""The RPC methods for files."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from msgspec import Meta
+
+from kukuri_sidecar.common_types import (
+    MAX_BLOB_BYTES,
+    MAX_PEER_TEXT_CHARS,
+    MAX_TIMEOUT_MS,
+    PAGE_LIMIT,
+    BlobHashHex,
+    Cursor,
+    Limit,
+    Params,
+    PeerText,
+    Result,
+    TopicIdHex,
+    TopicIdText,
+)
+from kukuri_sidecar.errors import (
+    BlobCorrupt,
+    BlobTooLarge,
+    DecodeError,
+    DiskFull,
+    FileError,
+    FileExists,
+    ModeMismatch,
+    SourceChanged,
+    TransferStalled,
+    UnknownBlob,
+    UnknownTopic,
+)
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.peers import peer_connect
+from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, page_of, read_peer, read_topic_id
+from kukuri_sidecar.rpc.registry import rpc
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.node import Node
+    from kukuri_sidecar.wire.ids import BlobHash
+
+MAX_INLINE_BYTES = 750 * 1024  # In base64, this fits into a frame of 1 MiB.
+MAX_PATH_CHARS = 4_096
+_STORING = (UnknownTopic, ModeMismatch, BlobTooLarge, SourceChanged, DiskFull, FileError)
+
+HashText = Annotated[
+    str,
+    Meta(
+        min_length=1,
+        max_length=MAX_PEER_TEXT_CHARS,
+        description="The BLAKE3 hash of a blob, as 64 hex digits or in base32. Pasted text is cleaned.",
+    ),
+]
+PathText = Annotated[str, Meta(min_length=1, max_length=MAX_PATH_CHARS)]
+Size = Annotated[int, Meta(description="Size of the blob in bytes.")]
+Ticket = Annotated[str, Meta(description="An iroh blob ticket: the hash, and this node with its addresses.")]
+
+
+class BlobAddParams(Params):
+    """Params of `blob.add`. Give either `path` or `data_b64`."""
+
+    path: Annotated[
+        PathText | None,
+        Meta(description="Absolute path of a file. It is not copied: it is served while it stays unchanged."),
+    ] = None
+    data_b64: Annotated[
+        bytes | None, Meta(description="Up to 750 KiB in standard base64, which the node stores.")
+    ] = None
+    topic_id: Annotated[
+        TopicIdText | None,
+        Meta(description="A joined topic. If it is private, only its members can fetch the blob."),
+    ] = None
+
+
+class BlobAddResult(Result):
+    """Result of `blob.add`."""
+
+    hash: BlobHashHex
+    size: Size
+    ticket: Ticket
+
+
+class BlobGetParams(Params):
+    """Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`."""
+
+    ticket: Annotated[
+        Annotated[str, Meta(min_length=1, max_length=MAX_PEER_TEXT_CHARS)] | None,
+        Meta(description="An iroh blob ticket (`blob…`). Pasted text is cleaned."),
+    ] = None
+    hash: Annotated[HashText | None, Meta(description="The blob, if there is no ticket.")] = None
+    peers: Annotated[list[PeerText], Meta(max_length=16, description="Further peers that may have it.")] = []  # noqa: RUF012
+    topic_id: Annotated[
+        TopicIdText | None,
+        Meta(
+            description="A joined topic whose members are asked too. The blob of a private topic needs this, "
+            "and is then served only to that topic."
+        ),
+    ] = None
+    path: Annotated[
+        PathText | None,
+        Meta(
+            description="Absolute path of the file to write, in a folder that exists. null: the node's store."
+        ),
+    ] = None
+    overwrite: Annotated[bool, Meta(description="Replace a file at `path`.")] = False
+    max_bytes: Annotated[
+        int, Meta(ge=0, le=MAX_BLOB_BYTES, description="Refuse a larger blob before it is downloaded.")
+    ] = 4 << 30
+    timeout_ms: Annotated[
+        int,
+        Meta(ge=1, le=MAX_TIMEOUT_MS, description="Give up after this many milliseconds without progress."),
+    ] = 30_000
+
+
+class BlobGetResult(Result):
+    """Result of `blob.get`."""
+
+    hash: BlobHashHex
+    size: Size
+    path: Annotated[str, Meta(description="The verified file. One in the node's store must not be changed.")]
+    data_b64: Annotated[
+        bytes | None, Meta(description="The content, if no `path` was given and it has at most 750 KiB.")
+    ]
+    received_bytes: Annotated[int, Meta(description="How much of the blob this call has downloaded.")]
+
+
+class BlobListParams(Params):
+    """Params of `blob.list`."""
+
+    limit: Limit = PAGE_LIMIT
+    cursor: Cursor = None
+
+
+class BlobInfo(Result):
+    """A blob that this node has added, has fetched or has begun to fetch."""
+
+    hash: BlobHashHex
+    size: Size
+    state: Annotated[
+        Literal["complete", "changed", "partial"],
+        Meta(
+            description="`complete`: it is served. `changed`: its file was changed, moved or deleted. "
+            "`partial`: its download is under way or was interrupted."
+        ),
+    ]
+    path: Annotated[str | None, Meta(description="The application's file; null if the node stores the data.")]
+    public: Annotated[bool, Meta(description="true: whoever knows the hash can fetch it.")]
+    topic_ids: Annotated[list[TopicIdHex], Meta(description="The private topics whose members can fetch it.")]
+    ticket: Ticket
+
+
+class BlobListResult(Result):
+    """Result of `blob.list`."""
+
+    blobs: Annotated[list[BlobInfo], Meta(description="One page, ordered by hash.")]
+    cursor: Cursor
+
+
+class BlobRemoveParams(Params):
+    """Params of `blob.remove`."""
+
+    hash: HashText
+
+
+class BlobRemoveResult(Result):
+    """Result of `blob.remove`."""
+
+    hash: BlobHashHex
+
+
+@rpc("blob.add", errors=_STORING, waits=True)
+async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
+    """Offer a file to other peers, and return its hash and a ticket.
+
+    Nothing is sent until a peer asks: pass the ticket on, for instance in a message. Hashing takes about a
+    minute per GB, reports `blob.progress` and can be cancelled. A node with a profile serves the blob until
+    `blob.remove`, also after a restart.
+    """
+    content: Path | bytes
+    if params.path is not None and params.data_b64 is None:
+        content = _read_path(params.path)
+    elif params.data_b64 is not None and params.path is None:
+        content = params.data_b64
+        if len(content) > MAX_INLINE_BYTES:
+            text = "too large for `data_b64`: write it to a file and pass `path`"
+            raise BlobTooLarge(text, size=len(content), limit=MAX_INLINE_BYTES)
+    else:
+        raise invalid("path", "give either `path` or `data_b64`")
+    node = call.server.node
+    topic_id = read_topic_id(params.topic_id, "topic_id") if params.topic_id else None
+    blob_hash, size = await node.blobs.transfers.add(content, topic_id, call.request_id)
+    return BlobAddResult(hash=blob_hash.hex(), size=size, ticket=_ticket(node, blob_hash))
+
+
+@rpc(
+    "blob.get",
+    errors=(*peer_connect.errors, *_STORING, UnknownBlob, BlobCorrupt, TransferStalled, FileExists),
+    waits=True,
+)
+async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
+    """Download a blob, verify it, and from then on serve it too.
+
+    The file appears at `path` only when it is complete and verified. If a provider fails or lies, the next
+    one continues. The call reports `blob.progress` and can be cancelled. After an error, a cancellation or a
+    restart, the same call resumes where the last one stopped. The details of an error from the network have
+    `providers`: the error kind of each peer that was asked.
+    """
+    import anyio
+
+    from kukuri_sidecar.node.blobs.files import typed_errors
+    from kukuri_sidecar.node.blobs.transfers import Wanted
+    from kukuri_sidecar.wire.addr import HostPort, PeerHint
+    from kukuri_sidecar.wire.blob_request import decode_blob_ticket
+    from kukuri_sidecar.wire.pasted import clean_id
+
+    peers = [read_peer(text, index) for index, text in enumerate(params.peers)]
+    if params.ticket is not None and params.hash is None:
+        try:
+            addr, blob_hash = decode_blob_ticket(clean_id(params.ticket))
+        except DecodeError as exc:
+            raise invalid("ticket", exc.reason) from None
+        hosts = tuple(HostPort(*address) for address in addr.direct if address.port)
+        peers.insert(0, PeerHint(addr.endpoint_id, hosts, addr.relay_urls))
+    elif params.hash is not None and params.ticket is None:
+        blob_hash = _read_hash(params.hash)
+    else:
+        raise invalid("ticket", "give either `ticket` or `hash`")
+    wanted = Wanted(
+        hash=blob_hash,
+        peers=peers,
+        topic_id=read_topic_id(params.topic_id, "topic_id") if params.topic_id else None,
+        target=_read_path(params.path) if params.path else None,
+        overwrite=params.overwrite,
+        max_bytes=params.max_bytes,
+        timeout_s=params.timeout_ms / MS_PER_S,
+        request_id=call.request_id,
+    )
+    got = await call.server.node.blobs.transfers.get(wanted)
+    is_inline = wanted.target is None and got.size <= MAX_INLINE_BYTES
+    with typed_errors("read"):
+        data = await anyio.Path(got.path).read_bytes() if is_inline else None
+    return BlobGetResult(
+        hash=blob_hash.hex(),
+        size=got.size,
+        path=str(got.path),
+        data_b64=data,
+        received_bytes=got.received_bytes,
+    )
+
+
+@rpc("blob.list", errors=(FileError,))
+async def blob_list(call: Call, params: BlobListParams) -> BlobListResult:
+    """List the blobs that this node serves, and unfinished downloads."""
+    import anyio
+
+    from kukuri_sidecar.node.blobs.store import EVERYBODY, Held
+    from kukuri_sidecar.wire.ids import BlobHash
+
+    node = call.server.node
+    store = await node.blobs.transfers.loaded()
+    unfinished = {
+        BlobHash.from_hex(one.hash): Held(one.size, 0, one.target, (one.audience,))
+        for one in list(store.unfinished.values())
+    }
+    complete = store.held.copy()
+    page, cursor = page_of(
+        list((unfinished | complete).items()), lambda row: row[0], params.limit, params.cursor
+    )
+    intact = await anyio.to_thread.run_sync(lambda: {one for one, _ in page if store.intact(one)})
+    blobs = [
+        BlobInfo(
+            hash=one.hex(),
+            size=held.size,
+            state="complete" if one in intact else "changed" if one in complete else "partial",
+            path=held.path,
+            public=EVERYBODY in held.audiences,
+            topic_ids=[audience for audience in held.audiences if audience != EVERYBODY],
+            ticket=_ticket(node, one),
+        )
+        for one, held in page
+    ]
+    return BlobListResult(blobs=blobs, cursor=cursor)
+
+
+@rpc("blob.remove", errors=(UnknownBlob, FileError, DiskFull))
+async def blob_remove(call: Call, params: BlobRemoveParams) -> BlobRemoveResult:
+    """Stop serving or fetching a blob, and delete what the node stores of it. The application's file stays."""
+    blob_hash = _read_hash(params.hash)
+    await call.server.node.blobs.transfers.remove(blob_hash)
+    return BlobRemoveResult(hash=blob_hash.hex())
+
+
+def _read_path(text: str) -> Path:
+    if text[0] in "\"'" or text.lower().startswith("file:"):
+        raise invalid("path", "give the path itself, without quotes and not as a URL")
+    try:
+        is_valid = b"\0" not in os.fsencode(text) and bool(text.encode())
+    except UnicodeEncodeError:
+        is_valid = False
+    path = Path(text)
+    if not is_valid:
+        raise invalid("path", "it has characters that no file name can have")
+    if not path.is_absolute():
+        raise invalid("path", "it must be absolute, as the sidecar has another working directory and no `~`")
+    if not path.name or path.name == ".." or text.endswith(("/", os.sep)):
+        raise invalid("path", "it names a folder: add the name of a file")
+    return path
+
+
+def _read_hash(text: str) -> BlobHash:
+    from kukuri_sidecar.wire.ids import BlobHash
+    from kukuri_sidecar.wire.pasted import clean_id
+    from kukuri_sidecar.wire.ticket import parse_endpoint_id
+
+    try:
+        return BlobHash(parse_endpoint_id(clean_id(text)))  # iroh writes both in the same two ways.
+    except DecodeError as exc:
+        raise invalid("hash", exc.reason) from None
+
+
+def _ticket(node: Node, blob_hash: BlobHash) -> str:
+    from kukuri_sidecar.wire.addr import EndpointAddr
+    from kukuri_sidecar.wire.blob_request import encode_blob_ticket
+
+    relays = (node.home.url,) if node.home.url else ()
+    return encode_blob_ticket(EndpointAddr(node.endpoint_id, node.local.addresses(), relays), blob_hash)

@@ -1,0 +1,59 @@
+"""The ``send`` command, which serves one file and prints its ticket."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+
+from kukuri_sidecar.terminal.host import Host, Json
+from kukuri_sidecar.terminal.progress_bar import ProgressBar, absolute, amount
+from kukuri_sidecar.terminal.screen import print_json, warn
+from kukuri_sidecar.terminal.session import initialize, options_of, own_options
+
+RELAY_WAIT_S = 5.0  # A ticket without the relay works only for those who can reach us directly.
+POLL_S = 0.1
+ALIVE_S = 1.0
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Serve the file until Ctrl-C, or with ``--once`` until one peer has it."""
+    path, bar = absolute(arguments.file), ProgressBar()
+    sent: SimpleQueue[Json] = SimpleQueue()
+
+    def on_event(event: Json) -> None:
+        if event["type"] == "blob.progress" and (
+            event["task"] == "add" or event["hash"] == added.get("hash")
+        ):
+            bar.show(event)
+            if event["task"] == "serve" and event["bytes"] == event["size"]:
+                sent.put(event)
+
+    added: Json = {}
+    with Host(own_options(arguments), on_event) as host:
+        initialize(host, options_of(arguments))
+        host.call("events.subscribe", types=["blob.progress"])
+        deadline = time.monotonic() + RELAY_WAIT_S
+        while time.monotonic() < deadline and _relay_state(host) == "starting":
+            time.sleep(POLL_S)
+        added |= host.call("blob.add", path=str(path))
+        bar.clear()
+        if arguments.json:
+            print_json(added)
+        else:
+            warn(f"{path.name}, {amount(added['size'])}. Whoever has this ticket can fetch it:")
+            print(added["ticket"], flush=True)  # noqa: T201 - the result of the command
+            warn("They run: kukuri-sidecar receive TICKET [PATH]. Ctrl-C stops sending.")
+        while True:
+            host.call("ping")
+            with suppress(Empty):
+                event = sent.get(timeout=ALIVE_S)
+                bar.clear()
+                warn(f"sent to {event['endpoint_id'][:10]} ({event['path']})")
+                if arguments.once:
+                    return 0
+
+
+def _relay_state(host: Host) -> str:
+    return str(host.call("health.get")["components"]["relay"]["state"])
