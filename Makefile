@@ -174,6 +174,11 @@ bench-signed: $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),setup,$(BINAR
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
 
+bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs, over distance, and beside messages (root; 4 minutes)
+	@build/need.sh cargo
+	@tests/peers/build_rust_peers.sh --release
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/files.py $(ARGS)
+
 bench-check: $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (10 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release

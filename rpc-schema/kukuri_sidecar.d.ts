@@ -1793,7 +1793,7 @@ export interface Methods {
   "blob.get": { params: BlobGetParams; result: BlobGetResult };
   /** List the blobs that this node serves, and unfinished downloads. */
   "blob.list": { params: BlobListParams; result: BlobListResult };
-  /** Stop serving or fetching a blob, and delete what the node stores of it. The application's file stays. */
+  /** Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays. */
   "blob.remove": { params: BlobRemoveParams; result: BlobRemoveResult };
   /** Report the health of the node's components: network, discovery, peers, topics and messages. */
   "health.get": { params: NoParams; result: HealthGetResult };

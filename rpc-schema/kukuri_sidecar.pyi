@@ -1761,7 +1761,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
     ) -> BlobRemoveResult:
-        """Stop serving or fetching a blob, and delete what the node stores of it. The application's file stays."""
+        """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
     @overload
     def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
@@ -1948,7 +1948,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
     ) -> BlobRemoveResult:
-        """Stop serving or fetching a blob, and delete what the node stores of it. The application's file stays."""
+        """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
     @overload
     async def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]

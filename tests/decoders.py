@@ -10,7 +10,9 @@ from functools import cache
 
 from kukuri_sidecar.wire import bencode, krpc_decode, local_record, nat_pmp, pcp, relay_frames, upnp
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
+from kukuri_sidecar.wire.bao import ResponseReader, proven_size, walk
 from kukuri_sidecar.wire.base_n import decode_base32, decode_zbase32
+from kukuri_sidecar.wire.blob_request import decode_blob_ticket, decode_get
 from kukuri_sidecar.wire.capabilities import decode_capabilities
 from kukuri_sidecar.wire.compact import NODE6_BYTES, NODE_BYTES, decode_nodes, decode_peer
 from kukuri_sidecar.wire.dns_message import bound_message, decode_message
@@ -64,6 +66,15 @@ def _item_packet(value: bytes) -> object:
     return packet_from_item(MutableItem(ENDPOINT_ID, 1, bencode.Encoded(value), bytes(64)))
 
 
+BLOB_BYTES = 16_385
+BLOB_HASH = bytes.fromhex("08e01882d7fa9bcf71114ace9485da07aca9fb402679eac91aea3d75fc106899")
+"""The hash of that many zeros."""
+
+
+def _blob_request(data: bytes) -> object:
+    return list(walk(40_000, decode_get(data).edges))
+
+
 def _reader(read: Callable[[bytes, int], object]) -> Callable[[bytes], object]:
     return lambda data: read(data, 0)
 
@@ -72,6 +83,9 @@ BYTES: dict[str, Callable[[bytes], object]] = {
     "gossip": decode,
     "gossip_with_trailer": decode_with_trailer,
     "frames": lambda data: FrameReader(512).feed(data),
+    "blob_request": _blob_request,
+    "blob_size": lambda data: proven_size(BLOB_HASH, data),
+    "blob_response": lambda data: ResponseReader(BLOB_HASH, BLOB_BYTES, 1).feed([data[:9], data[9:]]),
     "peer_data": decode_peer_data,
     "hello": decode_hello,
     "whereabouts": decode_whereabouts,
@@ -123,6 +137,7 @@ TEXT: dict[str, Callable[[str], object]] = {
     "endpoint_id": parse_endpoint_id,
     "peer": parse_peer,
     "ticket": decode_ticket,
+    "blob_ticket": decode_blob_ticket,
     "topic_blake3": lambda name: derive_topic_id(name, "blake3"),
     "topic_sha512": lambda name: derive_topic_id(name, "sha512"),
     "http_date": decode_http_date,

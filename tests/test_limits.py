@@ -27,6 +27,8 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
+    node.blobs.transfers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
+    rpc.methods.blobs.MAX_INLINE_BYTES
     node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES proto.direct.limits.MAX_QUEUED_PER_PEER
     node.topics.publisher.MAX_SENT_AT_ONCE proto.delivery.answers.MAX_OPEN_REQUESTS
     proto.delivery.clocks.MAX_ROUTES proto.delivery.cursor.MAX_STEPS proto.delivery.log.MAX_MARKS
@@ -80,6 +82,7 @@ KEPT_FULL = """
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
+    node.blobs.store.MAX_PARTIALS
 """
 """Limits of caches and saved data, which are normally full."""
 

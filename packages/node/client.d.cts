@@ -24,7 +24,7 @@ export interface SpawnOptions {
 }
 
 export interface CallOptions {
-  /** Default 30000. Rejects with a DOMException named `TimeoutError` and cancels the request. */
+  /** Default 30000, and none for `blob.add` and `blob.get`. Rejects with a DOMException named `TimeoutError` and cancels the request. */
   timeoutMs?: number;
   /** Rejects with its reason and cancels the request. */
   signal?: AbortSignal;

@@ -4,6 +4,7 @@
  */
 const { Feed } = require("./feed.cjs");
 const runtime = require("./runtime.cjs");
+const { timeoutOf } = require("./timeouts.cjs");
 
 const FIRST_PAUSE_MS = 1000;
 const LONGEST_PAUSE_MS = 30_000;
@@ -45,7 +46,7 @@ class KeptSidecar {
   }
 
   /** As Sidecar.call; the time-out includes waiting for a process. */
-  async call(method, params = {}, { timeoutMs = 30_000, signal } = {}) {
+  async call(method, params = {}, { timeoutMs = timeoutOf(method), signal } = {}) {
     const late = AbortSignal.timeout(timeoutMs);
     const given = signal ? AbortSignal.any([signal, late]) : late;
     // Subscribing at an older sidecar takes two requests, and this call's events must not fall between them.

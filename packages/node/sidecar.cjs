@@ -5,6 +5,7 @@ const { LineSplitter } = require("./lines.cjs");
 const { provide } = require("./provide.cjs");
 const runtime = require("./runtime.cjs");
 const { Subscription } = require("./subscription.cjs");
+const { timeoutOf } = require("./timeouts.cjs");
 
 const POSIX = process.platform !== "win32";
 const STDERR_TAIL = 8192; // characters kept for error texts
@@ -72,7 +73,7 @@ class Sidecar {
   }
 
   /** Call a method. Rejects with RpcError, SidecarExit, a TimeoutError, or the signal's reason. */
-  async call(method, params = {}, { timeoutMs = 30_000, signal } = {}) {
+  async call(method, params = {}, { timeoutMs = timeoutOf(method), signal } = {}) {
     return this.#request(method, params, timeoutMs, signal);
   }
 

@@ -119,7 +119,7 @@ async def test_each_failure_has_its_own_error(tmp_path):
 async def test_a_full_disk_is_named_and_the_download_goes_on(tmp_path):
     # A small file system needs root, so the write itself fails here as it would there.
     code = (
-        "import errno, os, runpy; from kukuri_sidecar.node.blobs.partial import Partial; append = Partial.append\n"
+        "import os, runpy; from kukuri_sidecar.node.blobs.partial import Partial; append = Partial.append\n"
         "def limited(self, data, tree):\n"
         f"    if self.written >= 1_000_000 and os.path.exists({str(tmp_path / 'full')!r}):\n"
         "        open('/dev/full', 'wb', 0).write(data)\n"

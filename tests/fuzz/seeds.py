@@ -10,15 +10,18 @@ from typing import Any
 from aioquic import tls
 from aioquic.buffer import Buffer
 
-from decoders import BYTES, TEXT, slot
+from blob_kit import response
+from decoders import BLOB_BYTES, BLOB_HASH, BYTES, TEXT, slot
 from dns_queries import encode_question
 from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
 from kukuri_sidecar.wire import delivery, direct
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
+from kukuri_sidecar.wire.bao import LAST_CHUNK
 from kukuri_sidecar.wire.base_n import encode_zbase32
+from kukuri_sidecar.wire.blob_request import Get, encode_blob_ticket, encode_get
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.hello_message import DuplicateIdStatus, HelloAnswer, encode_hello
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_at
@@ -81,7 +84,12 @@ _SOAP = [text.encode() for text in load("port_mapping")["upnp"].values()]
 _PACKET = sign_endpoint_data(SECRET, EndpointData((), ("https://r.example/",)), 1).to_relay_payload()
 _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
+_PROVIDER = EndpointAddr(SECRET.endpoint_id, (SocketAddr("192.0.2.1", 1),), ("https://r.example/",))
 SEEDS = {
+    "blob_request": [encode_get(Get(BLOB_HASH, edges)) for edges in ((0,), (1, 2, 16, 33), LAST_CHUNK)],
+    "blob_size": [response(bytes(BLOB_BYTES), LAST_CHUNK)],
+    "blob_response": [response(bytes(BLOB_BYTES), (16,))],
+    "text_blob_ticket": [encode_blob_ticket(_PROVIDER, BLOB_HASH).encode()],
     "hello": [encode_hello(HelloAnswer(1, DuplicateIdStatus.NONE, 2, 3))],
     "delivery": [
         body

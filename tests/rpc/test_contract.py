@@ -23,6 +23,7 @@ VALUES = Values(SHAPES)
 AT_ONCE = 200  # requests: 32 run, 256 are queued
 
 TOPIC, PEER = "5a" * 32, "ab" * 32
+HELLO = "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f"  # its hash
 # No other node exists; each call is short, because there is nothing to wait for.
 ALONE = {
     "enable_dht": False,
@@ -48,6 +49,10 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.join", {"topic_id": "68" * 32, "mode": "signed", "history": {}}),
     ("topic.history", {"topic_id": "68" * 32}),
     ("topic.invite", {"topic_id": "68" * 32}),
+    ("blob.add", {"data_b64": "aGVsbG8="}),
+    ("blob.get", {"hash": HELLO}),
+    ("blob.list", {}),
+    ("blob.remove", {"hash": HELLO}),
     ("discovery.publish", {}),
     ("discovery.resolve", {"endpoint_id": PEER}),
     ("peer.send", {"endpoint_id": PEER, "payload_b64": "aGVsbG8=", "timeout_ms": 1}),

@@ -16,7 +16,7 @@ type Arguments<M extends keyof Methods> = M extends MethodWithoutParams
   : [params: Methods[M]["params"], options?: CallOptions];
 
 export interface CallOptions {
-  /** Default 30000; waiting for a sidecar that is being started counts. */
+  /** Default 30000, and none for `blob.add` and `blob.get`; waiting for a sidecar that is being started counts. */
   timeoutMs?: number;
 }
 

@@ -1,38 +1,60 @@
 //! What pages may call. `permissions/` says which methods; the guest's types are in guest-js.
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 use tauri::ipc::CommandScope;
-use tauri::{Runtime, State as Managed, Webview, command};
+use tauri::{Manager, Runtime, State as Managed, Webview, command};
 
 use crate::error::{Error, Result};
 use crate::feed::{Event, Position};
-use crate::keep::{CALL_TIMEOUT, Kukuri, Reader, State};
+use crate::keep::{Kukuri, Reader, State, timeout_of};
+use crate::paths::{Grants, PathScope};
 
-/// A scope of `call`, in permissions and capabilities: `{ "methods": ["topic.publish"] }`.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Methods {
+/// A scope of `call`, in permissions and capabilities: `{ "methods": ["topic.publish"] }`, or
+/// `{ "paths": ["$DOWNLOAD"] }` for files and folders.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Entry {
     methods: Vec<String>,
+    paths: Vec<PathBuf>,
 }
 
 #[command]
-pub(crate) async fn call(
+pub(crate) async fn call<R: Runtime>(
     kukuri: Managed<'_, Kukuri>,
-    scope: CommandScope<Methods>,
+    webview: Webview<R>,
+    scope: CommandScope<Entry>,
     method: String,
     params: Value,
     timeout_ms: Option<u64>,
 ) -> Result<Box<RawValue>> {
-    let names =
-        |scopes: &[std::sync::Arc<Methods>]| scopes.iter().any(|scope| scope.methods.contains(&method));
+    let names = |entries: &[Arc<Entry>]| entries.iter().any(|entry| entry.methods.contains(&method));
     if !names(scope.allows()) || names(scope.denies()) {
         let message =
             format!("{method} is not allowed for this page: its capability needs kukuri:talk or another");
         return Err(Error::new("not_allowed", message));
     }
-    kukuri.call_within(timeout_ms.map_or(CALL_TIMEOUT, Duration::from_millis), &method, params).await
+    let limit = timeout_ms.map_or(timeout_of(&method), Duration::from_millis);
+    if !method.starts_with("blob.") {
+        return kukuri.call_within(limit, &method, params).await;
+    }
+    let paths = |entries: &[Arc<Entry>]| {
+        entries.iter().flat_map(|entry| &entry.paths).filter_map(|path| webview.path().parse(path).ok()).collect()
+    };
+    let granted = PathScope::new(paths(scope.allows()), paths(scope.denies()), &webview.state::<Grants>());
+    if !params["path"].is_null() && !granted.has(&params["path"]) {
+        let message = "this path is not granted to the page: name its folder under `paths` in the capability";
+        return Err(Error::new("not_allowed", message));
+    }
+    let answer = kukuri.call_within(limit, &method, params).await?;
+    let invalid = |error: serde_json::Error| Error::new("invalid_result", format!("{method}: {error}"));
+    let mut result: Value = serde_json::from_str(answer.get()).map_err(invalid)?;
+    granted.hide(&mut result);
+    serde_json::value::to_raw_value(&result).map_err(invalid)
 }
 
 /// Begin a feed, or take over the one that an earlier load of the page had by this name; returns its id.

@@ -18,8 +18,18 @@ use crate::process::Process;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// A call's default time limit. Two calls take as long as their file, and end by themselves if it stalls.
+pub(crate) fn timeout_of(method: &str) -> Duration {
+    if matches!(method, "blob.add" | "blob.get") { Duration::MAX } else { CALL_TIMEOUT }
+}
 const GOOD_LIFE: Duration = Duration::from_secs(60);
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A call's default time limit. Two calls take as long as their file, and end by themselves if it stalls.
+pub(crate) fn timeout_of(method: &str) -> Duration {
+    if matches!(method, "blob.add" | "blob.get") { Duration::MAX } else { CALL_TIMEOUT }
+}
 
 /// What the process is at.
 #[derive(Clone, Debug, Serialize)]
@@ -92,7 +102,7 @@ impl Kukuri {
 
     /// Call a method of the sidecar, within 30 s. Before it runs, or between two processes, the call waits.
     pub async fn call<T: DeserializeOwned>(&self, method: &str, params: impl Serialize) -> Result<T> {
-        let result = self.call_within(CALL_TIMEOUT, method, params).await?;
+        let result = self.call_within(timeout_of(method), method, params).await?;
         serde_json::from_str(result.get())
             .map_err(|error| Error::new("invalid_result", format!("{method}: {error}")))
     }

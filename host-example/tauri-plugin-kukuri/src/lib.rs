@@ -11,6 +11,7 @@ mod error;
 mod feed;
 mod find;
 mod keep;
+mod paths;
 mod process;
 
 use std::path::PathBuf;
@@ -65,6 +66,7 @@ fn build<R: Runtime>(options: Option<Options>) -> TauriPlugin<R, Option<Options>
                 Some(folder) => folder,
                 None => app.path().app_local_data_dir()?.join("kukuri"),
             };
+            app.manage(paths::Grants { paths: Default::default(), profile: data_dir.clone() });
             let package = app.package_info();
             let kukuri = Kukuri::new(json!({
                 "api_version": 1,
@@ -97,10 +99,17 @@ fn build<R: Runtime>(options: Option<Options>) -> TauriPlugin<R, Option<Options>
 /// `app.kukuri()`, for apps, handles and windows.
 pub trait KukuriExt<R: Runtime> {
     fn kukuri(&self) -> &Kukuri;
+
+    /// Let pages use a file or folder with `blob.*` until the app ends, for instance one that the user has picked.
+    fn grant_kukuri_path(&self, path: impl Into<PathBuf>);
 }
 
 impl<R: Runtime, M: Manager<R>> KukuriExt<R> for M {
     fn kukuri(&self) -> &Kukuri {
         self.state::<Kukuri>().inner()
+    }
+
+    fn grant_kukuri_path(&self, path: impl Into<PathBuf>) {
+        self.state::<paths::Grants>().paths.lock().unwrap().push(path.into());
     }
 }

@@ -16,7 +16,7 @@ from kukuri_client.keep import KeptSidecar
 from kukuri_client.launch import GRACE_S, Command
 from kukuri_client.logs import Log, forward
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
-from kukuri_client.session import TIMEOUT_S, Request, Session
+from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
 from kukuri_client.subscription import Subscription
 
 if TYPE_CHECKING:  # `schema` is a stub file, so it cannot be imported at run time
@@ -87,8 +87,8 @@ class Sidecar:
         """
         return self._call
 
-    def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
-        return self._request(method, params, timeout_s)
+    def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        return self._request(method, params, timeout_of(method, timeout_s))
 
     def subscribe(
         self, *, timeout_s: float = TIMEOUT_S, **params: Unpack[EventsSubscribeParams]

@@ -9,7 +9,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Any, Protocol
 
 from kukuri_client.restarts import OnDown, Restarts
-from kukuri_client.session import TIMEOUT_S, Session
+from kukuri_client.session import TIMEOUT_S, Session, timeout_of
 from kukuri_client.subscription import Subscription
 from kukuri_client.waiting import Waiters
 
@@ -76,7 +76,8 @@ class KeptSidecar:
         """As ``Sidecar.call``; the time-out includes the wait for a process."""
         return self._call
 
-    def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
+    def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        timeout_s = timeout_of(method, timeout_s)
         deadline = time.monotonic() + timeout_s
         if process := self._waiters.until(self._restarts.ready, timeout_s):
             return process._request(method, params, max(0.0, deadline - time.monotonic()))

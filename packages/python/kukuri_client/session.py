@@ -15,6 +15,7 @@ from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
 
 TIMEOUT_S = 30.0
+LONGEST_S = 2e6  # Windows cannot wait much longer
 
 Json = dict[str, Any]  # any JSON object; rpc-schema/README.md has every field
 
@@ -180,6 +181,12 @@ class Session:
             if self._feeds.get(number) is feed:
                 del self._feeds[number]
                 self.send(Request("events.unsubscribe", {"subscription": number}))
+
+
+def timeout_of(method: str, given_s: float | None) -> float:
+    """Return a call's time-out. Two calls take as long as their file, and end by themselves if it stalls."""
+    default_s = LONGEST_S if method in ("blob.add", "blob.get") else TIMEOUT_S
+    return default_s if given_s is None else given_s
 
 
 def json_object(line: bytes) -> Json:

@@ -147,7 +147,7 @@ class Connection:
         return self._core.open_bi()
 
     def widen(self, stream_id: int, extra_bytes: int) -> None:
-        """Make the stream's flow control window ``extra_bytes`` larger than usual. The caller bounds the sum."""
+        """Make the stream's window ``extra_bytes`` larger than usual. The caller must bound the sum."""
         self._core.widen(stream_id, extra_bytes)
         self._endpoint.wake()
 

@@ -20,7 +20,7 @@ from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
 from kukuri_client.launch import GRACE_S, Command
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
-from kukuri_client.session import TIMEOUT_S, Request, Session
+from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -84,8 +84,8 @@ class AsyncSidecar:
         """As ``kukuri_client.Sidecar.call``. Cancelling the caller cancels the request in the sidecar."""
         return self._call
 
-    async def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
-        return await self._request(method, params, timeout_s)
+    async def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        return await self._request(method, params, timeout_of(method, timeout_s))
 
     async def subscribe(
         self, *, timeout_s: float = TIMEOUT_S, **params: Unpack[EventsSubscribeParams]

@@ -12,7 +12,7 @@ from anyio.abc import TaskGroup
 from kukuri_client.aio.subscription import AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.restarts import OnDown, Restarts
-from kukuri_client.session import TIMEOUT_S, Session
+from kukuri_client.session import TIMEOUT_S, Session, timeout_of
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -70,7 +70,8 @@ class AsyncKeptSidecar:
         """As ``Sidecar.call``; the time-out includes the wait for a process."""
         return self._call
 
-    async def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
+    async def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        timeout_s = timeout_of(method, timeout_s)
         deadline = anyio.current_time() + timeout_s
         if process := await self._waiters.until(self._restarts.ready, timeout_s):
             return await process._request(method, params, max(0.0, deadline - anyio.current_time()))

@@ -82,10 +82,12 @@ class Partial:
         has_false_data = self._hasher.digest() != self._hash
         if not (has_false_data or self._is_resumed):  # A crash may have damaged the tree alone.
             return None
-        with closing(await to_thread.run_sync(Source, self.path)) as source:
-            with await to_thread.run_sync(self.tree_path.open, "rb") as tree:
-                offset = await first_false(self._hash, source, tree, has_false_data=has_false_data)
-        return offset or 0 if has_false_data else offset
+        with (
+            closing(await to_thread.run_sync(Source, self.path)) as source,
+            await to_thread.run_sync(self.tree_path.open, "rb") as tree,
+        ):
+            offset = await first_false(self._hash, source, tree, has_false_data=has_false_data)
+        return (offset or 0) if has_false_data else offset
 
     def finish(self, target: Path, *, overwrite: bool) -> Stamp:
         """Give the verified file its name. This blocks."""

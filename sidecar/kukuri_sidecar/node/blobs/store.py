@@ -72,7 +72,9 @@ class Store:
         return coming + sum(one.stored_bytes for one in list(self.held.values()))
 
     def load(self) -> None:
-        """Read the records, and delete what a crash has left without one."""
+        """Read the records, and delete what a crash has left without one. A second call does nothing."""
+        if self.is_loaded:
+            return
         files = sorted(self._folder.iterdir()) if self._folder and self._folder.exists() else []
         names = {file.name for file in files}
         for file in files:

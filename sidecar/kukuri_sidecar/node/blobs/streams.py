@@ -89,7 +89,7 @@ class Stream:
 class Channel:
     """Passes a connection's events to its streams. Only the side that dialled may open streams."""
 
-    def __init__(self, connection: Connection, on_stream: Callable[[Stream], None] | None = None) -> None:
+    def __init__(self, connection: Connection, on_stream: Callable[[Stream], object] | None = None) -> None:
         self.connection = connection
         self.streams: dict[int, Stream] = {}
         self._on_stream = on_stream

@@ -52,6 +52,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     """The params of ``blob.get``. Without a ``target``, the data goes into the store."""
 
     hash: BlobHash
+    ticket_peer: PeerHint | None
     peers: Sequence[PeerHint]
     topic_id: TopicId | None
     target: Path | None
@@ -95,7 +96,7 @@ class Transfers:
     async def loaded(self) -> Store:
         """Return the store, with its records read."""
         if not self.store.is_loaded:
-            await self._in_store(lambda: self.store.is_loaded or self.store.load())
+            await self._in_store(self.store.load)
             await self.sweep()
         return self.store
 
@@ -154,9 +155,9 @@ class Transfers:
             with typed_errors("write"):
                 held = await self._in_store(store.intact, wanted.hash)
                 # Our copy serves only its own audience, or naming its hash elsewhere would publish it there.
-                if held and {audience, EVERYBODY} & {*held.audiences}:
-                    if got := await to_thread.run_sync(self._copy, wanted, held):
-                        return got
+                is_shared = held and {audience, EVERYBODY} & {*held.audiences}
+                if held and is_shared and (got := await to_thread.run_sync(self._copy, wanted, held)):
+                    return got
                 if wanted.target and not wanted.overwrite:
                     await to_thread.run_sync(refuse_existing, wanted.target)
                 async with self._downloads:
@@ -165,14 +166,15 @@ class Transfers:
 
     async def _download(self, wanted: Wanted, audience: str, keys: TopicKeys | None) -> Got:
         store, blob_hash = self.store, wanted.hash
-        target = wanted.target or await self._in_store(store.file, f"{blob_hash.hex()}.data")
+        stored = await self._in_store(store.file, f"{blob_hash.hex()}.data")
+        target = wanted.target or stored
         path = partial_path(target, blob_hash, audience)
 
         async def open_partial(size: int) -> Partial:
             is_counted = str(path) in store.unfinished
             await self._require_room(blob_hash, size, has_data=not (wanted.target or is_counted))
             opened = stack.enter_context(closing(await to_thread.run_sync(Partial, path, blob_hash, size)))
-            record = Unfinished(blob_hash.hex(), size, wanted.target and str(wanted.target), audience)
+            record = Unfinished(blob_hash.hex(), size, str(target) if wanted.target else None, audience)
             await self._in_store(store.note_partial, path, record)
             await opened.go_on_at(opened.written)
             return opened
@@ -228,8 +230,13 @@ class Transfers:
     def _providers(self, wanted: Wanted) -> list[EndpointId]:
         for hint in wanted.peers:
             self._peers.learn(hint, "ticket")
+        named = [hint.endpoint_id for hint in wanted.peers]
+        if wanted.ticket_peer:
+            # In a topic any member may have written the ticket, so its addresses are hearsay.
+            self._peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket")
+            named.insert(0, wanted.ticket_peer.endpoint_id)
         members = self._topics.known_members(wanted.topic_id) if wanted.topic_id else ()
-        known = dict.fromkeys([*(hint.endpoint_id for hint in wanted.peers), *members])
+        known = dict.fromkeys([*named, *members])
         return [peer for peer in known if peer != self._peers.own_id][:MAX_PROVIDERS]
 
     async def _require_room(self, blob_hash: BlobHash, size: int, *, has_data: bool) -> None:

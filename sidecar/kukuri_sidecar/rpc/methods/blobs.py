@@ -225,13 +225,14 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         except DecodeError as exc:
             raise invalid("ticket", exc.reason) from None
         hosts = tuple(HostPort(*address) for address in addr.direct if address.port)
-        peers.insert(0, PeerHint(addr.endpoint_id, hosts, addr.relay_urls))
+        ticket_peer = PeerHint(addr.endpoint_id, hosts, addr.relay_urls)
     elif params.hash is not None and params.ticket is None:
-        blob_hash = _read_hash(params.hash)
+        blob_hash, ticket_peer = _read_hash(params.hash), None
     else:
         raise invalid("ticket", "give either `ticket` or `hash`")
     wanted = Wanted(
         hash=blob_hash,
+        ticket_peer=ticket_peer,
         peers=peers,
         topic_id=read_topic_id(params.topic_id, "topic_id") if params.topic_id else None,
         target=_read_path(params.path) if params.path else None,
@@ -289,7 +290,7 @@ async def blob_list(call: Call, params: BlobListParams) -> BlobListResult:
 
 @rpc("blob.remove", errors=(UnknownBlob, FileError, DiskFull))
 async def blob_remove(call: Call, params: BlobRemoveParams) -> BlobRemoveResult:
-    """Stop serving or fetching a blob, and delete what the node stores of it. The application's file stays."""
+    """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
     blob_hash = _read_hash(params.hash)
     await call.server.node.blobs.transfers.remove(blob_hash)
     return BlobRemoveResult(hash=blob_hash.hex())

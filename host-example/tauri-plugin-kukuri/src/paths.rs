@@ -1,0 +1,83 @@
+//! Keeps the paths of `blob.*` within what the app has granted to a page.
+
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use serde_json::Value;
+
+/// What the app has granted while it runs, and the profile, which no grant includes.
+pub(crate) struct Grants {
+    pub(crate) paths: Mutex<Vec<PathBuf>>,
+    pub(crate) profile: PathBuf,
+}
+
+/// The files and folders that one page may and may not use.
+pub(crate) struct PathScope {
+    allowed: Vec<PathBuf>,
+    denied: Vec<PathBuf>,
+}
+
+impl PathScope {
+    pub(crate) fn new(mut allowed: Vec<PathBuf>, mut denied: Vec<PathBuf>, grants: &Grants) -> Self {
+        allowed.extend(grants.paths.lock().unwrap().iter().cloned());
+        denied.push(grants.profile.clone());
+        let real = |paths: Vec<PathBuf>| paths.iter().filter_map(|path| resolve(path)).collect();
+        Self { allowed: real(allowed), denied: real(denied) }
+    }
+
+    pub(crate) fn has(&self, path: &Value) -> bool {
+        let Some(real) = path.as_str().and_then(|path| resolve(Path::new(path))) else { return false };
+        let is_below = |folders: &[PathBuf]| folders.iter().any(|folder| real.starts_with(folder));
+        is_below(&self.allowed) && !is_below(&self.denied)
+    }
+
+    /// Replace each `path` of a result that is outside the scope with null.
+    pub(crate) fn hide(&self, result: &mut Value) {
+        if let Some(path) = result.get_mut("path").filter(|path| !self.has(path)) {
+            *path = Value::Null;
+        }
+        for blob in result.get_mut("blobs").and_then(Value::as_array_mut).into_iter().flatten() {
+            self.hide(blob);
+        }
+    }
+}
+
+/// The path without links and `..`. Its last part need not exist.
+fn resolve(path: &Path) -> Option<PathBuf> {
+    if !path.is_absolute() {
+        return None;
+    }
+    match path.symlink_metadata() {
+        Ok(_) => path.canonicalize().ok(),
+        Err(_) => Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?)),
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_what_really_lies_in_a_granted_folder_is_in_scope() {
+        let root = std::env::temp_dir().join(format!("kukuri-paths-{}", std::process::id()));
+        let granted = root.join("granted");
+        for folder in ["granted/profile", "granted/denied", "granted-too"] {
+            std::fs::create_dir_all(root.join(folder)).unwrap();
+        }
+        std::os::unix::fs::symlink(&root, granted.join("out")).unwrap();
+        std::os::unix::fs::symlink(root.join("new"), granted.join("dangling")).unwrap();
+        let grants = Grants { paths: Mutex::new(vec![root.join("picked")]), profile: granted.join("profile") };
+        let scope = PathScope::new(vec![granted.clone()], vec![granted.join("denied")], &grants);
+        let has = |path: &str| scope.has(&json!(root.join(path)));
+        assert!(has("granted/写真 (1).jpg") && has("picked"));
+        let outside = "other granted-too/a granted/../a granted/out/a granted/dangling granted/denied/a granted/profile/a";
+        assert_eq!(outside.split(' ').filter(|path| has(path)).collect::<Vec<_>>(), [""; 0]);
+        assert!(!scope.has(&json!("granted/a")) && !scope.has(&json!(5)));
+        let mut result = json!({ "blobs": [{ "path": granted.join("a") }, { "path": root.join("a") }] });
+        scope.hide(&mut result);
+        assert_eq!(result, json!({ "blobs": [{ "path": granted.join("a") }, { "path": null }] }));
+        std::fs::remove_dir_all(root).unwrap();
+    }
+}

@@ -1,0 +1,208 @@
+"""`make bench-files`: files between two frozen sidecars, beside two nodes of iroh-blobs. Linux.
+
+The parts `far` and `resume` need root. Messages are timed from the host of the provider to that of the getter.
+"""
+
+import argparse
+import base64
+import os
+import tempfile
+import time
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+import anyio
+from compare import ROOT, machine, rust_peer
+from host import cpu_seconds, peak_rss_mb
+from rows import Row, median, quantile
+
+from blob_kit import hash_of, random_file
+from e2e.hosts import meet, new_topic
+from lab.net import lab
+from peers import peer
+from peers.sidecar import node
+
+MB = 1_000_000
+LONG_S = 600.0
+TURNS = 3
+
+
+async def slowly(host, method, **params):
+    return await host.answer(await host.send(method, **params), LONG_S)
+
+
+@asynccontextmanager
+async def timed(*hosts):
+    """Yield a list that ends up with the seconds, and the CPU seconds of all hosts together."""
+    result, begun, cpu_s = [], time.monotonic(), sum(cpu_seconds(host.process.pid) for host in hosts)
+    yield result
+    result += [time.monotonic() - begun, sum(cpu_seconds(host.process.pid) for host in hosts) - cpu_s]
+
+
+async def beside_rust(folder):
+    os.environ["KUKURI_RUST_PEER"] = str(rust_peer())
+    source, ours, theirs = random_file(folder / "a", 100 * MB), [], []
+    async with node(frozen=True) as provider, peer.rust_peer(blobs=folder / "store") as rust:
+        added = await slowly(provider, "blob.add", path=str(source))
+        ticket = (await rust.command("blob_add", path=str(source)))["ticket"]
+        for turn in range(TURNS):
+            async with node(frozen=True) as getter, timed(provider, getter) as took:
+                await slowly(getter, "blob.get", ticket=added["ticket"], path=str(folder / f"b{turn}"))
+            ours.append(took)
+            async with peer.rust_peer(blobs=folder / f"store{turn}") as getter, timed(rust, getter) as took:
+                await getter.command(
+                    "blob_get", within_s=LONG_S, ticket=ticket, path=str(folder / f"c{turn}")
+                )
+            theirs.append(took)
+    (our_s, our_cpu), (their_s, their_cpu) = (map(median, zip(*runs, strict=True)) for runs in (ours, theirs))
+    rate, cpu = their_s / our_s, our_cpu / their_cpu
+    print(
+        Row(
+            "rate beside Rust",
+            f"{rate:.2f} ({100 / our_s:.0f} and {100 / their_s:.0f} MB/s)",
+            ">= 0.3",
+            rate >= 0.3,
+        )
+    )
+    print(
+        Row(
+            "CPU beside Rust",
+            f"{cpu:.2f} ({10 * our_cpu:.0f} and {10 * their_cpu:.0f} ms/MB)",
+            "<= 3",
+            cpu <= 3,
+        )
+    )
+
+
+async def picture(folder):
+    times = []
+    for turn in range(5):
+        source = random_file(folder / f"a{turn}", 2 * MB)
+        async with (
+            node(frozen=True, data_dir=str(folder / f"one{turn}")) as provider,
+            node(frozen=True, data_dir=str(folder / f"two{turn}")) as getter,
+            timed() as took,
+        ):
+            added = await provider.call("blob.add", path=str(source))
+            await getter.call("blob.get", ticket=added["ticket"], path=str(folder / f"b{turn}"))
+        times.append(took[0])
+    print(
+        Row(
+            "2 MB, first use, from blob.add to the file",
+            f"{median(times):.2f} s",
+            "<= 0.3",
+            median(times) <= 0.3,
+        )
+    )
+
+
+async def far(folder):
+    source, anywhere = random_file(folder / "a", 100 * MB), {"net": {"bind_v6": None}}
+    with lab(delay_s=0.025) as net:
+        async with (
+            node(frozen=True, prefix=net.host().prefix, config=anywhere) as provider,
+            node(frozen=True, prefix=net.host().prefix, config=anywhere) as getter,
+        ):
+            added = await slowly(provider, "blob.add", path=str(source))
+            async with timed() as took:
+                await slowly(getter, "blob.get", ticket=added["ticket"], path=str(folder / "b"))
+    print(Row("100 MB at 50 ms round trip", f"{100 / took[0]:.1f} MB/s", ">= 14", 100 / took[0] >= 14))
+
+
+@asynccontextmanager
+async def talking(topic, sender, receiver):
+    """Publish 100 messages a second; yield a list that ends up with their p99 in ms."""
+    due_ms, result = [], []
+    before = len(receiver.events)
+
+    async def talk():
+        begun = time.time()
+        while True:
+            await anyio.sleep(begun + len(due_ms) / 100 - time.time())
+            due_ms.append(1e3 * begun + 10 * len(due_ms))
+            payload = base64.b64encode(bytes(256)).decode()
+            with anyio.CancelScope(shield=True):
+                await sender.send("topic.publish", topic_id=topic, payload_b64=payload)
+
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(talk)
+        yield result
+        tasks.cancel_scope.cancel()
+    await anyio.sleep(1)
+    heard_ms = [event["ts_ms"] for event in receiver.events[before:] if event["type"] == "topic.message"]
+    result.append(quantile((heard - due for heard, due in zip(heard_ms, due_ms, strict=True)), 0.99))
+
+
+async def large(folder):
+    for size in (100, 1_000):
+        source, topic = random_file(folder / f"a{size}", size * MB), new_topic()
+        async with node(frozen=True) as provider, node(frozen=True) as getter:
+            await meet(topic, getter, provider, mode="signed")
+            async with talking(topic, provider, getter) as adding_ms, timed() as adding:
+                added = await slowly(provider, "blob.add", path=str(source))
+            async with talking(topic, provider, getter) as getting_ms, timed() as getting:
+                await slowly(getter, "blob.get", ticket=added["ticket"], path=str(folder / f"b{size}"))
+            peak = max(peak_rss_mb(host.process.pid) for host in (provider, getter))
+        assert hash_of(folder / f"b{size}") == added["hash"]
+        p99_ms = max(*adding_ms, *getting_ms)
+        print(Row(f"{size} MB: add, get", f"{adding[0]:.1f} s, {getting[0]:.1f} s"))
+        print(
+            Row(
+                f"{size} MB: p99 of messages",
+                f"{adding_ms[0]:.0f} ms, {getting_ms[0]:.0f} ms",
+                "< 100",
+                p99_ms < 100,
+            )
+        )
+        print(Row(f"{size} MB: peak memory", f"{peak:.0f} MB", "< 100", peak < 100), flush=True)
+
+
+async def resume(folder):
+    source, sent = random_file(folder / "a", 100 * MB), {}
+    for killed in ("nobody", "getter", "provider"):
+        with lab(delay_s=0.025) as net:
+            here, there = net.host(), net.host()
+            config = {"net": {"bind_v4": f"{here.address}:4433", "bind_v6": None}}
+            provide = partial(
+                node, frozen=True, prefix=here.prefix, config=config, data_dir=str(folder / "p")
+            )
+            fetch = partial(node, frozen=True, prefix=there.prefix, config={"net": {"bind_v6": None}})
+            async with provide() as provider, fetch() as getter:
+                ticket = (await slowly(provider, "blob.add", path=str(source)))["ticket"]
+                get = {"ticket": ticket, "path": str(folder / killed)}
+                call = await getter.send("blob.get", **get)
+                while (await getter.wait("blob.progress"))["bytes"] < 50 * MB:
+                    pass
+                if killed == "getter":
+                    getter.process.kill()
+                    async with fetch() as again:
+                        await slowly(again, "blob.get", **get)
+                elif killed == "provider":
+                    provider.process.kill()
+                    await provider.process.wait()
+                    async with provide():
+                        await getter.answer(call, LONG_S)
+                else:
+                    await getter.answer(call, LONG_S)
+            sent[killed] = int(here.read("/sys/class/net/eth0/statistics/tx_bytes"))
+        if killed != "nobody":
+            more = sent[killed] / sent["nobody"] - 1
+            print(Row(f"{killed} killed halfway: sent again", f"{more:.1%}", "<= 5 %", more <= 0.05))
+
+
+PARTS = {part.__name__: part for part in (beside_rust, picture, far, large, resume)}
+
+
+async def main(names):
+    print(machine())
+    (ROOT / ".cache" / "bench").mkdir(parents=True, exist_ok=True)
+    for name in names:
+        with tempfile.TemporaryDirectory(dir=ROOT / ".cache" / "bench") as folder:
+            await PARTS[name](Path(folder))
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
+    anyio.run(main, parser.parse_args().only)

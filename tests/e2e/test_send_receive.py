@@ -1,0 +1,67 @@
+"""`send` and `receive`, also as the Windows program."""
+
+import json
+import os
+import pty
+import subprocess
+from contextlib import contextmanager
+
+from blob_kit import hash_of, random_file
+from peers.sidecar import DEADLINE_S, command
+from terminal.test_commands import ENV, Terminal
+
+NAME = "写真 (1).jpg"
+
+
+@contextmanager
+def sending(folder, *arguments):
+    line, pipe = [*command(), "send", *arguments], subprocess.PIPE
+    with subprocess.Popen(line, cwd=folder, env=ENV, stdin=pipe, stdout=pipe, stderr=pipe) as sender:
+        try:
+            yield sender, sender.stdout.readline().decode().strip()
+        finally:
+            sender.kill()
+
+
+def receive(folder, *arguments):
+    line = [*command(), "receive", *arguments]
+    return subprocess.run(
+        line, cwd=folder, env=ENV, input="", capture_output=True, encoding="utf-8", timeout=2 * DEADLINE_S
+    )
+
+
+def test_a_picture_goes_from_one_terminal_to_another(tmp_path):
+    source, downloads = random_file(tmp_path / NAME, 2_000_000), tmp_path / "受信"
+    downloads.mkdir()
+    with sending(tmp_path, NAME, "--once") as (sender, ticket):
+        done = receive(downloads, ticket, NAME)
+        assert done.returncode == 0, done.stderr
+        assert NAME in done.stderr
+        assert sender.wait(DEADLINE_S) == 0
+    assert [(file.name, hash_of(file)) for file in downloads.iterdir()] == [(NAME, hash_of(source))]
+
+
+def test_receive_names_what_is_wrong(tmp_path):
+    source = random_file(tmp_path / "a", 100)
+    with sending(tmp_path, "a") as (_, ticket):
+        for arguments, words in (((ticket, "a"), "--overwrite"), ((ticket[:-9],), "copy all of it")):
+            done = receive(tmp_path, *arguments)
+            assert (done.returncode, words in done.stderr) == (2, True)
+        got = json.loads(receive(tmp_path, f"“{ticket}”", "--json").stdout)
+        assert hash_of(tmp_path / got["hash"][:10]) == hash_of(source)
+        random_file(source, 101)
+        done = receive(tmp_path, ticket, "b")
+        assert (done.returncode, "changed" in done.stderr) == (1, True)
+
+
+def test_a_terminal_shows_a_bar(tmp_path):
+    random_file(tmp_path / "a", 1_000_000)
+    ours, theirs = pty.openpty()
+    with sending(tmp_path, "a") as (_, ticket):
+        line = [*command(), "receive", ticket, "b"]
+        with subprocess.Popen(
+            line, cwd=tmp_path, env=ENV, stdin=theirs, stdout=theirs, stderr=theirs
+        ) as process:
+            Terminal(process, ours).until(r"(?s)receiving \[#{20}\] 100% of 1.0 MB .* direct.*verified")
+    os.close(ours)
+    os.close(theirs)
