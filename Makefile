@@ -29,6 +29,7 @@ export PYTHONDONTWRITEBYTECODE := # where it is set, as in many containers, each
 
 .PHONY: $(shell sed -n 's/^\([a-z-]*\):.*\#\#.*/\1/p' Makefile)
 .DEFAULT_GOAL := help
+.DELETE_ON_ERROR:
 
 help: ## list the commands that most people need
 	@grep -E '^[a-z-]+:.*##\*' Makefile | sed 's/:.*##\*/\t/' | expand -t 17

@@ -119,7 +119,7 @@ async def talking(topic, sender, receiver):
     async def talk():
         begun = time.time()
         while True:
-            await anyio.sleep(begun + len(due_ms) / 100 - time.time())
+            await anyio.sleep(max(0, begun + len(due_ms) / 100 - time.time()))
             due_ms.append(1e3 * begun + 10 * len(due_ms))
             payload = base64.b64encode(bytes(256)).decode()
             with anyio.CancelScope(shield=True):

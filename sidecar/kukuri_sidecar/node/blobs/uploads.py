@@ -81,6 +81,9 @@ class Uploads:
         except (SourceChanged, FileError, OSError) as exc:
             _log.warning("a shared file has changed or cannot be read (%s): add it again", type(exc).__name__)
             code = UNAVAILABLE if connection.is_iroh else CHANGED
+        except Exception:  # One request must not end the node.
+            _log.exception("an upload has failed")
+            code = UNAVAILABLE
         finally:
             stream.close()
             leases.release(connection.peer, stream, ALPN)
