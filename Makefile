@@ -180,6 +180,9 @@ bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/files.py $(ARGS)
 
+bench-presence: $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
+
 bench-check: $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (10 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release
@@ -272,6 +275,9 @@ sim: setup ## [NODES="100 1000"]: gossip simulations of the production core besi
 
 sim-delivery: setup ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contract kept through stalls, kills, partitions, loss and wrong clocks?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.delivery --seeds $(or $(SEEDS),1000) $(ARGS)
+
+sim-presence: setup ## [NODES="50 1000"]: member lists and bytes per node as a topic grows
+	PYTHONPATH=sidecar:tests $(PY) -m sim.presence $(if $(NODES),--nodes $(NODES))
 
 sim-dht: setup ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core at scale beside the Rust policy's figures
 	PYTHONPATH=sidecar:tests $(PY) -m sim.dht_report $(if $(NODES),--nodes $(NODES)) $(ARGS)

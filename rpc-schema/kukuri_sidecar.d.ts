@@ -791,6 +791,14 @@ export interface LookupFigures {
   last_ok_ms: number | null;
 }
 
+/** A node that has joined the topic with `presence`. */
+export interface Member {
+  /** Its endpoint id, proven by a signature. */
+  endpoint_id: string;
+  /** What it says of itself. */
+  state: Record<string, unknown>;
+}
+
 /** Message rates, summed over all topics. */
 export interface MessageHealth {
   /** Messages received per second, averaged over the last minute. */
@@ -1161,6 +1169,12 @@ export interface PkarrConfig {
   republish_interval_ms?: number;
   /** Time limit of one request, in milliseconds. Default: 10000. */
   timeout_ms?: number;
+}
+
+/** What the other members of a topic see of this node. */
+export interface PresenceParams {
+  /** Any object of up to 256 bytes as JSON, for instance with a `name`. Default: {}. */
+  state?: Record<string, unknown>;
 }
 
 /** What this node discloses about itself, to whom and for how long. */
@@ -1558,6 +1572,8 @@ export interface TopicJoinParams {
   author_per_s?: number | null;
   /** Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole. Default: null. */
   history?: HistoryParams | null;
+  /** Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole. Default: null. */
+  presence?: PresenceParams | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
   password?: string | null;
   /** Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label. Default: null. */
@@ -1616,6 +1632,39 @@ export interface TopicListResult {
   topics: Array<TopicInfo>;
   /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. */
   cursor: string | null;
+}
+
+/** The list of `topic.members` has changed. Only topics joined with `presence` have this event. */
+export interface TopicMemberEvent {
+  type: "topic.member";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** The member, proven by a signature. */
+  endpoint_id: string;
+  /** `joined`: it has come, or was there when this node came. `changed`: it has another state. `left`: it has said so. `timed_out`: it has crashed or is cut off. */
+  change: "changed" | "joined" | "left" | "timed_out";
+  /** What it says of itself, or has said last. */
+  state: Record<string, unknown>;
+}
+
+/** Params of `topic.members`. */
+export interface TopicMembersParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** Maximum number of entries per page. Default: 64. */
+  limit?: number;
+  /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. Default: null. */
+  cursor?: string | null;
+}
+
+/** Result of `topic.members`. */
+export interface TopicMembersResult {
+  /** One page of the other members, ordered by id. */
+  members: Array<Member>;
+  /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. */
+  cursor: string | null;
+  /** true: the list has reached its limit, so some may be missing. */
+  full: boolean;
 }
 
 /** A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. In mode `signed`, the messages of one `author_session` arrive in the order of `author_seq`, unless `late` is true, and `topic.gap` names those that are missing. */
@@ -1725,7 +1774,63 @@ export interface TopicStateEvent {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent);
+
+/** The `details` of an error, by its kind. */
+export interface ErrorDetails {
+  parse_error: { offset: number; [other: string]: unknown };
+  internal_error: { error_id?: string; [other: string]: unknown };
+  invalid_params: { path: string; reason: string; [other: string]: unknown };
+  method_not_found: { [other: string]: unknown };
+  invalid_request: { reason: string; [other: string]: unknown };
+  not_initialized: { [other: string]: unknown };
+  already_initialized: { [other: string]: unknown };
+  protocol_mismatch: { supported: Array<number>; [other: string]: unknown };
+  cancelled: { [other: string]: unknown };
+  shutting_down: { [other: string]: unknown };
+  invalid_config: { field?: string | null; index?: number | null; [other: string]: unknown };
+  env_locked: { field: string; [other: string]: unknown };
+  profile_in_use: { pid: number | null; [other: string]: unknown };
+  identity_corrupt: { [other: string]: unknown };
+  storage_error: { operation: string; [other: string]: unknown };
+  unknown_subscription: { [other: string]: unknown };
+  outcome_unknown: { message_id: string; reason: string; [other: string]: unknown };
+  host_identity: { [other: string]: unknown };
+  invalid_peer: { segment: string; reason: string; index?: number | null; [other: string]: unknown };
+  no_addresses: { source_errors: Record<string, string>; providers?: Record<string, string>; [other: string]: unknown };
+  unknown_peer: { [other: string]: unknown };
+  peer_blocked: { reason: string; providers?: Record<string, string>; [other: string]: unknown };
+  unsupported_by_peer: { reason: string; [other: string]: unknown };
+  not_delivered: { reason: string; [other: string]: unknown };
+  dial_timeout: { tried: Array<string>; providers?: Record<string, string>; [other: string]: unknown };
+  handshake_failed: { reason: string; code?: number; [other: string]: unknown };
+  identity_mismatch: { expected: string; found: string | null; providers?: Record<string, string>; [other: string]: unknown };
+  refused: { reason?: string; code?: number; providers?: Record<string, string>; [other: string]: unknown };
+  offline: { providers?: Record<string, string>; [other: string]: unknown };
+  udp_blocked: { providers?: Record<string, string>; [other: string]: unknown };
+  relay_unavailable: { url: string; reason: string; [other: string]: unknown };
+  dns_failure: { server: string | null; reason: string; [other: string]: unknown };
+  unknown_topic: { [other: string]: unknown };
+  message_too_large: { size: number; limit: number; [other: string]: unknown };
+  mode_mismatch: { [other: string]: unknown };
+  no_neighbors: { state: string; next_attempt_at_ms: number | null; [other: string]: unknown };
+  duplicate_message: { message_id: string; [other: string]: unknown };
+  limit_reached: { limit: string; max: number; retry_at_ms?: number | null; providers?: Record<string, string>; [other: string]: unknown };
+  rate_limited: { retry_after_ms: number; [other: string]: unknown };
+  unknown_blob: { providers?: Record<string, string>; [other: string]: unknown };
+  blob_too_large: { size: number; limit: number; [other: string]: unknown };
+  blob_corrupt: { providers?: Record<string, string>; [other: string]: unknown };
+  source_changed: { providers?: Record<string, string>; [other: string]: unknown };
+  transfer_stalled: { providers?: Record<string, string>; [other: string]: unknown };
+  disk_full: { [other: string]: unknown };
+  file_error: { operation: string; reason: string; [other: string]: unknown };
+  file_exists: { [other: string]: unknown };
+}
+
+/** The events of a subscription to the types `T`, such as "topic.message" or "topic.*". */
+export type EventOf<T extends string> = string extends T
+  ? AnyEvent
+  : Extract<AnyEvent, { type: "lagged" | (T extends `${infer Start}*` ? `${Start}${string}` : T) }>;
 
 /** Methods by name: what they take, what they give. */
 export interface Methods {
@@ -1783,6 +1888,8 @@ export interface Methods {
   "topic.publish": { params: TopicPublishParams; result: TopicPublishResult };
   /** List the joined and paused topics. Unknown ids in `topic_ids` are ignored. */
   "topic.list": { params: TopicListParams; result: TopicListResult };
+  /** List who else is in a topic, not only the neighbours. `topic.member` events report the changes. */
+  "topic.members": { params: TopicMembersParams; result: TopicMembersResult };
   /** Read the stored messages of a joined or paused topic, including those that this node sent. */
   "topic.history": { params: TopicHistoryParams; result: TopicHistoryResult };
   /** Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial. */

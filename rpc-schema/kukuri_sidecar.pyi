@@ -730,6 +730,13 @@ class LookupFigures(TypedDict, total=False):
     last_ok_ms: Required[int | None]
     """Unix time in milliseconds of the last answer; null: none yet."""
 
+class Member(TypedDict, total=False):
+    """A node that has joined the topic with `presence`."""
+    endpoint_id: Required[str]
+    """Its endpoint id, proven by a signature."""
+    state: Required[dict[str, Any]]
+    """What it says of itself."""
+
 class MessageHealth(TypedDict, total=False):
     """Message rates, summed over all topics."""
     in_per_s_1m: Required[float]
@@ -1075,6 +1082,11 @@ class PkarrConfig(TypedDict, total=False):
     """Interval at which this node publishes its addresses there again, in milliseconds ± 10 %; the default is that of iroh."""
     timeout_ms: int
     """Time limit of one request, in milliseconds."""
+
+class PresenceParams(TypedDict, total=False):
+    """What the other members of a topic see of this node."""
+    state: dict[str, Any]
+    """Any object of up to 256 bytes as JSON, for instance with a `name`."""
 
 class PrivacyDescribeResult(TypedDict, total=False):
     """What this node discloses about itself, to whom and for how long."""
@@ -1440,6 +1452,8 @@ class TopicJoinParams(TypedDict, total=False):
     """Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic."""
     history: HistoryParams | None
     """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
+    presence: PresenceParams | None
+    """Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
     key_hex: str | None
@@ -1493,6 +1507,36 @@ class TopicListResult(TypedDict, total=False):
     """The topics of this page."""
     cursor: Required[str | None]
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+
+class TopicMemberEvent(EventHeader, total=False):
+    """The list of `topic.members` has changed. Only topics joined with `presence` have this event."""
+    type: Required[Literal["topic.member"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    endpoint_id: Required[str]
+    """The member, proven by a signature."""
+    change: Required[Literal["changed", "joined", "left", "timed_out"]]
+    """`joined`: it has come, or was there when this node came. `changed`: it has another state. `left`: it has said so. `timed_out`: it has crashed or is cut off."""
+    state: Required[dict[str, Any]]
+    """What it says of itself, or has said last."""
+
+class TopicMembersParams(TypedDict, total=False):
+    """Params of `topic.members`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    limit: int
+    """Maximum number of entries per page."""
+    cursor: str | None
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+
+class TopicMembersResult(TypedDict, total=False):
+    """Result of `topic.members`."""
+    members: Required[list[Member]]
+    """One page of the other members, ordered by id."""
+    cursor: Required[str | None]
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+    full: Required[bool]
+    """true: the list has reached its limit, so some may be missing."""
 
 class TopicMessageEvent(EventHeader, total=False):
     """A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. In mode `signed`, the messages of one `author_session` arrive in the order of `author_seq`, unless `late` is true, and `topic.gap` names those that are missing."""
@@ -1594,7 +1638,7 @@ class TopicStateEvent(EventHeader, total=False):
     reason: Required[str | None]
     """Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed."""
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload
@@ -1732,6 +1776,11 @@ class Call(Protocol):
         self, method: Literal["topic.list"], /, *, timeout_s: float = ..., **params: Unpack[TopicListParams]
     ) -> TopicListResult:
         """List the joined and paused topics. Unknown ids in `topic_ids` are ignored."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.members"], /, *, timeout_s: float = ..., **params: Unpack[TopicMembersParams]
+    ) -> TopicMembersResult:
+        """List who else is in a topic, not only the neighbours. `topic.member` events report the changes."""
     @overload
     def __call__(
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
@@ -1919,6 +1968,11 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.list"], /, *, timeout_s: float = ..., **params: Unpack[TopicListParams]
     ) -> TopicListResult:
         """List the joined and paused topics. Unknown ids in `topic_ids` are ignored."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.members"], /, *, timeout_s: float = ..., **params: Unpack[TopicMembersParams]
+    ) -> TopicMembersResult:
+        """List who else is in a topic, not only the neighbours. `topic.member` events report the changes."""
     @overload
     async def __call__(
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]

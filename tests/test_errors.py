@@ -1,11 +1,15 @@
 from __future__ import annotations
 
+import ast
 import inspect
+from pathlib import Path
 
 import pytest
 
 from kukuri_sidecar import errors
 from kukuri_sidecar.errors import DecodeError, InternalError, SidecarError, TransportError
+from kukuri_sidecar.rpc.schema.document import error_kinds
+from kukuri_sidecar.rpc.schema.error_details import details_schema
 
 CONTRACT = {
     # Error kinds and codes of the documented API. Kinds never change their meaning.
@@ -48,6 +52,14 @@ CONTRACT = {
     "duplicate_message": 1304,
     "limit_reached": 1400,
     "rate_limited": 1401,
+    "unknown_blob": 1500,
+    "blob_too_large": 1501,
+    "blob_corrupt": 1502,
+    "source_changed": 1503,
+    "transfer_stalled": 1504,
+    "disk_full": 1505,
+    "file_error": 1506,
+    "file_exists": 1507,
 }
 FAMILIES = {SidecarError, TransportError}  # base classes, never raised themselves
 
@@ -94,3 +106,15 @@ def test_a_decode_error_can_be_told_under_the_name_of_what_contains_it() -> None
     assert (outer.codec, outer.offset, outer.reason) == ("ticket", 7, "not in the alphabet")
     assert str(outer) == "ticket: not in the alphabet at byte 7"
     assert isinstance(outer, ValueError)
+
+
+def test_the_declared_details_are_those_that_are_raised():
+    classes = {error.__name__: error.kind for error in error_kinds()}
+    for path in Path(errors.__file__).parent.rglob("*.py"):
+        for call in ast.walk(ast.parse(path.read_text())):
+            if isinstance(call, ast.Call) and (kind := classes.get(getattr(call.func, "id", ""))):
+                given, schema = {keyword.arg for keyword in call.keywords}, details_schema(kind)
+                assert set(schema["required"]) <= given - {None} <= set(schema["properties"]), (
+                    path,
+                    call.lineno,
+                )

@@ -27,7 +27,8 @@ for stream in (sys.stdin, sys.stdout):
     if isinstance(stream, io.TextIOWrapper):
         stream.reconfigure(encoding="utf-8", errors="replace")  # pipes on Windows use a legacy code page
 
-sidecar = subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+quiet = ["--log-level", "warning", "--log-format", "text"]  # its log shares our stderr
+sidecar = subprocess.Popen([*program, *quiet], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 to_sidecar, from_sidecar = sidecar.stdin or sys.exit(1), sidecar.stdout or sys.exit(1)
 answers: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()
 ids = itertools.count(1)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct
 
@@ -357,6 +357,21 @@ class NeighborDownEvent(Event, tag="topic.neighbor_down"):
     ]
 
 
+class TopicMemberEvent(Event, tag="topic.member"):
+    """The list of `topic.members` has changed. Only topics joined with `presence` have this event."""
+
+    topic_id: TopicIdHex
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The member, proven by a signature.")]
+    change: Annotated[
+        Literal["joined", "changed", "left", "timed_out"],
+        Meta(
+            description="`joined`: it has come, or was there when this node came. `changed`: it has another "
+            "state. `left`: it has said so. `timed_out`: it has crashed or is cut off."
+        ),
+    ]
+    state: Annotated[dict[str, Any], Meta(description="What it says of itself, or has said last.")]
+
+
 class TopicMessageEvent(Event, tag="topic.message"):
     """A message from another topic member has arrived. Each message is delivered once.
 
@@ -586,6 +601,7 @@ EVENTS: tuple[type[Event], ...] = (
     ProviderRequestEvent,
     NeighborUpEvent,
     NeighborDownEvent,
+    TopicMemberEvent,
     TopicMessageEvent,
     TopicGapEvent,
     TopicRestoredEvent,

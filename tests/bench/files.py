@@ -1,6 +1,6 @@
 """`make bench-files`: files between two frozen sidecars, beside two nodes of iroh-blobs. Linux.
 
-The parts `far` and `resume` need root. Messages are timed from the host of the provider to that of the getter.
+The parts `far` and `resume` need root. Messages are timed from host to host.
 """
 
 import argparse

@@ -99,6 +99,7 @@ SEEDS = {
             delivery.Request(bytes(36), ((2, 3),)),
             delivery.Page((b"ab", b"c")),
             delivery.Verdicts(((bytes(32), None),)),
+            delivery.Present(((28, bytes(120)),)),
         )
         for body in delivery.encode_delivery(message, 4096)
     ],

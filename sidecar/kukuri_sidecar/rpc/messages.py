@@ -57,7 +57,10 @@ def parse_request(frame: bytes) -> RpcRequest | None:
 def parse(frame: Frame) -> object:
     """Parse a frame. Raises ParseError with the byte offset of the error."""
     if isinstance(frame, OversizeFrame):
-        raise ParseError(f"a frame may have at most {MAX_FRAME_BYTES} bytes", offset=MAX_FRAME_BYTES)
+        text = (
+            f"a frame may have at most {MAX_FRAME_BYTES} bytes: share larger data as a file, with `blob.add`"
+        )
+        raise ParseError(text, offset=MAX_FRAME_BYTES)
     if isinstance(frame, FramingFault):
         raise ParseError(frame.value, offset=0)
     try:

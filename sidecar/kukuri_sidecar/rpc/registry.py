@@ -22,6 +22,10 @@ from kukuri_sidecar.rpc.call import Call
 Params = Mapping[str, object] | list[object]
 
 _encoder = msgspec.json.Encoder()
+_BASE64 = (
+    "a string in standard base64 with padding is expected: in Node `buffer.toString('base64')`, "
+    "in Python `base64.b64encode(data).decode()`"
+)
 _FIELD = re.compile(r"^Object (?:missing required|contains unknown) field `([^`]*)`")
 
 
@@ -101,6 +105,10 @@ class Method:
             return msgspec.convert(params, self.params)
         except msgspec.ValidationError as exc:
             path, reason = locate(str(exc))
+            if path.endswith("_b64") and (
+                ("`bytes`" in reason and "length" not in reason) or "base64" in reason
+            ):
+                reason = _BASE64
             raise InvalidParams(f"{path}: {reason}" if path else reason, path=path, reason=reason) from None
 
 

@@ -15,6 +15,7 @@ from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 
 from kukuri_sidecar.terminal.backlog import Backlog, read_history
+from kukuri_sidecar.terminal.chat_people import HELP, NAME_CHARS, SHORT, People
 from kukuri_sidecar.terminal.chat_topic import choose_topic
 from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
@@ -24,7 +25,6 @@ from kukuri_sidecar.terminal.session import initialize, options_of, own_options
 from kukuri_sidecar.terminal.streams import is_interactive, stdin_lines
 
 EXIT_UNDELIVERED = 1
-SHORT = 10
 # Key: the role that an invitation to a private topic gives. Value: the words printed before it.
 INVITATION_LABELS = {
     "member": "whoever has this invitation can read and write: ",
@@ -40,6 +40,7 @@ class Chat:
         self._has_history = kept_messages > 0
         self._as_json = as_json
         self.outbox = ChatOutbox(lambda text: self._print(lambda: warn(text)))
+        self._people = People(lambda line: self.say(line, style="dim"))
         self.editor = None
         if is_interactive() and not as_json:
             from kukuri_sidecar.terminal.editor import LineEditor
@@ -72,17 +73,16 @@ class Chat:
         elif event["type"] == "topic.gap" and event["keep"]:
             count = event["last_seq"] - event["first_seq"] + 1
             lines = "1 line" if count == 1 else f"{count} lines"
-            self.say(f"{lines} of {event['author'][:SHORT]} did not arrive", style="yellow")
-        elif event["type"] in ("topic.neighbor_up", "topic.neighbor_down"):
-            sign = "+" if event["type"].endswith("up") else "-"
-            self.say(f"{sign} {event['endpoint_id'][:SHORT]}", style="dim")
+            self.say(f"{lines} of {self._people.name(event['author'])} did not arrive", style="yellow")
+        else:
+            self._people.on_event(event)
 
     def _show_message(self, message: Json) -> None:
         self._shown_ids.append(message["message_id"])
         if self._as_json:
             print_json(message)
             return
-        name, text = _read(message)
+        name, text = _read(message, self._people.name(message["author"] or message["delivered_from"]))
         time_ms = message["author_time_ms"]
         time = f"{_local_time(time_ms)} " if self._has_history and time_ms is not None else ""
         self.say(f"{time}{name}  ", text, style="bold cyan")
@@ -96,7 +96,7 @@ class Chat:
                     line = {"topic_id": topic_id, "access": access, "role": role, "invitation": text}
                     print_json({"type": "invitation", **line})
                 return
-            keys = "  type and press Enter; Ctrl-D ends" if self.editor else ""
+            keys = "  type and press Enter; /help; Ctrl-D ends" if self.editor else ""
             self.say(name, f"  topic id {topic_id[:SHORT]}  {access}{keys}", style="bold")
             if hint:
                 self.say(hint, style="dim")
@@ -135,7 +135,10 @@ class Chat:
         """Publish each line that is not blank, and report those that cannot be sent."""
         for number, line in enumerate(lines, 1):
             try:
-                if (text := decode_text(line, f"line {number}")).strip():
+                text = decode_text(line, f"line {number}")
+                if text.strip().lower() in ("/who", "/help") and not self._as_json:
+                    self.say(self._people.who() if "who" in text.lower() else HELP, style="dim")
+                elif text.strip():
                     payload = json.dumps({"name": name, "text": text}, ensure_ascii=False).encode()
                     self.outbox.on_sent(self._publish(host, topic_id, payload))
             except (RpcError, UnusableInput) as exc:
@@ -180,6 +183,9 @@ def run(arguments: argparse.Namespace) -> int:
         initialize(host, options_of(arguments))
         joined = host.call("topic.join", bootstrap=arguments.peer, **topic.params)
         topic_id = joined["topic_id"]
+        if joined["mode"] == "signed":
+            state = {"name": plain(arguments.name)[:NAME_CHARS]} if arguments.name else {}
+            host.call("topic.join", topic_id=topic_id, presence={"state": state})
         ticket = host.call("node.ticket")["ticket"]
         # A new key exists nowhere but in its invitation, so that is always printed.
         wanted = ("member" if arguments.private else None, arguments.invite)
@@ -217,10 +223,9 @@ def _local_time(time_ms: int) -> str:
     return time.strftime("%H:%M" if time.date() == datetime.now().date() else "%a %H:%M")
 
 
-def _read(event: Json) -> tuple[str, str]:
+def _read(event: Json, who: str) -> tuple[str, str]:
     """Return (sender name, text) of a chat message. The name is chosen by the sender and not verified."""
     text = b64decode(event["payload_b64"]).decode(errors="replace")
-    who = str(event["author"] or event["delivered_from"])[:SHORT]
     try:
         value = json.loads(text)
     except (ValueError, RecursionError):

@@ -1,4 +1,4 @@
-"""Codec of the messages with which neighbours repair, confirm and date a topic's payloads.
+"""Codec of the messages with which neighbours repair, confirm and date payloads, and list members.
 
 Each follows an empty IHave on the topic's stream, so other programs ignore it. See docs/wire/delivery.md.
 """
@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import NamedTuple, TypeAlias, assert_never
 
 from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES
 from kukuri_sidecar.wire.ids import ID_BYTES, TopicId
 from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes
 
@@ -31,6 +32,7 @@ _VERDICT = struct.Struct(">32sB")
 _QUERY = struct.Struct(">36s16s")
 _PROOF = struct.Struct(">36s16sq64s")
 _SESSION_KEY_BYTES = 36
+_PRESENT_BYTES = 4_096  # A neighbour with the default frame limit can read this, whatever ours is.
 
 
 class Flaw(StrEnum):
@@ -128,8 +130,14 @@ class ClockProof(NamedTuple):
     signature: bytes
 
 
+class Present(NamedTuple):
+    """Records of members, each with the seconds that it has left."""
+
+    records: tuple[tuple[int, bytes], ...]
+
+
 DeliveryMessage: TypeAlias = (
-    Hello | Status | Request | Page | Answered | Confirm | Verdicts | ClockQuery | ClockProof
+    Hello | Status | Request | Page | Answered | Confirm | Verdicts | ClockQuery | ClockProof | Present
 )
 
 
@@ -160,6 +168,9 @@ def encode_delivery(message: DeliveryMessage, max_message_bytes: int) -> Iterato
             yield PREFIX + b"\x07" + _QUERY.pack(*message)
         case ClockProof():
             yield PREFIX + b"\x08" + _PROOF.pack(*message)
+        case Present(records):
+            items = [encode_bytes(life_s.to_bytes(2) + content) for life_s, content in records]
+            yield from _split(b"\x09", items, min(max_message_bytes, _PRESENT_BYTES))
         case _:
             assert_never(message)
 
@@ -202,6 +213,11 @@ def _decode(kind: int, data: bytes) -> DeliveryMessage | None:
             return ClockQuery(*_QUERY.unpack_from(data))
         case 8:
             return ClockProof(*_PROOF.unpack_from(data))
+        case 9:
+            items = _read_page(data).contents
+            if any(len(item) < 2 + OVERHEAD_BYTES for item in items):
+                raise DecodeError("delivery", 0, "a record is shorter than an envelope")
+            return Present(tuple((int.from_bytes(item[:2]), item[2:]) for item in items))
     return None
 
 

@@ -80,4 +80,5 @@ class PendingMessage:
 def too_large(payload: bytes, limit: int, whose: str) -> MessageTooLarge:
     """Build a MessageTooLarge error. ``whose`` says who set the limit: "this node" or "the peer"."""
     text = f"payload of {len(payload)} bytes, but gossip.max_message_bytes of {whose} allows {limit}"
+    text += ". Raise it, or send a file: `blob.add`, and the ticket in a message"
     return MessageTooLarge(text, limit=limit, size=len(payload))

@@ -260,9 +260,9 @@ def check_size(topic: JoinedTopic, payload: bytes) -> None:
     """Raise MessageTooLarge unless the payload fits into a message of the topic."""
     limit = topic.max_payload_bytes
     if len(payload) > limit:
-        raise MessageTooLarge(
-            f"payload of {len(payload)} bytes, at most {limit} allowed", limit=limit, size=len(payload)
-        )
+        advice = "join with a larger `max_message_bytes` on all members, or share it with `blob.add`"
+        text = f"payload of {len(payload)} bytes, at most {limit} allowed: {advice}"
+        raise MessageTooLarge(text, limit=limit, size=len(payload))
 
 
 def _take(rates: list[TokenBucket], now: float) -> None:

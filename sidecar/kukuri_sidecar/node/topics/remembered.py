@@ -68,6 +68,7 @@ class RememberedTopic(Entry, frozen=True):
     history: HistoryLimits | msgspec.UnsetType = msgspec.UNSET
     allow_unsigned: bool | msgspec.UnsetType = msgspec.UNSET
     author_per_s: Annotated[int, Meta(ge=1, le=100_000)] | msgspec.UnsetType = msgspec.UNSET
+    presence: Annotated[str, Meta(max_length=256)] | msgspec.UnsetType = msgspec.UNSET  # our state as JSON
     private: RememberedKey | msgspec.UnsetType = msgspec.UNSET
 
     @property

@@ -64,6 +64,7 @@ class JoinedTopic(Struct, dict=True):
     author_per_s: int | None = None  # The application's limit on each author's signed messages.
     own_rate: TokenBucket | None = None  # Holds our own messages to ``author_per_s``.
     keys: TopicKeys | None = None  # None if the topic is public.
+    presence: bytes | None = None  # Our state as JSON; None if the members are not to see us.
 
     @property
     def access(self) -> Access:

@@ -30,6 +30,7 @@ from kukuri_sidecar.node.topics.delivery_driver import Surroundings
 from kukuri_sidecar.node.topics.envelopes import Mode, Series
 from kukuri_sidecar.node.topics.info import TopicStatus, describe
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
+from kukuri_sidecar.node.topics.presence import Presence
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue
 from kukuri_sidecar.node.topics.publisher import Outgoing, Published, Publisher
 from kukuri_sidecar.node.topics.receipts import Receipt, Receipts
@@ -54,6 +55,7 @@ from kukuri_sidecar.proto.gossip.events import (
 )
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.delivery import DeliveryMessage, Present
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
@@ -72,7 +74,9 @@ PRIVATE_TOPICS_SHOW = (
     "size, but no payload",
     "keepers, DHT nodes, the local network and connected peers can test guesses of a password offline",
 )
-
+PRESENCE_SHOWS = (
+    "all members of a topic with presence see our endpoint id, our state, and when we come and go"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -91,6 +95,7 @@ class JoinRequest(Struct, frozen=True):
     allow_unsigned: bool | None = None
     author_per_s: int | None = None  # 0 removes the limit.
     keys: TopicKeys | None = None  # These make a new topic private. A topic that has keys keeps them.
+    presence: bytes | None = None
 
 
 class Joined(Struct, frozen=True):
@@ -138,11 +143,8 @@ class Topics(Service):
         self._receipts = Receipts(timer_queue, emit, peers.hellos, swarm)
         self._around = Surroundings(context, swarm, peers.hellos, self.counters, Log(), RecentVerdicts())
         self._deliveries = deliveries = Deliveries(self._around, self._receipts)
-        self.deliver_late, self.told, self.too_large = (
-            deliveries.deliver_late,
-            deliveries.told,
-            deliveries.too_large,
-        )
+        self.deliver_late, self.too_large = deliveries.deliver_late, deliveries.too_large
+        self.presence = Presence(context, swarm)
         self._publisher = Publisher(context, swarm, deliveries, self._receipts, self.counters, self._instants)
         self._turns = Turns(self._publisher, timer_queue)
         self._common = CommonTopics(context, peers, self._listed, self._offer_lonely)
@@ -177,6 +179,9 @@ class Topics(Service):
         """
         now = anyio.current_time()
         _check_access(self.find(request.topic_id), request)
+        mode = request.mode or self.mode_of(request.topic_id) or self._config.gossip.mode
+        if request.presence is not None and mode != Mode.SIGNED and not request.keys:
+            raise ModeMismatch(f"presence needs mode signed, not {mode}: join the topic with that mode")
         if request.topic_id in self._paused:
             return await self._resume(self._paused.pop(request.topic_id), request)
         topic = self._topics.get(request.topic_id)
@@ -191,6 +196,7 @@ class Topics(Service):
         topic.remember = topic.remember if request.remember is None else request.remember
         _apply(topic, request)
         self._deliveries.open(topic)
+        self.presence.open(topic)
         if created:
             self.counters.joins += 1
             self.swarm.guard(topic.topic_id, topic.keys)
@@ -302,8 +308,10 @@ class Topics(Service):
         return topic.keys if topic else None
 
     def observable(self) -> Sequence[str]:
-        """Say what a private topic does not hide, if we are in one."""
-        return PRIVATE_TOPICS_SHOW if any(topic.keys for topic in self._topics.values()) else ()
+        """Say what private topics do not hide and what presence shows, if we use them."""
+        topics = self._topics.values()
+        private = PRIVATE_TOPICS_SHOW if any(topic.keys for topic in topics) else ()
+        return (*private, PRESENCE_SHOWS) if any(topic.presence for topic in topics) else private
 
     def mode_of(self, topic_id: TopicId) -> Mode | None:
         """Return the topic's signing mode, or None if the topic is neither joined nor paused."""
@@ -366,6 +374,7 @@ class Topics(Service):
             **self._turns.fill(),
             **self._receipts.fill(),
             **self._deliveries.fill(),
+            **self.presence.fill(),
             **self.swarm.fill(),
         }
 
@@ -388,6 +397,7 @@ class Topics(Service):
                 history=topic.recorder.limits if topic.recorder else UNSET,
                 allow_unsigned=topic.allow_unsigned or UNSET,
                 author_per_s=topic.author_per_s or UNSET,
+                presence=UNSET if topic.presence is None else topic.presence.decode(),
                 private=RememberedKey(topic.keys.secret.hex()) if topic.keys else UNSET,
             )
             for topic in (self._topics | self._paused).values()
@@ -407,6 +417,7 @@ class Topics(Service):
             allow_unsigned=remembered.allow_unsigned or None,
             author_per_s=remembered.author_per_s or None,
             keys=remembered.keys,
+            presence=remembered.presence.encode() if remembered.presence else None,
         )
         if not remembered.is_paused:
             await self.join(request)
@@ -436,6 +447,7 @@ class Topics(Service):
         now = anyio.current_time()
         topic.join.neighbor_up(peer)
         self._deliveries.neighbor_up(topic_id, peer)
+        self.presence.neighbor_up(topic_id, peer)
         if topic.recorder:
             topic.recorder.neighbor_up(peer)
         topic.last_error = None
@@ -458,10 +470,18 @@ class Topics(Service):
         now = anyio.current_time()
         topic.join.neighbor_down(peer, now)
         self._deliveries.neighbor_down(topic_id, peer)
+        self.presence.neighbor_down(topic_id, peer)
         if not topic.join.neighbors:
             topic.join.add(self.swarm.passive_view(topic_id), now)
         self._show(topic, now, reason)
         self._book_attempt(topic)
+
+    def told(self, peer: EndpointId, topic_id: TopicId, message: DeliveryMessage) -> None:
+        """Handle a sidecar's message about delivery or members. Raises DecodeError if it holds a forgery."""
+        if isinstance(message, Present):
+            self.presence.told(peer, topic_id, message)
+        else:
+            self._deliveries.told(peer, topic_id, message)
 
     def signed_messages(self) -> int:
         """Return how many valid signed messages we have received so far."""
@@ -472,6 +492,7 @@ class Topics(Service):
         for topic in self._topics.values():
             if peer in topic.join.neighbors:
                 self._deliveries.neighbor_up(topic.topic_id, peer)
+                self.presence.neighbor_up(topic.topic_id, peer)
         self._offer_lonely(peer)
 
     def _offer_lonely(self, peer: EndpointId) -> None:
@@ -565,6 +586,7 @@ class Topics(Service):
             if request.allow_unsigned is None
             else request.allow_unsigned,
             author_per_s=paused.author_per_s if request.author_per_s is None else request.author_per_s,
+            presence=request.presence or paused.presence,
         )
         try:
             joined = await self.join(request)
@@ -582,6 +604,7 @@ class Topics(Service):
     def _leave(self, topic: JoinedTopic, state: TopicState = TopicState.LEFT, *, keeps_history: bool) -> None:
         self.swarm.pump()  # The last batch needs the topic's size limit and its neighbours.
         self._deliveries.close(topic.topic_id)
+        self.presence.close(topic.topic_id)
         self._turns.close(topic.topic_id)
         del self._topics[topic.topic_id]
         if self._rendezvous:
@@ -670,12 +693,15 @@ def _check_access(topic: JoinedTopic | None, request: JoinRequest) -> None:
         raise ModeMismatch(f"the topic is joined with access {topic.access}: leave it first")
     if keys and (request.allow_unsigned or request.mode not in (None, Mode.SIGNED)):
         raise ModeMismatch("a private topic has mode signed and allows no unsigned messages")
+    if keys and keys.is_keeper and request.presence is not None:
+        raise ModeMismatch("a keeper neither sees members nor is one: leave out presence")
     if keys and request.rendezvous and request.rendezvous.secret:
         raise ModeMismatch("a private topic's rendezvous derives from its key: leave out secret_b64")
 
 
 def _apply(topic: JoinedTopic, request: JoinRequest) -> None:
-    """Take over those options of a request that say which messages a topic accepts."""
+    """Take over those options of a request that can change while the topic is joined."""
     if request.allow_unsigned is not None:
         topic.allow_unsigned = request.allow_unsigned
     topic.limit_authors(request.author_per_s)
+    topic.presence = request.presence or topic.presence

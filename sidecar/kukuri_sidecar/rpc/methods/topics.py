@@ -38,6 +38,7 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.history import HistoryParams
 from kukuri_sidecar.rpc.methods.invitations import read_invitation, read_key, read_password
+from kukuri_sidecar.rpc.methods.members import PresenceParams
 from kukuri_sidecar.rpc.methods.values import (
     MS_PER_S,
     invalid,
@@ -159,6 +160,13 @@ class TopicJoinParams(Params):
             description="Keep the topic's messages, fetch missed ones from neighbours, and give them to "
             "neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep "
             "the setting, which is off for a new topic. A new value replaces the old one as a whole."
+        ),
+    ] = None
+    presence: Annotated[
+        PresenceParams | None,
+        Meta(
+            description="Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: "
+            "keep the setting, which is off for a new topic. A new value replaces the old one as a whole."
         ),
     ] = None
     password: Annotated[
@@ -340,6 +348,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         "rendezvous": params.rendezvous and _plan(params.rendezvous, node.context.config),
         "allow_unsigned": params.allow_unsigned,
         "author_per_s": params.author_per_s,
+        "presence": params.presence and params.presence.encoded(),
     }
     request = replace(base, **{name: value for name, value in options.items() if value is not None})
     joined = await node.history.join(request, params.history.limits() if params.history else limits)

@@ -18,6 +18,7 @@ from kukuri_sidecar.events import EVENTS, Event, EventHeader
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.rpc.methods import contract
 from kukuri_sidecar.rpc.registry import Method
+from kukuri_sidecar.rpc.schema.error_details import details_schema
 
 OPENRPC_VERSION = "1.3.2"
 HASH_HEX_DIGITS = 16
@@ -178,6 +179,7 @@ def _error(error: type[SidecarError]) -> Json:
         "code": error.code,
         "message": (error.__doc__ or "").partition("\n")[0].replace("``", "`"),
         "data": {"kind": error.kind, "retryable": error.retryable, "details": {}},
+        "x-details": details_schema(error.kind),
     }
 
 

@@ -1,0 +1,74 @@
+"""The `topic.members` method, and the `presence` param of `topic.join`."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import msgspec
+from msgspec import Meta, field
+
+from kukuri_sidecar.common_types import PAGE_LIMIT, Cursor, EndpointIdHex, Limit, Params, Result, TopicIdText
+from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.values import invalid, page_of, read_topic_id
+from kukuri_sidecar.rpc.registry import rpc
+
+
+class PresenceParams(Params):
+    """What the other members of a topic see of this node."""
+
+    state: Annotated[
+        dict[str, Any],  # the values are arbitrary JSON
+        Meta(description="Any object of up to 256 bytes as JSON, for instance with a `name`."),
+    ] = field(default_factory=dict)
+
+    def encoded(self) -> bytes:
+        """Return the state as it is sent. Raises InvalidParams."""
+        from kukuri_sidecar.proto.presence import MAX_STATE_BYTES
+
+        state = msgspec.json.encode(self.state)
+        if len(state) > MAX_STATE_BYTES:
+            reason = f"{len(state)} bytes as JSON, at most {MAX_STATE_BYTES}: send larger data as messages"
+            raise invalid("presence.state", reason)
+        return state
+
+
+class TopicMembersParams(Params):
+    """Params of `topic.members`."""
+
+    topic_id: TopicIdText
+    limit: Limit = PAGE_LIMIT
+    cursor: Cursor = None
+
+
+class Member(Result):
+    """A node that has joined the topic with `presence`."""
+
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="Its endpoint id, proven by a signature.")]
+    state: Annotated[dict[str, Any], Meta(description="What it says of itself.")]
+
+
+class TopicMembersResult(Result):
+    """Result of `topic.members`."""
+
+    members: Annotated[list[Member], Meta(description="One page of the other members, ordered by id.")]
+    cursor: Cursor
+    full: Annotated[bool, Meta(description="true: the list has reached its limit, so some may be missing.")]
+
+
+@rpc("topic.members", errors=(UnknownTopic, ModeMismatch))
+def topic_members(call: Call, params: TopicMembersParams) -> TopicMembersResult:
+    """List who else is in a topic, not only the neighbours. `topic.member` events report the changes.
+
+    The call fails with `mode_mismatch` unless the topic was joined with `presence`. A paused topic has no
+    members.
+    """
+    topics, topic_id = call.server.node.topics, read_topic_id(params.topic_id, "topic_id")
+    topic = topics.find(topic_id)
+    if topic is None:
+        raise UnknownTopic("this topic is not joined")
+    if topic.presence is None:
+        raise ModeMismatch("this topic has no presence: join it in mode signed with `presence`")
+    members, is_full = topics.presence.members(topic_id)
+    page, cursor = page_of(list(members), bytes, params.limit, params.cursor)
+    return TopicMembersResult([Member(one.hex(), members[one]) for one in page], cursor, is_full)
