@@ -147,6 +147,8 @@ async def test_the_store_has_a_quota():
         await refused(small, "limit_reached", "blob.get", ticket=theirs["ticket"])
         await small.call("blob.remove", hash=one["hash"])
         assert (await small.call("blob.get", ticket=theirs["ticket"]))["data_b64"] == b64(b"3")
+        await small.call("config.set", patch={"limits": {"blob_store_bytes": 1_001}})
+        await small.call("blob.add", data_b64=b64(b"2"))
 
 
 async def test_a_file_outlives_its_authors_visit_and_a_restart(tmp_path):

@@ -88,7 +88,7 @@ def test_the_shape_of_the_document() -> None:
         required = [param["required"] for param in method["params"]]
         assert required == sorted(required, reverse=True), "required params stand first"
     for error in DOCUMENT["components"]["errors"].values():
-        assert set(error) == {"code", "message", "data"}
+        assert set(error) - {"x-details"} == {"code", "message", "data"}
 
 
 def test_every_field_has_a_doc_line_and_a_plain_name() -> None:

@@ -12,11 +12,14 @@ from hypothesis import strategies as st
 
 import dht_strategies as ds
 import wire_strategies as ws
-from decoders import BYTES, TEXT, slot
+from blob_kit import response
+from decoders import BLOB_BYTES, BLOB_HASH, BYTES, TEXT, slot
 from dns_queries import encode_question
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire import bencode, hpke, krpc_encode
+from kukuri_sidecar.wire.bao import LAST_CHUNK
 from kukuri_sidecar.wire.base_n import encode_base32, encode_zbase32
+from kukuri_sidecar.wire.blob_request import Get, encode_blob_ticket, encode_get
 from kukuri_sidecar.wire.capabilities import Capability, encode_capabilities
 from kukuri_sidecar.wire.compact import encode_nodes, encode_peer
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
@@ -73,6 +76,11 @@ VALID: dict[str, st.SearchStrategy[bytes]] = {
     "gossip": bodies,
     "gossip_with_trailer": bodies,
     "frames": streams,
+    "blob_request": st.sets(st.integers(0, 99), max_size=5).map(
+        lambda edges: encode_get(Get(BLOB_HASH, tuple(sorted(edges))))
+    ),
+    "blob_size": st.just(response(bytes(BLOB_BYTES), LAST_CHUNK)),
+    "blob_response": st.just(response(bytes(BLOB_BYTES), (16,))),
     "peer_data": peer_data,
     "hello": st.sampled_from(DuplicateIdStatus).map(lambda copy: encode_hello(HelloAnswer(1, copy, 2, 3))),
     "whereabouts": whereabouts,
@@ -124,6 +132,7 @@ VALID_TEXT: dict[str, st.SearchStrategy[str]] = {
     "endpoint_id": ws.endpoint_ids.map(encode_base32),
     "peer": tickets | st.builds("{}@{}".format, ws.endpoint_ids.map(bytes.hex), ws.socket_addrs),
     "ticket": tickets,
+    "blob_ticket": ws.endpoint_addrs.map(lambda provider: encode_blob_ticket(provider, BLOB_HASH)),
     "topic_blake3": st.text(),
     "topic_sha512": st.text(),
     "key": st.binary(min_size=31, max_size=33).map(encode_zbase32),

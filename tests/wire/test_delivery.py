@@ -73,10 +73,10 @@ def test_later_versions_may_add_kinds_and_reasons() -> None:
     assert wire.decode_delivery(wire.PREFIX + b"\x06" + NAME + b"\x63").verdicts[0][1] is not None
 
 
-@given(st.integers(0, 9), st.binary(max_size=200))
+@given(st.integers(0, 10), st.binary(max_size=200))
 def test_any_bytes_are_decoded_or_refused(kind: int, data: bytes) -> None:
     try:
         message = wire.decode_delivery(wire.PREFIX + bytes([kind]) + data)
     except DecodeError:
         return
-    assert (message is None) == (kind == 9)
+    assert (message is None) == (kind == 10)

@@ -196,9 +196,10 @@ PROOFS: dict[str, Proof] = {
     "bandwidth.down_bytes_per_s": Proof(10_000, lambda node: caps(node)[1], 10_000),
     "bandwidth.adaptive": Proof(False, lambda node: node.peers.links.bandwidth.is_adaptive, False),
 }
-ELSEWHERE = {"dns.public_fallback": "tests/e2e/test_public_servers.py"} | dict.fromkeys(
-    ("log.level", "log.format", "log.modules", "enable_local"), "tests/e2e/test_config.py"
-)
+ELSEWHERE = {
+    "dns.public_fallback": "tests/e2e/test_public_servers.py",
+    "limits.blob_store_bytes": "tests/e2e/test_blobs.py",
+} | dict.fromkeys(("log.level", "log.format", "log.modules", "enable_local"), "tests/e2e/test_config.py")
 FIELDS = leaves()
 
 
