@@ -8,10 +8,12 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const { RpcError, SidecarExit } = require("./errors.cjs");
 const { findSidecar } = require("./find.cjs");
 const { KeptSidecar } = require("./keep.cjs");
+const { Kukuri } = require("./kukuri.cjs");
 const { tidyName } = require("./names.cjs");
 const runtime = require("./runtime.cjs");
 const { Sidecar } = require("./sidecar.cjs");
+const { TestNetwork } = require("./test_network.cjs");
 
 Object.assign(runtime, { fs, Module, path, sleep, spawn });
 
-module.exports = { findSidecar, KeptSidecar, RpcError, Sidecar, SidecarExit, tidyName };
+module.exports = { findSidecar, KeptSidecar, Kukuri, RpcError, Sidecar, SidecarExit, TestNetwork, tidyName };

@@ -1,12 +1,17 @@
 import type {
   AnyEvent,
+  Config,
+  ErrorDetails,
   ErrorKind,
+  EventOf,
   EventsSubscribeParams,
   Methods,
   MethodWithoutParams,
   ProviderRequestEvent,
 } from "./schema.d.cts";
+import type { Rooms } from "./rooms.d.cts";
 
+export type * from "./rooms.d.cts";
 export type * from "./schema.d.cts";
 
 export interface SpawnOptions {
@@ -50,6 +55,8 @@ export declare class RpcError extends Error {
   readonly kind: ErrorKind;
   readonly retryable: boolean;
   readonly details: Record<string, unknown>;
+  /** Tests `kind`, and narrows `details` to those of that kind. */
+  is<Kind extends ErrorKind>(kind: Kind): this is { details: Kind extends keyof ErrorDetails ? ErrorDetails[Kind] : {} };
 }
 
 /** The process is gone; calls in flight may or may not have taken effect. */
@@ -59,8 +66,11 @@ export declare class SidecarExit extends Error {
   readonly stderrTail: string;
 }
 
+/** `types` narrows the type of the events. */
+type Filter<Type extends string> = Omit<EventsSubscribeParams, "types"> & { types?: readonly Type[] | null };
+
 /** Events in order. `break` or `return()` unsubscribes; it throws SidecarExit when the process dies unasked. */
-export interface Subscription extends AsyncIterableIterator<AnyEvent> {
+export interface Subscription<Event = AnyEvent> extends AsyncIterableIterator<Event> {
   readonly id: number;
   return(): Promise<IteratorReturnResult<undefined>>;
 }
@@ -112,10 +122,10 @@ export declare class KeptSidecar {
    * has a new value and `seq` begins at 1. Pass both as `{ subscription, after_seq }` to continue in a new iterator,
    * which ends the old iterator.
    */
-  subscribe(
-    params?: EventsSubscribeParams,
+  subscribe<Type extends string = string>(
+    params?: Filter<Type>,
     options?: Pick<SubscribeOptions, "highWaterMark">,
-  ): AsyncIterableIterator<AnyEvent>;
+  ): AsyncIterableIterator<EventOf<Type>>;
   close(): Promise<void>;
 }
 
@@ -130,11 +140,41 @@ export declare class Sidecar {
   readonly exited: Promise<Exit>;
   call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;
   /** May be called before `initialize`, so that no event is missed. Continuing a subscription ends its old iterator. */
-  subscribe(params?: EventsSubscribeParams, options?: SubscribeOptions): Promise<Subscription>;
+  subscribe<Type extends string = string>(
+    params?: Filter<Type>,
+    options?: SubscribeOptions,
+  ): Promise<Subscription<EventOf<Type>>>;
   /** Take part in discovery, after `initialize`. Takes one of the 8 subscriptions. */
   provide(name: string, handlers: ProviderHandlers, options?: ProvideOptions): Promise<Provider>;
   /** `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the process group. Until then Node stays alive. */
   close(): Promise<Exit>;
+}
+
+export interface OpenOptions extends KeepOptions {
+  /** The application's name. It also names the profile, which holds the identity and the history. */
+  app: string;
+  /** The folder of the profile; default: one for `app` among the user's data. One process can use it at a time. */
+  dataDir?: string;
+  /** Use no profile. This is the default with `network`. */
+  ephemeral?: boolean;
+  config?: Config;
+  /** Stay in this test network. */
+  network?: Pick<TestNetwork, "config">;
+}
+
+/** A running sidecar with its rooms. It is started again when it dies, and keeps Node alive until `close`. */
+export interface Kukuri extends Rooms, Pick<KeptSidecar, "call"> {
+  readonly sidecar: KeptSidecar;
+}
+
+export declare const Kukuri: { open(options: OpenOptions): Promise<Kukuri> };
+
+/** A DHT on 127.0.0.1, in which rooms meet by name without the internet. */
+export declare class TestNetwork {
+  static start(options?: Pick<SpawnOptions, "command" | "binary" | "env">): Promise<TestNetwork>;
+  /** The `config` of `initialize` that keeps a sidecar in this network. */
+  readonly config: Config;
+  close(): Promise<void>;
 }
 
 /** Path of the program: `binary`, KUKURI_SIDECAR_BIN, the app's `sidecar/` folder, the npm platform package, PATH. */

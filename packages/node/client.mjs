@@ -1,11 +1,10 @@
 /**
  * A client for kukuri-sidecar without dependencies, Node 20.3 or later. Types are in client.d.cts.
  *
- *     const sidecar = Sidecar.spawn();
- *     const events = await sidecar.subscribe({ types: ["topic.*"] });
- *     await sidecar.call("initialize", { api_version: 1, data_dir: "/somewhere/private" });
- *     for await (const event of events) console.log(event.type);
- *     await sidecar.close();
+ *     const node = await Kukuri.open({ app: "garden" });
+ *     const room = await node.join("roses", { history: true });
+ *     await room.send({ text: "hello" });
+ *     for await (const message of room.messages()) console.log(message.data);
  */
 import { spawn } from "node:child_process";
 import fs from "node:fs";
@@ -19,8 +18,10 @@ import runtime from "./runtime.cjs";
 export { RpcError, SidecarExit } from "./errors.cjs";
 export { findSidecar } from "./find.cjs";
 export { KeptSidecar } from "./keep.cjs";
+export { Kukuri } from "./kukuri.cjs";
 export { tidyName } from "./names.cjs";
 export { Sidecar } from "./sidecar.cjs";
+export { TestNetwork } from "./test_network.cjs";
 
 Object.assign(runtime, { fs, Module, path, sleep, spawn });
 try {

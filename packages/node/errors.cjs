@@ -10,6 +10,10 @@ class RpcError extends Error {
     this.retryable = data?.retryable ?? false;
     this.details = data?.details ?? {};
   }
+
+  is(kind) {
+    return this.kind === kind;
+  }
 }
 
 /** The process is gone; calls in flight may or may not have taken effect. `stderrTail` often says why. */

@@ -8,6 +8,7 @@ const { timeoutOf } = require("./timeouts.cjs");
 
 const FIRST_PAUSE_MS = 1000;
 const LONGEST_PAUSE_MS = 30_000;
+const FORGOTTEN_MS = 1000;
 const GOOD_LIFE_MS = 60_000;
 const NUMBERS_PER_PROCESS = 1e9; // exceeds the number of subscriptions that one process ever creates
 
@@ -50,12 +51,25 @@ class KeptSidecar {
     const late = AbortSignal.timeout(timeoutMs);
     const given = signal ? AbortSignal.any([signal, late]) : late;
     // Subscribing at an older sidecar takes two requests, and this call's events must not fall between them.
-    await unless(given, this.#subscribed);
-    const sidecar = await unless(given, this.#ready.promise);
+    const ready = unless(given, this.#subscribed).then(() => unless(given, this.#ready.promise));
+    const sidecar = await (this.#process ? ready : this.#unlessForgotten(method, ready, late));
     if (method.startsWith("events.") && params?.subscription > this.#offset) {
       params = { ...params, subscription: params.subscription - this.#offset };
     }
-    return sidecar.call(method, params, { timeoutMs, signal: given });
+    return await sidecar.call(method, params, { timeoutMs, signal: given });
+  }
+
+  /** A call before `start()` is allowed and waits for it, but `start()` may also have been forgotten. */
+  async #unlessForgotten(method, ready, late) {
+    const advice = `${method}: no sidecar runs, because start() has not been called: await start() first`;
+    const timer = setTimeout(() => this.#process || process.emitWarning(advice), FORGOTTEN_MS);
+    try {
+      return await ready;
+    } catch (error) {
+      throw error === late.reason && !this.#process ? new DOMException(advice, "TimeoutError") : error;
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   /** Events of this process and every later one. Before `start()`, none is missed. */

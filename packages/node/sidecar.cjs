@@ -74,7 +74,7 @@ class Sidecar {
 
   /** Call a method. Rejects with RpcError, SidecarExit, a TimeoutError, or the signal's reason. */
   async call(method, params = {}, { timeoutMs = timeoutOf(method), signal } = {}) {
-    return this.#request(method, params, timeoutMs, signal);
+    return await this.#request(method, params, timeoutMs, signal);
   }
 
   /** Subscribe to events; iterate the result. It may be called before `initialize`, so that no event is missed. */
@@ -156,7 +156,7 @@ class Sidecar {
     signal?.throwIfAborted();
     if (this.#failure) throw this.#failure;
     const id = ++this.#lastId;
-    let timer, abort;
+    let timer, abort, timeout;
     try {
       return await new Promise((resolve, reject) => {
         this.#pending.set(id, { method, params, resolve, reject, onResult });
@@ -165,11 +165,15 @@ class Sidecar {
           reject(reason);
         };
         const tooLate = `${method}: no answer within ${timeoutMs} ms`;
-        timer = setTimeout(() => giveUp(new DOMException(tooLate, "TimeoutError")), timeoutMs);
+        timer = setTimeout(() => giveUp((timeout = new DOMException(tooLate, "TimeoutError"))), timeoutMs);
         abort = () => giveUp(signal.reason);
         signal?.addEventListener("abort", abort, { once: true });
         this.#send(frame({ id, method, params }), () => this.#pending.has(id));
       });
+    } catch (error) {
+      // These errors are made where the answer is read, so their stacks lack the caller.
+      if (error instanceof RpcError || error === timeout) Error.captureStackTrace(error);
+      throw error;
     } finally {
       this.#pending.delete(id);
       clearTimeout(timer);

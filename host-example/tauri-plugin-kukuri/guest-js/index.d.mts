@@ -1,11 +1,14 @@
 import type {
-  AnyEvent,
+  ErrorDetails,
   ErrorKind,
+  EventOf,
   EventsSubscribeParams,
   Methods as AllMethods,
   MethodWithoutParams,
 } from "./schema.d.ts";
+import type { Rooms } from "./rooms.d.cts";
 
+export type * from "./rooms.d.cts";
 export type * from "./schema.d.ts";
 
 /** The plugin itself starts and ends the sidecar, and subscribes. */
@@ -26,7 +29,19 @@ export declare class KukuriError extends Error {
   readonly kind: ErrorKind | PluginErrorKind;
   readonly retryable: boolean;
   readonly details: Record<string, unknown>;
+  /** Tests `kind`, and narrows `details` to those of that kind. */
+  is<Kind extends ErrorKind | PluginErrorKind>(
+    kind: Kind,
+  ): this is { details: Kind extends keyof ErrorDetails ? ErrorDetails[Kind] : {} };
 }
+
+/** The rooms of this page. `close` ends their loops; the sidecar stays in the topics and belongs to the plugin. */
+export interface Kukuri extends Rooms {
+  call: typeof call;
+}
+
+/** Rooms need `kukuri:default` and `kukuri:talk`; `invite` needs `kukuri:invite`, and files need `kukuri:files`. */
+export declare const Kukuri: { open(): Promise<Kukuri> };
 
 /** Where a page is in its events: `seq` counts anew in each run of the sidecar. */
 export interface Position {
@@ -62,10 +77,10 @@ export declare function call<M extends keyof Methods>(
  * event or its position, was; without it all that is kept is told again, up to 8192. `break` unsubscribes.
  * Events that the page does not read wait in the sidecar, and direct messages hold their senders back.
  */
-export declare function subscribe(
-  filter?: Pick<EventsSubscribeParams, "types" | "topic_ids">,
+export declare function subscribe<Type extends string = string>(
+  filter?: Pick<EventsSubscribeParams, "topic_ids"> & { types?: readonly Type[] | null },
   options?: { name?: string; after?: Position },
-): Promise<AsyncIterableIterator<AnyEvent & Position>>;
+): Promise<AsyncIterableIterator<EventOf<Type> & Position>>;
 
 /** The present state, and every later one. */
 export declare function states(): AsyncIterableIterator<State>;

@@ -1,13 +1,16 @@
 /**
  * What a page needs of tauri-plugin-kukuri. Types are in index.d.mts.
  *
- *     const events = await subscribe({ types: ["topic.*"] });
- *     const { topic_id } = await call("topic.join", { topic: "garden", mode: "signed" });
- *     for await (const event of events) console.log(event.type);
+ *     const node = await Kukuri.open();
+ *     const room = await node.join("roses", { history: true });
+ *     for await (const message of room.messages({ past: true })) console.log(message.data);
  */
 import { invoke } from "@tauri-apps/api/core";
 
-export { tidyName } from "./names.mjs";
+import { tidyName } from "./names.mjs";
+import { Rooms, TYPES } from "./rooms.mjs";
+
+export { tidyName };
 
 /** The call failed. Switch on `kind`; `message` is for humans. */
 export class KukuriError extends Error {
@@ -17,6 +20,10 @@ export class KukuriError extends Error {
     this.kind = error?.kind ?? "internal_error"; // Tauri itself rejects with a text
     this.retryable = error?.retryable ?? false;
     this.details = error?.details ?? {};
+  }
+
+  is(kind) {
+    return this.kind === kind;
   }
 }
 
@@ -53,3 +60,54 @@ export async function* states() {
 }
 
 export const start = () => ask("start");
+
+let opened = null; // A page has one feed for rooms, so all callers share one node.
+
+export const Kukuri = {
+  open() {
+    opened ??= openRooms().catch((error) => {
+      opened = null;
+      throw error;
+    });
+    return opened;
+  },
+};
+
+async function openRooms() {
+  const ownId = async () => (await call("node.info")).endpoint_id;
+  const id = await ownId();
+  const { run } = await ask("state", { known: null });
+  const since = Date.now();
+  const feed = await ask("subscribe", { name: "kukuri-rooms", filter: { types: TYPES } });
+  const mine = opened;
+  const rooms = new Rooms(
+    {
+      call,
+      tidyName,
+      events: withoutReplay(read(feed), since),
+      absolute: (path) => path,
+      isDeath: (error) => error.kind === "sidecar_ended" || error.kind === "timeout",
+      close: async () => {
+        opened = null;
+        await ask("unsubscribe", { feed });
+      },
+    },
+    id,
+  );
+  void (async () => {
+    let last = run;
+    for await (const state of states()) {
+      if (opened !== mine) return;
+      if (state.phase !== "running" || state.run === last) continue;
+      last = state.run;
+      void ownId().then((id) => rooms.restarted(id), () => {}); // If it has died again, another state follows.
+    }
+  })();
+  return rooms;
+}
+
+/** The plugin repeats the events of an earlier load of the page, which are no news to rooms joined by this one. */
+async function* withoutReplay(events, since) {
+  let isNews = false;
+  for await (const event of events) if ((isNews ||= event.ts_ms >= since)) yield event;
+}

@@ -81,7 +81,8 @@ class KeptSidecar:
         deadline = time.monotonic() + timeout_s
         if process := self._waiters.until(self._restarts.ready, timeout_s):
             return process._request(method, params, max(0.0, deadline - time.monotonic()))
-        raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s")
+        cause = "" if self._restarts.latest else ", because it was not started: use `with` or start()"
+        raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s{cause}")
 
     def subscribe(self, **params: Unpack[EventsSubscribeParams]) -> Subscription:
         """Subscribe to events of this process and every later one. Subscribe before the start to miss none.

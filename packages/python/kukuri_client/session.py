@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, NoReturn
 
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
@@ -142,7 +142,7 @@ class Session:
         self._send({"method": "events.grant", "params": {"subscription": number, "credit": credit}})
 
     def _send(self, message: Json) -> None:
-        self._write(json.dumps({"jsonrpc": "2.0", **message}).encode() + b"\n")
+        self._write(json.dumps({"jsonrpc": "2.0", **message}, default=_not_json).encode() + b"\n")
 
     def _answer(self, request: Request, response: Json) -> None:
         error = RpcError(request.method, response["error"]) if response.get("error") else None
@@ -196,3 +196,9 @@ def json_object(line: bytes) -> Json:
     except ValueError:
         return {}
     return value if isinstance(value, dict) else {}
+
+
+def _not_json(value: object) -> NoReturn:
+    is_binary = isinstance(value, (bytes, bytearray, memoryview))
+    advice = "pass base64.b64encode(data).decode(), or use a room" if is_binary else "pass a JSON value"
+    raise TypeError(f"params cannot hold {type(value).__name__}: {advice}")

@@ -12,10 +12,26 @@ from importlib.util import find_spec
 if find_spec("anyio") is None:
     raise ModuleNotFoundError("kukuri_client.aio needs anyio: pip install anyio", name="anyio")
 
-from kukuri_client import MAX_WAITING_EVENTS, RpcError, SidecarExit, find_sidecar, tidy_name
+from kukuri_client import (
+    MAX_WAITING_EVENTS,
+    Fetched,
+    Gap,
+    Member,
+    Message,
+    RpcError,
+    Sent,
+    SidecarExit,
+    TestNetwork,
+    find_sidecar,
+    tidy_name,
+)
 from kukuri_client.aio.client import AsyncSidecar as Sidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar as KeptSidecar
+from kukuri_client.aio.kukuri import AsyncKukuri as Kukuri
+from kukuri_client.aio.kukuri import AsyncMessages as Messages
+from kukuri_client.aio.kukuri import AsyncRoom as Room
 from kukuri_client.aio.subscription import AsyncSubscription as Subscription
 
-__all__ = ["KeptSidecar", "Sidecar", "Subscription"]
+__all__ = ["KeptSidecar", "Kukuri", "Messages", "Room", "Sidecar", "Subscription"]
+__all__ += ["Fetched", "Gap", "Member", "Message", "Sent", "TestNetwork"]
 __all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarExit", "find_sidecar", "tidy_name"]

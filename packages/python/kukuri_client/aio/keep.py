@@ -75,7 +75,8 @@ class AsyncKeptSidecar:
         deadline = anyio.current_time() + timeout_s
         if process := await self._waiters.until(self._restarts.ready, timeout_s):
             return await process._request(method, params, max(0.0, deadline - anyio.current_time()))
-        raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s")
+        cause = "" if self._restarts.latest else ", because it was not started: use `async with`"
+        raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s{cause}")
 
     async def subscribe(self, **params: Unpack[EventsSubscribeParams]) -> AsyncSubscription:
         """As ``kukuri_client.KeptSidecar.subscribe``. Subscribe before ``async with`` to miss no event."""

@@ -1,0 +1,1 @@
+../../../packages/node/room.mjs

@@ -1,0 +1,1 @@
+../../../rpc-schema/kukuri_sidecar.d.ts

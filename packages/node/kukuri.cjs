@@ -1,0 +1,50 @@
+/** Starts a sidecar for rooms. The rooms themselves are ES modules, because pages of Tauri load the same files. */
+const { SidecarExit } = require("./errors.cjs");
+const { tidyName } = require("./names.cjs");
+const runtime = require("./runtime.cjs");
+const { Sidecar } = require("./sidecar.cjs");
+
+const KEY_BYTES = 32;
+const EVENTS_AHEAD = 256; // few, because each may be a large message
+
+const Kukuri = {
+  async open({ app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, ...options } = {}) {
+    if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
+    const { Rooms, TYPES } = await import("./rooms.mjs");
+    const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config) };
+    if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
+    // The key stays in this process, so that a restarted sidecar is the same member.
+    if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
+    let id, rooms;
+    const prepare = async (sidecar) => {
+      id = (await sidecar.call("initialize", params)).endpoint_id;
+      void rooms?.restarted(id); // Its calls wait until this function has returned.
+    };
+    const kept = Sidecar.keep(prepare, options);
+    const events = kept.subscribe({ types: TYPES }, { highWaterMark: EVENTS_AHEAD });
+    await kept.start();
+    const host = {
+      events,
+      tidyName,
+      call: (...args) => kept.call(...args),
+      close: () => kept.close(),
+      absolute: (path) => runtime.path.resolve(path),
+      isDeath: (error) => error instanceof SidecarExit || error.name === "TimeoutError",
+    };
+    rooms = Object.assign(new Rooms(host, id), { sidecar: kept });
+    return rooms;
+  },
+};
+
+const randomKey = () => Buffer.from(crypto.getRandomValues(new Uint8Array(KEY_BYTES))).toString("hex");
+
+function merged(base = {}, changes = {}) {
+  const isTable = (value) => value?.constructor === Object;
+  const entries = Object.entries(changes).map(([name, value]) => [
+    name,
+    isTable(value) && isTable(base[name]) ? merged(base[name], value) : value,
+  ]);
+  return { ...base, ...Object.fromEntries(entries) };
+}
+
+module.exports = { Kukuri };

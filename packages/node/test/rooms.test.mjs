@@ -1,0 +1,206 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+
+import { Kukuri, Sidecar, TestNetwork } from "../client.mjs";
+import { decode, encode } from "../payload.mjs";
+import { costOf, MAX_UNREAD_BYTES, Reader } from "../reader.mjs";
+import { Room } from "../room.mjs";
+import { command, env } from "../testing/real_sidecar.mjs";
+
+const LIMIT = { timeout: 120_000 };
+const network = await TestNetwork.start({ command, env });
+const folder = await mkdtemp(join(tmpdir(), "rooms-"));
+after(() => Promise.all([network.close(), rm(folder, { recursive: true })]));
+
+async function open(t, options) {
+  const node = await Kukuri.open({ app: "rooms-test", network, command, env, firstPauseMs: 10, ...options });
+  t.after(() => node.close());
+  return node;
+}
+
+const when = (room, name, wanted = () => true) => new Promise((resolve) => room.on(name, (value) => wanted(value) && resolve(value)));
+const names = (members) => members.map(({ state }) => state.name).sort().join();
+const present = (room, wanted) => when(room, "members", (members) => names(members) === wanted);
+
+async function take(messages, count) {
+  const taken = [];
+  while (taken.length < count) taken.push((await messages.next()).value.data);
+  return taken;
+}
+
+async function pair(t, options) {
+  const nodes = await Promise.all([open(t), open(t)]);
+  const ada = await nodes[0].join(t.name, { ...options, me: { name: "Ada" } });
+  const ben = await nodes[1].join(await ada.invite(), { me: { name: "Ben" } });
+  await Promise.all([present(ada, "Ada,Ben"), present(ben, "Ada,Ben")]);
+  return { nodes, ada, ben };
+}
+
+test("members meet by name and password, and exchange every kind of data", LIMIT, async (t) => {
+  const [one, two] = await Promise.all([open(t), open(t)]);
+  const ada = await one.join("ばら", { password: "thorn", history: true, me: { name: "Ada" } });
+  assert.equal((await ada.send({ text: "alone" })).state, "queued");
+  assert.deepEqual(await ada.send({ x: 1 }, { keep: false }), { id: null, state: "alone" });
+  const ben = await two.join(" ばら ".normalize("NFD"), { password: "thorn", history: true, me: { name: "Ben" } });
+  const heard = ben.messages({ past: true });
+  assert.deepEqual(await take(heard, 1), [{ text: "alone" }]);
+  await present(ada, "Ada,Ben");
+
+  const sent = ["こんにちは", "12", 12, null, [1, { a: true }], new Uint8Array([0, 255]), new Uint8Array(), "x".repeat(100_000)];
+  await Promise.all(sent.map((data) => ada.send(data)));
+  assert.deepEqual(await take(heard, sent.length), sent);
+  assert.deepEqual(await take(ada.messages({ past: true }), sent.length + 1), [{ text: "alone" }, ...sent]);
+
+  await ben.setMe({ name: "Benedict" });
+  await present(ada, "Ada,Benedict");
+  await ben.leave();
+  assert.equal((await heard.next()).done, true);
+  await present(ada, "Ada");
+  await assert.rejects(ben.send("late"), /this room was left/);
+});
+
+test("the stored past is read in order, and a late joiner gets it once", LIMIT, async (t) => {
+  const [one, two] = await Promise.all([open(t), open(t)]);
+  const ada = await one.join("past", { history: true });
+  const past = Array.from({ length: 150 }, (_, at) => at);
+  for (const number of past) await ada.send(number);
+  assert.deepEqual(await take(ada.messages({ past: true }), past.length), past);
+  const heard = (await two.join(await ada.invite())).messages({ past: true });
+  const first = await take(heard, past.length);
+  await ada.send("live");
+  assert.deepEqual(first.toSorted((a, b) => a - b), past);
+  assert.deepEqual(await take(heard, 1), ["live"]);
+});
+
+test("a room survives a killed sidecar, and repeats no message", LIMIT, async (t) => {
+  const { nodes, ada, ben } = await pair(t, { password: "thorn", history: true });
+  const heard = ben.messages({ past: true });
+  await ada.send("before");
+  assert.deepEqual(await take(heard, 1), ["before"]);
+  await ben.send("mine");
+  assert.deepEqual(await take(ada.messages(), 2), ["before", "mine"]);
+  const id = nodes[1].id;
+  const back = when(ben, "rejoin");
+  process.kill(nodes[1].sidecar.pid, "SIGKILL");
+  await ada.send("meanwhile");
+  await back;
+  assert.deepEqual(await take(heard, 2), ["mine", "meanwhile"]);
+  await ada.send("after");
+  assert.deepEqual(await take(heard, 1), ["after"]);
+  assert.equal(nodes[1].id, id);
+  await present(ben, "Ada,Ben");
+});
+
+test("a loop that reads late gets more than its queue holds", LIMIT, async (t) => {
+  const { ada, ben } = await pair(t);
+  const heard = ben.messages();
+  const count = Math.ceil((1.5 * MAX_UNREAD_BYTES) / 200_000);
+  for (let at = 0; at < count; at++) await ada.send([at, "x".repeat(200_000)]);
+  assert.deepEqual((await take(heard, count)).map(([at]) => at), [...Array(count).keys()]);
+  const gap = when(ada, "gap");
+  ada.messages();
+  assert.ok((await gap).count > 0, "the first loop is told what did not fit before it began");
+});
+
+test("files are shared and fetched, as paths and as bytes", LIMIT, async (t) => {
+  const { ada, ben } = await pair(t, { password: "thorn" });
+  const content = randomBytes(3_000_000);
+  await writeFile(join(folder, "rose.jpg"), content);
+  await ada.share(join(folder, "rose.jpg"), { fields: { text: "look" } });
+  await ada.share(new Uint8Array([1, 2, 3]), { name: "small" });
+  const [large, small] = await take(ben.messages(), 2);
+  assert.deepEqual([large.text, large.file.name, large.file.size], ["look", "rose.jpg", content.length]);
+  await assert.rejects(ben.fetch({ ...large.file, size: 10 }), (error) => error.is("blob_too_large"));
+  let onProgress;
+  const progress = new Promise((resolve) => (onProgress = resolve));
+  const { path } = await ben.fetch(large.file, { path: join(folder, "copy.jpg"), onProgress });
+  assert.ok(content.equals(await readFile(path)));
+  assert.equal((await progress).size, content.length);
+  assert.deepEqual((await ben.fetch(small.file)).bytes, new Uint8Array([1, 2, 3]));
+});
+
+test("a listener learns what became of a message", LIMIT, async (t) => {
+  const { ada } = await pair(t);
+  const told = when(ada, "delivery");
+  const { id } = await ada.send("hello");
+  assert.deepEqual(await told, { id, state: "acked" });
+});
+
+test("a profile remembers a private room with its past", LIMIT, async (t) => {
+  const dataDir = join(folder, "profile");
+  const first = await open(t, { dataDir });
+  await (await first.join("diary", { password: "thorn", history: true, remember: true })).send("dear diary");
+  await first.close();
+  const [room, ...others] = await (await open(t, { dataDir })).remembered({ me: { name: "Ada" } });
+  assert.deepEqual([room.name, room.access, names(room.members), others], ["diary", "private", "Ada", []]);
+  assert.deepEqual(await take(room.messages({ past: true }), 1), ["dear diary"]);
+});
+
+test("mistakes are named, and none of them joins a public room", LIMIT, async (t) => {
+  const node = await open(t);
+  await assert.rejects(node.join("a", { pasword: "x" }), /no option "pasword"/);
+  await assert.rejects(node.join("a", { password: undefined }), /password is empty/);
+  const room = await node.join("a", { password: "x" });
+  await assert.rejects(node.join((await room.invite()).slice(0, 40)), (error) => error.is("invalid_params"));
+  assert.equal(await node.join(`"${await room.invite()}"\n`), room);
+  assert.equal((await node.call("topic.list")).topics.length, 1);
+  await assert.rejects(room.send({ picture: Buffer.from("x") }), /"picture" holds bytes/);
+  await assert.rejects(room.send(), /cannot send undefined/);
+  await assert.rejects(room.send("x".repeat(300_000)), /max_message_bytes.*blob\.add/s);
+  await assert.rejects(room.send("x".repeat(2_000_000)), /blob\.add/);
+  await assert.rejects(node.call("topic.publish", { topic_id: room.id, payload_b64: Buffer.from("x") }), /base64/);
+  assert.throws(() => room.on("message", () => {}), /messages\(\)/);
+  async function myOwnFunction() {
+    await node.call("topic.leave", { topic_id: "0".repeat(64) });
+  }
+  await assert.rejects(myOwnFunction(), (error) => error.stack.includes("myOwnFunction"));
+});
+
+test("a call says that start() was forgotten", LIMIT, async () => {
+  const kept = Sidecar.keep(async () => {}, { command, env });
+  const warned = new Promise((resolve) => process.once("warning", resolve));
+  const giveUp = new AbortController();
+  const waiting = kept.call("ping", {}, { signal: giveUp.signal }).catch(() => {});
+  await assert.rejects(kept.call("ping", {}, { timeoutMs: 10 }), /await start\(\) first/);
+  assert.match((await warned).message, /await start\(\) first/);
+  giveUp.abort();
+  await waiting;
+});
+
+test("payloads of hosts without rooms are text or bytes", () => {
+  assert.equal(decode(new TextEncoder().encode("hello")), "hello");
+  assert.deepEqual(decode(new Uint8Array([255, 1])), new Uint8Array([255, 1]));
+  assert.deepEqual(encode(new Uint16Array([1, 2, 3]).subarray(1, 2)), new Uint8Array([0, 2, 0]));
+});
+
+test("a burst of late messages is sorted, and live ones wait behind it", async () => {
+  let inside;
+  const heard = new Room({ id: () => "me", attach: (given) => (inside = given) }, {}).messages();
+  for (const [seq, late] of [[3, true], [4, false], [2, true], [1, true]]) {
+    void inside.hear({ type: "topic.message", payload_b64: btoa(seq), author: "a", author_seq: seq, author_time_ms: 1, late });
+  }
+  assert.deepEqual(await take(heard, 4), [1, 2, 3, 4]);
+});
+
+test("a reader passes each number once, in whatever order it comes", async () => {
+  const reader = new Reader(false, () => {});
+  const numbers = Array.from({ length: 2000 }, (_, at) => (at * at + 7 * at) % 499);
+  for (const seq of numbers) reader.push({ data: seq, size: 1, author: "a", session: 1, seq });
+  reader.end();
+  const passed = [];
+  for await (const { data } of reader) passed.push(data);
+  assert.deepEqual(passed, [...new Set(numbers)]);
+});
+
+test("a reader holds events up only above its bound", async () => {
+  for (const [over, expected] of [[-1, "room"], [0, "room"], [1, "full"]]) {
+    const reader = new Reader(false, () => {});
+    reader.push({ size: MAX_UNREAD_BYTES - costOf({ size: 0 }) + over, seq: null });
+    const full = new Promise((resolve) => setImmediate(resolve, "full"));
+    assert.equal(await Promise.race([reader.hasRoom().then(() => "room"), full]), expected);
+  }
+});

@@ -1,0 +1,202 @@
+"""Rooms for asyncio and trio. docs/rooms.md describes them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from kukuri_client.aio.client import AsyncSidecar
+from kukuri_client.aio.keep import AsyncKeptSidecar
+from kukuri_client.aio.subscription import AsyncSubscription
+from kukuri_client.aio.tasks import AsyncWaiters, background
+from kukuri_client.launch import Command
+from kukuri_client.logs import Log
+from kukuri_client.rooms.base import RoomBase
+from kukuri_client.rooms.node import LOG, TYPES, NodeState
+from kukuri_client.rooms.options import JoinOptions, Network, initialize_params
+from kukuri_client.rooms.reader import Reader
+from kukuri_client.rooms.room import FilePath, Listener, RoomState
+from kukuri_client.rooms.steps import Call, NextEvent, Step, Steps, Until
+from kukuri_client.rooms.values import Fetched, Message, Sent
+from kukuri_client.session import Json
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from kukuri_client.schema import AsyncCall
+
+T = TypeVar("T")
+
+
+class AsyncKukuri:
+    """As ``kukuri_client.Kukuri``. The sidecar runs for the duration of ``async with Kukuri.open(…)``."""
+
+    sidecar: AsyncKeptSidecar
+    _events: AsyncSubscription
+
+    def __init__(self) -> None:
+        self._state = NodeState()
+        self._waiters = AsyncWaiters()
+        self._rooms: dict[str, AsyncRoom] = {}
+
+    @staticmethod
+    @asynccontextmanager
+    async def open(
+        app: str,
+        *,
+        network: Network | None = None,
+        data_dir: FilePath | None = None,
+        ephemeral: bool | None = None,
+        config: Mapping[str, Any] | None = None,
+        command: Command | None = None,
+        env: dict[str, str] | None = None,
+        log: Log = LOG,
+    ) -> AsyncIterator[AsyncKukuri]:
+        """Start a sidecar with the profile of ``app``. Its log goes to the logger ``kukuri``."""
+        node, params = AsyncKukuri(), initialize_params(app, network, data_dir, ephemeral, config)
+
+        async def prepare(sidecar: AsyncSidecar) -> None:
+            started = await sidecar.call("initialize", **params)
+            node._now(lambda: node._state.started(started["endpoint_id"]))
+
+        node.sidecar = AsyncSidecar.keep(prepare, command, env=env, log=log)
+        node._events = await node.sidecar.subscribe(types=TYPES)
+        async with node.sidecar, background() as tasks:
+            for loop in node._state.loops():
+                tasks.start_soon(node._run, loop)
+            try:
+                yield node
+            finally:
+                node._now(node._state.close)
+
+    @property
+    def id(self) -> str:
+        """This node's endpoint id."""
+        return self._state.id
+
+    @property
+    def call(self) -> AsyncCall:
+        """As ``Sidecar.call``."""
+        return self.sidecar.call
+
+    async def join(self, which: str, **options: Unpack[JoinOptions]) -> AsyncRoom:
+        """Join a room by its name or an invitation. Joining it again returns the same object."""
+        return self._room(await self._run(self._state.join(which, options)))
+
+    async def remembered(self, **options: Unpack[JoinOptions]) -> list[AsyncRoom]:
+        """Return the rooms that were joined with ``remember``; takes ``history``, ``me`` and ``params``."""
+        return [self._room(room) for room in await self._run(self._state.remembered(options))]
+
+    def _room(self, state: RoomState) -> AsyncRoom:
+        if state.id not in self._rooms or self._rooms[state.id]._state is not state:
+            self._rooms[state.id] = AsyncRoom(state, self)
+        return self._rooms[state.id]
+
+    def _now(self, change: Callable[[], T]) -> T:
+        self._waiters.wake()
+        return change()
+
+    async def _run(self, steps: Steps[T]) -> T:
+        resume: Callable[[], Step] = partial(steps.send, None)
+        while True:
+            try:
+                step = self._now(resume)
+            except StopIteration as end:
+                return cast("T", end.value)
+            try:
+                resume = partial(steps.send, await self._do(step))
+            except BaseException as error:  # a cancellation too, so that the steps give up their turn
+                resume = partial(steps.throw, error)
+
+    async def _do(self, step: Step) -> object:
+        if isinstance(step, Until):
+            return await self._waiters.until(step.poll, step.timeout_s)
+        if isinstance(step, Call):
+            return await self.sidecar._call(step.method, **step.params)
+        if isinstance(step, NextEvent):
+            return await self._next_event(step.timeout_s)
+        told = step.listener(step.value)
+        return await told if isinstance(told, Awaitable) else told
+
+    async def _next_event(self, timeout_s: float | None) -> object:
+        try:
+            return await self._events.get(timeout_s)
+        except StopAsyncIteration:
+            self._now(self._state.close)
+        except TimeoutError:
+            pass
+        return None
+
+
+class AsyncRoom(RoomBase):
+    """As ``kukuri_client.Room``."""
+
+    def __init__(self, state: RoomState, node: AsyncKukuri) -> None:
+        self._state, self._node = state, node
+
+    def on(self, name: str, listener: Listener) -> Callable[[], None]:
+        """Listen to ``members``, ``delivery``, ``gap`` or ``rejoin``; the listener may be async.
+
+        Returns a function that removes the listener.
+        """
+        return self._node._now(lambda: self._state.on(name, listener))
+
+    async def set_me(self, me: Mapping[str, Any]) -> None:
+        """Change what the others see of this node."""
+        await self._node._run(self._state.set_me(me))
+
+    async def send(self, data: object, *, keep: bool = True) -> Sent:
+        """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here."""
+        return await self._node._run(self._state.send(data, keep))
+
+    def messages(self, *, past: bool = False) -> AsyncMessages:
+        """Iterate each message once, own ones included. With ``past``, the stored ones come first."""
+        reader = self._node._now(lambda: self._node._state.messages(self._state, past))
+        return AsyncMessages(reader, self._node)
+
+    async def share(
+        self, source: FilePath | bytes, *, name: str | None = None, fields: Mapping[str, Any] | None = None
+    ) -> Json:
+        """Offer a file, or up to 750 KiB of bytes, and send ``{**fields, "file": file}``. Return ``file``."""
+        return await self._node._run(self._state.share(source, name, fields or {}))
+
+    async def fetch(
+        self,
+        file: Mapping[str, Any],
+        *,
+        path: FilePath | None = None,
+        overwrite: bool = False,
+        on_progress: Listener | None = None,
+    ) -> Fetched:
+        """Download and verify a file, by default into the sidecar's store."""
+        return await self._node._run(self._state.fetch(file, path, overwrite, on_progress))
+
+    async def invite(self, role: str = "member") -> str:
+        """Return a string for ``join``. That of a private room is a secret."""
+        return await self._node._run(self._state.invite(role))
+
+    async def leave(self) -> None:
+        """Leave for good and delete the history. To keep it, close the node instead."""
+        await self._node._run(self._node._state.leave(self._state))
+
+
+class AsyncMessages(AsyncIterator[Message]):
+    """A loop over a room's messages. It ends with the room. Cancelling a read loses no message."""
+
+    def __init__(self, reader: Reader, node: AsyncKukuri) -> None:
+        self._reader, self._node = reader, node
+
+    async def __anext__(self) -> Message:
+        return await self.get()
+
+    async def get(self, timeout_s: float | None = None) -> Message:
+        """Return the next message. Raises TimeoutError, or StopAsyncIteration at the end."""
+        if message := await self._node._run(self._reader.take(timeout_s)):
+            return message
+        raise StopAsyncIteration
+
+    def close(self) -> None:
+        """End the loop. One that is kept but not read holds up the node's events."""
+        self._node._now(self._reader.close)

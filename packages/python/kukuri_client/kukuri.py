@@ -1,0 +1,210 @@
+"""Rooms for the blocking client. docs/rooms.md describes them."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from kukuri_client.client import Sidecar
+from kukuri_client.launch import Command
+from kukuri_client.logs import Log
+from kukuri_client.rooms.base import RoomBase
+from kukuri_client.rooms.node import LOG, TYPES, NodeState
+from kukuri_client.rooms.options import JoinOptions, Network, initialize_params
+from kukuri_client.rooms.reader import Reader
+from kukuri_client.rooms.room import FilePath, Listener, RoomState
+from kukuri_client.rooms.steps import Call, NextEvent, Step, Steps, Until
+from kukuri_client.rooms.values import Fetched, Message, Sent
+from kukuri_client.session import Json
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from kukuri_client import schema
+
+T = TypeVar("T")
+
+
+class Kukuri:
+    """A running sidecar with its rooms. It is started again when it dies. ``Kukuri.open`` makes one."""
+
+    def __init__(self, params: Json, command: Command | None, env: dict[str, str] | None, log: Log) -> None:
+        self._state = NodeState()
+        self._changed = threading.Condition()
+        self._rooms: dict[str, Room] = {}
+
+        def prepare(sidecar: Sidecar) -> None:
+            started = sidecar.call("initialize", **params)
+            self._now(lambda: self._state.started(started["endpoint_id"]))
+
+        self.sidecar = Sidecar.keep(prepare, command, env=env, log=log)
+        self._events = self.sidecar.subscribe(types=TYPES)
+        self.sidecar.start()
+        for loop in self._state.loops():
+            threading.Thread(target=self._run, args=(loop,), name="kukuri-rooms", daemon=True).start()
+
+    @classmethod
+    def open(
+        cls,
+        app: str,
+        *,
+        network: Network | None = None,
+        data_dir: FilePath | None = None,
+        ephemeral: bool | None = None,
+        config: Mapping[str, Any] | None = None,
+        command: Command | None = None,
+        env: dict[str, str] | None = None,
+        log: Log = LOG,
+    ) -> Kukuri:
+        """Start a sidecar with the profile of ``app``. Its log goes to the logger ``kukuri``."""
+        return cls(initialize_params(app, network, data_dir, ephemeral, config), command, env, log)
+
+    @property
+    def id(self) -> str:
+        """This node's endpoint id."""
+        return self._state.id
+
+    @property
+    def call(self) -> schema.Call:
+        """As ``Sidecar.call``."""
+        return self.sidecar.call
+
+    def __enter__(self) -> Kukuri:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def join(self, which: str, **options: Unpack[JoinOptions]) -> Room:
+        """Join a room by its name or an invitation. Joining it again returns the same object."""
+        return self._room(self._run(self._state.join(which, options)))
+
+    def remembered(self, **options: Unpack[JoinOptions]) -> list[Room]:
+        """Return the rooms that were joined with ``remember``; takes ``history``, ``me`` and ``params``."""
+        return [self._room(room) for room in self._run(self._state.remembered(options))]
+
+    def close(self) -> None:
+        """End the loops over messages, and stop the sidecar."""
+        self._now(self._state.close)
+        self.sidecar.close()
+
+    def _room(self, state: RoomState) -> Room:
+        with self._changed:
+            if state.id not in self._rooms or self._rooms[state.id]._state is not state:
+                self._rooms[state.id] = Room(state, self)
+            return self._rooms[state.id]
+
+    def _now(self, change: Callable[[], T]) -> T:
+        with self._changed:
+            self._changed.notify_all()
+            return change()
+
+    def _run(self, steps: Steps[T]) -> T:
+        resume: Callable[[], Step] = partial(steps.send, None)
+        with self._changed:
+            while True:
+                try:
+                    step = resume()
+                except StopIteration as end:
+                    return cast("T", end.value)
+                finally:
+                    self._changed.notify_all()
+                try:
+                    resume = partial(steps.send, self._do(step))
+                except BaseException as error:  # Ctrl-C too, so that the steps give up their turn
+                    resume = partial(steps.throw, error)
+
+    def _do(self, step: Step) -> object:
+        if isinstance(step, Until):
+            return self._changed.wait_for(step.poll, step.timeout_s)
+        self._changed.release()
+        try:
+            if isinstance(step, Call):
+                return self.sidecar._call(step.method, **step.params)
+            if isinstance(step, NextEvent):
+                return self._next_event(step.timeout_s)
+            return step.listener(step.value)
+        finally:
+            self._changed.acquire()
+
+    def _next_event(self, timeout_s: float | None) -> object:
+        try:
+            return self._events.get(timeout_s)
+        except StopIteration:
+            self._now(self._state.close)
+        except TimeoutError:
+            pass
+        return None
+
+
+class Room(RoomBase):
+    """A signed topic with its members, messages and files."""
+
+    def __init__(self, state: RoomState, node: Kukuri) -> None:
+        self._state, self._node = state, node
+
+    def on(self, name: str, listener: Listener) -> Callable[[], None]:
+        """Listen to ``members``, ``delivery``, ``gap`` or ``rejoin`` in a background thread.
+
+        Returns a function that removes the listener.
+        """
+        return self._node._now(lambda: self._state.on(name, listener))
+
+    def set_me(self, me: Mapping[str, Any]) -> None:
+        """Change what the others see of this node."""
+        self._node._run(self._state.set_me(me))
+
+    def send(self, data: object, *, keep: bool = True) -> Sent:
+        """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here."""
+        return self._node._run(self._state.send(data, keep))
+
+    def messages(self, *, past: bool = False) -> Messages:
+        """Iterate each message once, own ones included. With ``past``, the stored ones come first."""
+        return Messages(self._node._now(lambda: self._node._state.messages(self._state, past)), self._node)
+
+    def share(
+        self, source: FilePath | bytes, *, name: str | None = None, fields: Mapping[str, Any] | None = None
+    ) -> Json:
+        """Offer a file, or up to 750 KiB of bytes, and send ``{**fields, "file": file}``. Return ``file``."""
+        return self._node._run(self._state.share(source, name, fields or {}))
+
+    def fetch(
+        self,
+        file: Mapping[str, Any],
+        *,
+        path: FilePath | None = None,
+        overwrite: bool = False,
+        on_progress: Listener | None = None,
+    ) -> Fetched:
+        """Download and verify a file, by default into the sidecar's store."""
+        return self._node._run(self._state.fetch(file, path, overwrite, on_progress))
+
+    def invite(self, role: str = "member") -> str:
+        """Return a string for ``join``. That of a private room is a secret."""
+        return self._node._run(self._state.invite(role))
+
+    def leave(self) -> None:
+        """Leave for good and delete the history. To keep it, close the node instead."""
+        self._node._run(self._node._state.leave(self._state))
+
+
+class Messages(Iterator[Message]):
+    """A loop over a room's messages. It ends with the room."""
+
+    def __init__(self, reader: Reader, node: Kukuri) -> None:
+        self._reader, self._node = reader, node
+
+    def __next__(self) -> Message:
+        return self.get()
+
+    def get(self, timeout_s: float | None = None) -> Message:
+        """Return the next message. Raises TimeoutError, or StopIteration at the end."""
+        if message := self._node._run(self._reader.take(timeout_s)):
+            return message
+        raise StopIteration
+
+    def close(self) -> None:
+        """End the loop. One that is kept but not read holds up the node's events."""
+        self._node._now(self._reader.close)

@@ -1,0 +1,44 @@
+"""A network for the tests of applications."""
+
+from __future__ import annotations
+
+import subprocess
+
+from kukuri_client import launch
+from kukuri_client.errors import SidecarExit
+from kukuri_client.session import Json, json_object
+
+
+class TestNetwork:
+    """A DHT on 127.0.0.1, in which rooms meet by name without the internet. It ends with this program."""
+
+    __test__ = False  # pytest would collect a class of this name
+
+    def __init__(self, command: launch.Command | None = None, *, env: dict[str, str] | None = None) -> None:
+        self._process: subprocess.Popen[bytes] = subprocess.Popen(
+            [*launch.arguments(command), "serve", "dht"], **launch.options(env, None)
+        )
+        assert self._process.stdout is not None
+        addresses = json_object(self._process.stdout.readline()).get("addresses")
+        if not addresses:
+            self.close()
+            raise SidecarExit(self._process.returncode)
+        self.config: Json = {
+            "enable_dns": False,
+            "enable_local": False,
+            "enable_pkarr": False,
+            "dht": {"bootstrap_nodes": addresses},
+            "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},
+            "relay": {"mode": "disabled"},
+        }
+
+    def __enter__(self) -> TestNetwork:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Stop the DHT, which ends with its stdin."""
+        if self._process.returncode is None:
+            self._process.communicate()

@@ -1,0 +1,89 @@
+"""Turns the options of ``Kukuri.open`` and ``join`` into params."""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+import unicodedata
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Protocol, TypedDict
+
+from kukuri_client.names import tidy_name
+from kukuri_client.session import Json
+
+KEY_BYTES = 32
+
+
+class Network(Protocol):
+    """A ``TestNetwork``, or whatever else has a configuration for its sidecars."""
+
+    config: Json
+
+
+class JoinOptions(TypedDict, total=False):
+    """The keyword arguments of ``join``; docs/rooms.md describes them."""
+
+    password: str
+    key: str
+    history: bool | Mapping[str, Any]
+    me: Mapping[str, Any]
+    remember: bool
+    peers: Sequence[str]
+    params: Mapping[str, Any]
+
+
+def initialize_params(
+    app: str,
+    network: Network | None,
+    data_dir: str | os.PathLike[str] | None,
+    ephemeral: bool | None,
+    config: Mapping[str, Any] | None,
+) -> Json:
+    """Return the params of ``initialize`` for every process of one node."""
+    merged = _merged(network.config if network else {}, config or {})
+    params: Json = {"api_version": 1, "client": {"name": app}, "config": merged}
+    if data_dir is not None:
+        params["data_dir"] = os.fspath(Path(data_dir).absolute())
+    if ephemeral or (ephemeral is None and network and data_dir is None):
+        # The key stays in this process, so that a restarted sidecar is the same member.
+        params.update(ephemeral=True, secret_key_hex=secrets.token_hex(KEY_BYTES))
+    return params
+
+
+def join_params(which: str, options: JoinOptions) -> Json:
+    """Return the params of ``topic.join``. A misspelt or empty password must not join a public room."""
+    given: Json = dict(options)
+    if unknown := given.keys() - JoinOptions.__annotations__.keys():
+        raise TypeError(f"join has no option {min(unknown)!r}: use {', '.join(JoinOptions.__annotations__)}")
+    for name in ("password", "key"):
+        if not given.get(name, True):
+            raise ValueError(f"{name} is empty: leave it out to join a public room")
+    names = {"password": "password", "key": "key_hex", "remember": "remember", "peers": "bootstrap"}
+    params = {names[name]: value for name, value in given.items() if name in names}
+    params.update({"invitation": which} if _is_invitation(which) else {"topic": tidy_name(which)[0]})
+    return {**params, **settings(options)}
+
+
+def settings(options: JoinOptions) -> Json:
+    """Return the params that do not name the topic."""
+    params: Json = {"mode": "signed", "presence": {"state": dict(options.get("me", {}))}}
+    history = options.get("history", False)
+    if history is not False:
+        params["history"] = {} if history is True else dict(history)
+    return {**params, **options.get("params", {})}
+
+
+def _is_invitation(text: str) -> bool:
+    """Accept a damaged invitation too, whose key must not become the name of a public room."""
+    plain = unicodedata.normalize("NFKC", text).lower()
+    return "kukuritopic" in plain or "kukuritopictq" in re.sub("[^a-z]", "", plain)
+
+
+def _merged(base: Mapping[str, Any], changes: Mapping[str, Any]) -> Json:
+    merged = dict(base)
+    for name, value in changes.items():
+        are_tables = isinstance(value, Mapping) and isinstance(base.get(name), Mapping)
+        merged[name] = _merged(base[name], value) if are_tables else value
+    return merged

@@ -1,0 +1,91 @@
+"""What rooms hand to the application, and the format of their payloads (docs/rooms.md)."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NoReturn
+
+from kukuri_client.session import Json
+
+
+@dataclass(frozen=True)
+class Message:
+    """A message of a room. ``data`` is whatever its author has sent, so check it before you use it."""
+
+    id: str
+    data: Any
+    size: int  # of the payload, in bytes
+    author: str  # the endpoint id, proven by a signature
+    own: bool
+    time: int  # Unix time in milliseconds, by the author's clock
+    late: bool  # it was sent while this node was away, and has now come from a member's history
+    session: int | None  # None, like `seq`, for a message that this node has just sent
+    seq: int | None
+
+
+@dataclass(frozen=True)
+class Member:
+    """Somebody who is in a room. Only ``id`` is proven; ``state`` is what the member says of itself."""
+
+    id: str
+    state: Json
+    own: bool
+
+
+@dataclass(frozen=True)
+class Sent:
+    """A message's id, and its state: ``accepted``, ``queued``, ``alone``, or one of ``topic.published``."""
+
+    id: str | None
+    state: str
+
+
+@dataclass(frozen=True)
+class Gap:
+    """Messages are missing. Without ``author``, this program read too slowly and ``count`` is a bound."""
+
+    author: str | None
+    count: int
+    keep: bool = True
+
+
+@dataclass(frozen=True)
+class Fetched:
+    """A verified file. ``bytes`` is None if a path was given or the file has more than 750 KiB."""
+
+    path: Path
+    bytes: bytes | None
+
+
+def encode(data: object) -> bytes:
+    """Return JSON in UTF-8 or, for binary data, a zero byte and then the data."""
+    if isinstance(data, (bytes, bytearray, memoryview)):
+        return b"\0" + bytes(data)
+    text = json.dumps(data, ensure_ascii=False, separators=(",", ":"), allow_nan=False, default=_refuse)
+    return text.encode(errors="backslashreplace")  # A lone surrogate becomes its JSON escape.
+
+
+def decode(payload: bytes) -> Any:
+    """Reverse ``encode``. A payload of a host without rooms is returned as text, or else as bytes."""
+    if payload[:1] == b"\0":
+        return payload[1:]
+    try:
+        text = payload.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        return payload
+    try:
+        return json.loads(text, parse_constant=_not_json)
+    except (ValueError, RecursionError):
+        return text
+
+
+def _refuse(value: object) -> NoReturn:
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        raise TypeError("JSON cannot hold bytes: send them alone, or share them")
+    raise TypeError(f"cannot send {type(value).__name__}: send text, a JSON value or bytes")
+
+
+def _not_json(constant: str) -> NoReturn:
+    raise ValueError(constant)
