@@ -77,16 +77,17 @@ $(APP): $(BINARY) $(APP_SOURCES) host-example/tauri/node_modules/.package-lock.j
 	cd host-example/tauri && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR) npx tauri build --no-bundle
 	@touch $@
 
-host-example/tauri/node_modules/.package-lock.json: host-example/tauri/package-lock.json
+host-example/%/node_modules/.package-lock.json: host-example/%/package-lock.json
 	@build/need.sh node
-	cd host-example/tauri && npm ci --no-audit --no-fund --loglevel=error
+	cd host-example/$* && npm ci --no-audit --no-fund --loglevel=error
 	@touch $@
 
+YJS := host-example/yjs/node_modules/.package-lock.json
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
 test: ##* the tests that need no Rust, without the longest simulations
 test-all: CHOSEN = not interop and not slow
 test-all: released .cache/runtimes/.ready ## [WORKERS=6] [ARGS=tests/sim]: make test, the longest simulations, and meetings with the released sidecar
-test test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready
+test test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready $(YJS)
 	@build/need.sh node
 ifdef ARGS
 	$(PY) -m pytest -m "$(CHOSEN)" $(ARGS)
@@ -95,7 +96,7 @@ else
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and not alone" -n $(WORKERS) $(BY_FILE)
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and alone"
 endif
-	node --test packages/node/test/ host-example/node/test/
+	node --test packages/node/test/ host-example/node/test/ host-example/yjs/test/
 
 quick: setup ##* most tests in a few minutes: those that need no frozen program, network or long simulation
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e)" \
