@@ -12,3 +12,4 @@ for requirements in "$1/program.txt" tests/install/tools/requirements.lock; do
   .venv/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --require-hashes --prefer-binary \
     --use-pep517 --wheel-dir "$1/wheels" --requirement "$requirements"
 done
+.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-index --find-links "$1/wheels" --target "$1/uv" uv

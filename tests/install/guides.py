@@ -19,6 +19,11 @@ def files(guide: Path) -> dict[str, str]:
     return dict(re.findall(r"`([\w-]+\.\w+)`:\n\n```\w+\n(.*?)```", guide.read_text("utf-8"), re.DOTALL))
 
 
+def apps(guide: Path) -> dict[str, str]:
+    """Return the files that send their argument and print what they hear: all but the chat."""
+    return {name: code for name, code in files(guide).items() if not name.startswith("chat.")}
+
+
 def commands(guide: Path) -> list[str]:
     """Return the lines of all shell blocks, without their comments."""
     return [line.partition("  #")[0] for block in blocks(guide, "sh") for line in block.splitlines()]

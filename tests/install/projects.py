@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from threading import Timer
+from typing import NamedTuple
 
 from packages.install_on_windows import LOOPBACK
 from peers.sidecar import BINARY, ROOT
@@ -30,6 +31,22 @@ def clone(folder: Path) -> None:
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost"]
     for arguments in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "--message=Copy"]):
         subprocess.run([*git, *arguments], cwd=folder, env={"PATH": os.environ["PATH"]}, check=True)
+
+
+class Terminal(NamedTuple):
+    process: subprocess.Popen[str]
+
+    def type(self, line: str) -> None:
+        print(line, file=self.process.stdin, flush=True)
+
+    def shows(self, *texts: str) -> list[str]:
+        """Read until each text has begun a line, in any order, and return the rest of those lines."""
+        found: dict[str, str] = {}
+        for line in self.process.stdout:
+            found |= {text: line.removeprefix(text).strip() for text in texts if line.startswith(text)}
+            if len(found) == len(texts):
+                return [found[text] for text in texts]
+        raise AssertionError(f"the program has ended; it showed only {found}")
 
 
 class EmptyProject:
@@ -68,6 +85,20 @@ class EmptyProject:
         self.env |= {"YARN_ENABLE_NETWORK": "0", "YARN_ENABLE_TELEMETRY": "0"}
         (self.folder / ".yarnrc").write_text("--add.offline true\ndisable-self-update-check true\n")
 
+    def use_pnpm(self) -> None:
+        self.prefer(TOOLS / ".bin")
+        # pnpm runs npm in a checkout from git, and passes none of our variables on to it.
+        home = Path(self.env["HOME"])
+        home.mkdir(exist_ok=True)
+        (home / ".npmrc").write_text("offline=true\nupdate-notifier=false\naudit=false\n")
+
+    def use_uv(self) -> None:
+        """Begin a project of uv, and activate the virtual environment that it makes."""
+        self.prefer(INSTALLERS / "uv/bin")
+        self.env |= {"UV_OFFLINE": "1", "UV_NO_INDEX": "1", "UV_FIND_LINKS": self.env["PIP_FIND_LINKS"]}
+        self.run(f"uv init --bare --python {sys.executable} && uv venv --python {sys.executable}")
+        self.prefer(self.folder / ".venv/bin")
+
     def use_venv(self, python: Path | None = None) -> None:
         """Activate a new virtual environment. Without ``python`` it borrows our pip, which saves seconds."""
         self.run(f"{python} -m venv venv" if python else f"{sys.executable} -m venv --without-pip venv")
@@ -88,23 +119,21 @@ class EmptyProject:
         assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"
         return done.stdout
 
-    def heard_by(self, *lines: str) -> list[str | None]:
+    def heard_by(self, *lines: str) -> list[str]:
         """Run the commands side by side with a new DHT, and return the first message that each one prints."""
-        with ExitStack() as stack:
-            (dht,) = json.loads(next(stack.enter_context(self._start(f"{BINARY} serve dht"))))["addresses"]
-            apps = [
-                stack.enter_context(self._start(line, KUKURI_SIDECAR_DHT__BOOTSTRAP_NODES=dht))
-                for line in lines
-            ]
-            return [
-                next(
-                    (line.removeprefix("heard: ").strip() for line in app if line.startswith("heard: ")), None
-                )
-                for app in apps
-            ]
+        with self.dht() as env, ExitStack() as stack:
+            terminals = [stack.enter_context(self.start(line, **env)) for line in lines]
+            return [terminal.shows("heard: ")[0] for terminal in terminals]
 
     @contextmanager
-    def _start(self, line: str, **env: str) -> Iterator[Iterator[str]]:
+    def dht(self) -> Iterator[dict[str, str]]:
+        """Run a new DHT, and give the environment that leads into it."""
+        with self.start(f"{BINARY} serve dht") as terminal:
+            (address,) = json.loads(terminal.shows("")[0])["addresses"]
+            yield {"KUKURI_SIDECAR_DHT__BOOTSTRAP_NODES": address}
+
+    @contextmanager
+    def start(self, line: str, **env: str) -> Iterator[Terminal]:
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
         with subprocess.Popen(
             ["sh", "-c", line], cwd=self.folder, env=self.env | env, process_group=0, **pipes
@@ -117,7 +146,7 @@ class EmptyProject:
             watchdog = Timer(PATIENCE_S, kill)
             watchdog.start()
             try:
-                yield shell.stdout
+                yield Terminal(shell)
             finally:
                 watchdog.cancel()
                 kill()

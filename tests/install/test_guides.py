@@ -5,13 +5,14 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
 
 import pytest
 
-from install.guides import NODE, PYTHON, README, TAURI, blocks, commands, files, ways
+from install.guides import NODE, PYTHON, README, TAURI, apps, blocks, commands, files, ways
 from install.projects import RUNTIMES, TOOLS, YARNS, EmptyProject, clone
 from kukuri_sidecar import __version__
 from peers.sidecar import ROOT
@@ -20,6 +21,24 @@ pytestmark = pytest.mark.e2e
 
 WAYS = ways()
 VERSION = f"kukuri-sidecar {__version__}\n"
+# An untyped client would accept the wrong lines, and tsc would report the unused directives.
+TYPED = """import { Kukuri, RpcError } from "kukuri-sidecar";
+const node = await Kukuri.open({ app: "a" });
+// @ts-expect-error
+await node.call("topic.joinn");
+// @ts-expect-error
+await (await node.join<{ text: string }>("roses")).send({ txet: "" });
+for await (const event of node.sidecar.subscribe({ types: ["topic.message"] })) {
+  if (event.type !== "lagged") event.payload_b64.length;
+  // @ts-expect-error
+  if (event.type === "topic.state") break;
+}
+await node.call("ping").catch((error: unknown) => {
+  if (error instanceof RpcError && error.is("message_too_large")) error.details.limit.toFixed();
+  // @ts-expect-error
+  if (error instanceof RpcError && error.is("invalid_params")) error.details.path.toFixed();
+});
+"""
 Installed = Callable[[str], EmptyProject]
 
 
@@ -47,10 +66,14 @@ def installed(workspace: Path, built: str) -> Installed:
         project, tool = EmptyProject(workspace / way), way.partition("-")[0]
         if tool == "pip":
             project.use_venv()
+        elif tool == "uv":
+            project.use_uv()
+        elif tool == "pnpm":
+            project.use_pnpm()
         elif tool in YARNS:
             project.use_yarn(tool)
-        project.run(WAYS[way])
-        project.write(files(PYTHON if tool == "pip" else NODE))
+        project.run(f"COMMIT=$(git -C ../kukuri-sidecar rev-parse HEAD); {WAYS[way]}")
+        project.write(files(PYTHON if tool in ("pip", "uv") else NODE))
         return project
 
     return install
@@ -63,6 +86,10 @@ def runtimes() -> Path:
     return RUNTIMES
 
 
+def lines_of(code: str) -> int:
+    return len([line for line in code.splitlines() if line])
+
+
 def assert_terminals_talk(project: EmptyProject, guide: Path, prefix: str = "") -> None:
     """Run the guide's two commands for two terminals; each must print the other's argument."""
     lines = [prefix + line for line in commands(guide) if re.match(r"(node|python) app\.", line)]
@@ -72,7 +99,7 @@ def assert_terminals_talk(project: EmptyProject, guide: Path, prefix: str = "") 
 
 def assert_every_app_talks(project: EmptyProject, guide: Path, runtime: str) -> None:
     project.write(files(guide))
-    for name in files(guide):
+    for name in apps(guide):
         assert project.heard_by(f"{runtime} {name} こんにちは", f"{runtime} {name} 👋") == [
             "👋",
             "こんにちは",
@@ -89,11 +116,51 @@ def test_the_table_has_exactly_the_install_commands_of_the_guides() -> None:
 @pytest.mark.parametrize("way", WAYS)
 def test_each_way_gives_command_program_and_client(installed: Installed, way: str) -> None:
     project = installed(way)
-    guide, launcher = {"npm": (NODE, "npx"), "yarn": (NODE, "yarn"), "pip": (PYTHON, "")}[
-        WAYS[way].split()[0]
-    ]
+    tool = WAYS[way].split()[0]
+    guide = PYTHON if tool in ("pip", "uv") else NODE
+    launcher = {"npm": "npx", "yarn": "yarn", "pnpm": "pnpm exec", "pip": "", "uv": "uv run"}[tool]
     assert VERSION in project.run(f"{launcher} kukuri-sidecar --version")
     assert_terminals_talk(project, guide, "yarn " if way == "yarn4-build" else "")
+
+
+@pytest.mark.parametrize(
+    ("way", "apart_s"), [("build", 0), ("git", 0), pytest.param("git", 60, marks=pytest.mark.long)]
+)
+def test_the_chats_of_node_and_python_share_a_room(installed: Installed, way: str, apart_s: int) -> None:
+    assert max(lines_of(files(NODE)["chat.mjs"]), lines_of(files(PYTHON)["chat.py"])) <= 20
+    first, second = installed(f"npm-{way}"), installed(f"pip-{way}")
+    node = next(line for line in commands(NODE) if line.startswith("node chat.mjs Ada"))
+    python = next(line for line in commands(PYTHON) if line.startswith("python chat.py Ben"))
+    first.write({"rose.jpg": "a rose"})
+    second.write({"tulip.jpg": "a tulip"})
+    with first.dht() as env, first.start(node, **env) as ada:
+        ada.shows("here: [ 'Ada' ]")
+        ada.type("こんにちは 👋\n/share rose.jpg")
+        time.sleep(apart_s)
+        with second.start(python, PYTHONUNBUFFERED="1", **env) as ben:
+            saved, *_ = ben.shows("saved: ", "heard: ['Ada', 'こんにちは 👋']", "here: ['Ben', 'Ada']")
+            assert Path(saved).read_text() == "a rose"
+            ben.type("ただいま\n/share tulip.jpg")
+            saved, *_ = ada.shows("saved: ", "heard: [ 'Ben', 'ただいま' ]", "here: [ 'Ada', 'Ben' ]")
+            assert Path(saved).read_text() == "a tulip"
+
+
+def test_the_page_of_the_yjs_provider_shares_a_document(installed: Installed) -> None:
+    project, example = installed("npm-build"), ROOT / "host-example/yjs"
+    for package in ("yjs", "y-protocols", "lib0", "isomorphic.js"):
+        shutil.copytree(example / "node_modules" / package, project.folder / "node_modules" / package)
+    shutil.copy(example / "provider.mjs", project.folder)
+    (code,) = blocks(example / "README.md", "js")
+    assert lines_of(code) <= 10
+    project.write({"notes.mjs": code})
+    with (
+        project.dht() as env,
+        project.start("node notes.mjs tea", **env) as ada,
+        project.start("node notes.mjs rice", **env) as ben,
+    ):
+        for terminal in (ada, ben):
+            while sorted(terminal.shows("")[0].split()) != ["rice", "tea"]:
+                pass
 
 
 @pytest.mark.parametrize("way", ["pip-folder", "pip-git"])
@@ -129,8 +196,7 @@ def test_the_example_of_the_readme_hears_a_second_copy_of_itself(installed: Inst
 @pytest.mark.parametrize("way", ["npm-build", "npm-folder", "npm-git"])
 def test_the_javascript_passes_strict_tsc(installed: Installed, way: str) -> None:
     project, code = installed(way), files(NODE) | {"readme.mjs": blocks(README, "js")[0]}
-    # An untyped client would accept the wrong method, and tsc would report the unused directive.
-    code["wrong.mts"] = code["readme.mjs"] + '// @ts-expect-error\nawait sidecar.call("topic.joinn");\n'
+    code["typed.mts"] = TYPED
     project.write(code)
     options = f"--strict --noEmit --checkJs --module node16 --types node --typeRoots {TOOLS}/@types"
     assert project.run(f"{TOOLS}/.bin/tsc {options} {' '.join(code)}") == ""

@@ -78,7 +78,7 @@ def try_pages(node: Path, scripts: Path, project: Path) -> None:
 
 def page(package: str, language: str) -> str:
     text = (ROOT / "packages" / package / "README.md").read_text("utf-8")
-    return str(re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)[0])
+    return str(re.findall(rf"`app\.\w+`:\n\n```{language}\n(.*?)```", text, re.DOTALL)[0])
 
 
 def run(*command: str | Path, code: int = 0, **env: str) -> str:

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ from threading import Timer
 
 import pytest
 
+from install.guides import apps
 from packages.install_on_windows import LOOPBACK
 from peers.sidecar import DEADLINE_S, ROOT, command
 
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.e2e
 
 TEXT = "こんにちは 👋"
 GUIDE = ROOT / "packages/python/README.md"
-APPS = re.findall(r"```python\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL)
+APPS = [*apps(GUIDE).values()]
 
 
 @contextmanager
@@ -54,6 +54,6 @@ def test_the_guide_and_the_example_host_exchange_japanese_and_emoji(code: str) -
             running(sys.executable, script, "ten minutes with kukuri", **env) as host,
             running(sys.executable, "-c", code, **env) as app,
         ):
-            assert read_after(host, "< ").endswith(f" {TEXT}")
+            assert read_after(host, "< ").removesuffix('"').endswith(TEXT)  # A room sends text as JSON.
             print(TEXT, file=host.stdin, flush=True)
             assert read_after(app, "heard: ") == TEXT

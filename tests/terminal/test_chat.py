@@ -91,6 +91,27 @@ def test_the_order_is_the_authors(rows: list[tuple[str, int, int, int]]) -> None
         assert in_authors_order(arrivals) == said
 
 
+def test_members_have_names_and_commands_are_not_sent() -> None:
+    with terminal(*CHAT, "--name", "ann") as ann:
+        with terminal(*CHAT, "--name", "ben\x1b[2Jji", "--peer", ann.until(TICKET)[1]) as ben:
+            ann.until(r"\+ ben \[2Jji")
+            ben.until(r"\+ ann")
+            ben.type("/WHO \n/help\n/helpful\n")
+            ben.until(r"here: you, ann \(\w{10}\)")
+            ben.until("/who lists who is here")
+            ann.until("/helpful")
+            assert re.findall("/who|/help", ann.seen.partition("+ ben")[2], re.IGNORECASE) == ["/help"]
+            ben.type("\x04")
+            assert ben.end() == 0
+        ann.until(r"- ben ")
+
+
+def test_the_bare_program_says_what_it_waits_for() -> None:
+    with terminal() as screen:
+        screen.type(screen.until(r"waits for JSON-RPC[^{]*(\{.*\})")[1] + "\n")
+        screen.until('"uptime_ms"')
+
+
 def test_plain_chat_and_a_signed_program_hear_each_other() -> None:
     async def program(ticket: str, ann) -> None:
         async with node() as host:

@@ -20,6 +20,7 @@ EXAMPLES = [
     (wire.Verdicts(((NAME, None), (NAME, wire.Flaw.UNSIGNED))), f"06 {NAME.hex()} 00 {NAME.hex()} 01"),
     (wire.ClockQuery(KEY, NONCE), f"07 {KEY.hex()} {NONCE.hex()}"),
     (wire.ClockProof(KEY, NONCE, 1, bytes(64)), f"08 {KEY.hex()} {NONCE.hex()} 0000000000000001 {'00' * 64}"),
+    (wire.Present(((28, bytes(115)),)), f"09 75 001c {'00' * 115}"),
 ]
 
 
