@@ -11,7 +11,7 @@ import anyio
 from blake3 import blake3
 
 from kukuri_sidecar.net.quic import QuicConfig, QuicEndpoint, QuicLimits
-from kukuri_sidecar.node.blobs.blobs import ALPN
+from kukuri_sidecar.node.blobs.constants import ALPN
 from kukuri_sidecar.node.blobs.files import Source
 from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.wire.addr import SocketAddr

@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import time
+from base64 import b64encode
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -130,3 +131,12 @@ def goes(pid: int, patience_s: float = 20.0) -> bool:
     while is_there(pid) and time.monotonic() < end:
         time.sleep(0.02)
     return not is_there(pid)
+
+
+def choose_file(one: Window, path: Path) -> None:
+    """Put a file into the composer's field, as the system's dialog would."""
+    script = """const files = new DataTransfer(), field = document.querySelector('.attach input');
+        files.items.add(new File([Uint8Array.from(atob(arguments[0]), (c) => c.charCodeAt(0))], 'chosen'));
+        field.files = files.files;
+        field.dispatchEvent(new Event('change'));"""
+    one.run(script, b64encode(path.read_bytes()).decode())

@@ -14,9 +14,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from PIL import Image
+from PIL import Image, ImageDraw
 
-from app.kanoko import ROOT, SIDECAR, screen, window
+from app.kanoko import ROOT, SIDECAR, choose_file, screen, window
 from app.webdriver import Window
 from lab.net import Host, Lab, lab
 from lab.wire import inside
@@ -108,7 +108,14 @@ def session(one: Window) -> None:
     photograph(one, "history")
     one.wait("conversation", lambda: one.run("return document.querySelectorAll('.message').length") >= 8)
     one.type(".composer textarea", "Ten o’clock it is. I take the bunk by the door.\ue007")
-    one.wait("answers", lambda: one.run("return document.querySelectorAll('.message').length") >= 12)
+    one.wait("answers", lambda: one.run("return document.querySelectorAll('.message').length") >= 11)
+    with tempfile.NamedTemporaryFile(suffix=".png") as file:
+        night_train().save(file.name)
+        choose_file(one, Path(file.name))
+    one.wait("picture", lambda: one.run("return document.images[0]?.naturalWidth"))
+    one.wait(
+        "answer", lambda: one.run("return document.querySelector('.message:has(img) + .message') !== null")
+    )
     photograph(one, "talk")
     one.click(".pages .invite")
     one.wait("code", lambda: one.run("return document.querySelector('.code') !== null"))
@@ -134,6 +141,21 @@ def session(one: Window) -> None:
     one.wait("findings", lambda: one.run("return document.querySelector('.examination p') !== null"))
     time.sleep(90)  # until the plots contain data
     photograph(one, "network")
+
+
+def night_train() -> Image.Image:
+    """Draw a picture for the user to send."""
+    picture = Image.new("RGB", (960, 400), "#17304f")
+    draw = ImageDraw.Draw(picture)
+    draw.ellipse((760, 40, 850, 130), "#f3ead0")
+    hills = [(0, 250), (170, 140), (330, 230), (520, 120), (740, 240), (960, 170), (960, 400), (0, 400)]
+    draw.polygon(hills, "#24446b")
+    draw.rectangle((0, 330, 960, 400), "#0f2036")
+    for left in range(70, 800, 270):
+        draw.rounded_rectangle((left, 250, left + 260, 326), 16, "#8f3b45")
+        for window_left in range(left + 22, left + 230, 45):
+            draw.rounded_rectangle((window_left, 268, window_left + 32, 294), 5, "#f2c14e")
+    return picture
 
 
 def choose(one: Window, *, name: str, theme: str = "light", language: str = "en") -> None:

@@ -1,5 +1,6 @@
 """`make app-test`: the example app, compiled by cargo and run headless."""
 
+import io
 import os
 import signal
 import subprocess
@@ -9,9 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from kukuri_client import Sidecar
+from kukuri_client import Kukuri, Sidecar
+from PIL import Image
 
-from app.kanoko import SIDECAR, goes, invoke, sidecar_of, window
+from app.kanoko import SIDECAR, choose_file, goes, invoke, sidecar_of, window
 from app.webdriver import Window
 from inputs.test_pasted_peers import PEER_FORMS
 
@@ -49,7 +51,9 @@ def invitation_of(one: Window) -> str:
 
 
 def join_private(one: Window, name: str, password: str | None = None) -> None:
-    one.wait("page", lambda: one.text("h1"))
+    # The button moves when the name and the fonts have come.
+    script = "return document.querySelector('.me .dot') !== null && document.fonts.status === 'loaded'"
+    one.wait("page", lambda: one.run(script))
     one.click(".open-private")
     one.wait("form", lambda: one.text("#private form"))
     one.type("#private-name", name)
@@ -214,7 +218,7 @@ def test_two_windows_meet_by_a_topics_name_and_talk(
         for one in (ada, ben):
             join(one)
         for one in (ada, ben):
-            one.wait_for("Linked to 1 person", "header.topic")
+            one.wait_for("1 person here with you", "header.topic")
         say(ada, "Are the beans up yet?")
         ben.wait_for("Are the beans up yet?", ".messages")
         say(ben, "Since Tuesday, 火曜日から.")
@@ -235,6 +239,68 @@ def test_two_windows_meet_by_a_topics_name_and_talk(
         say(ben, "The radishes, too.")
         ada.wait_for("The radishes, too.", ".messages")
         assert ada.text(".messages").count("Since Tuesday") == 1
+
+
+def test_pictures_travel_both_ways(display: str, network: dict[str, str], tmp_path: Path) -> None:
+    def sizes() -> object:
+        return ada.run("return [...document.images].map((one) => [one.naturalWidth, one.naturalHeight])")
+
+    Image.effect_noise((3200, 1600), 90).save(tmp_path / "large.png")
+    (tmp_path / "text.png").write_text("no picture")
+    small = io.BytesIO()
+    Image.new("RGB", (60, 40), "teal").save(small, "JPEG")
+    env = os.environ | network
+    with (
+        window(display, tmp_path, network) as ada,
+        Kukuri.open("ben", ephemeral=True, command=SIDECAR, env=env) as ben,
+    ):
+        for enter in (lambda: join_private(ada, "album"), lambda: paste(ada, "gallery")):
+            enter()
+            ada.wait("empty topic", lambda: ada.text(".alone") and not sizes())
+            room = ben.join(invitation_of(ada), me={"name": "Ben"})
+            messages = room.messages(past=True)
+            choose_file(ada, tmp_path / "text.png")
+            ada.wait_for("no picture that Kanoko can read", ".notice")
+            choose_file(ada, tmp_path / "large.png")
+            with Image.open(room.fetch(messages.get(60).data["file"]).path) as got:
+                assert (got.format, got.width, got.width <= 1600) == ("JPEG", 2 * got.height, True)
+            room.share(small.getvalue(), fields={"name": "Ben", "text": ""})
+            if room.access == "public":
+                ada.wait_for("Show the picture", ".messages")
+                assert len(invoke(ada, "call", method="blob.list", params={})["blobs"]) == 1
+                ada.click("p.photo button")
+            ada.wait("both pictures", lambda got=got: sizes() == [[*got.size], [60, 40]])
+            script = "const list = document.querySelector('.messages');"
+            script += "return list.scrollHeight - list.scrollTop - list.clientHeight < 2"
+            ada.wait("end of the list", lambda script=script: ada.run(script))
+            leave(ada)
+            assert invoke(ada, "call", method="blob.list", params={})["blobs"] == []
+
+
+def test_everybody_who_is_here_is_listed_by_name(
+    display: str, network: dict[str, str], tmp_path: Path
+) -> None:
+    def lists(names: list[str]) -> None:
+        script = "return Array.from(document.querySelectorAll('.people .row span'), (name) => name.innerText)"
+        one.wait("list", lambda: sorted(one.run(script)) == names)
+        one.wait_for(f"{len(names)} people here with you", "header.topic")
+        assert one.text(".me small") == f"{len(names)} people in your topics"
+        assert one.run("return document.querySelectorAll('.knots i').length") == len(names)
+
+    names = [f"<i>{letter}" for letter in "ABCDEFG"]  # more than a node has neighbours
+    with window(display, tmp_path, network) as one, ExitStack() as stack:
+        join(one)
+        invitation, rooms = invitation_of(one), []
+        for name in names:
+            node = Kukuri.open("member", ephemeral=True, command=SIDECAR, env=os.environ | network)
+            rooms.append(stack.enter_context(node).join(invitation, me={"name": name}))
+        lists(names)
+        rooms.pop().leave()
+        lists(names[:-1])
+        one.click("a[href='#settings']")
+        one.wait("settings", lambda: one.text("main.settings h1"))
+        one.type("main.settings input", "Noa\ue004")
+        one.wait("new name", lambda: {"name": "Noa"} in [member.state for member in rooms[0].members])
 
 
 def test_a_newcomer_reads_what_was_said_before_also_after_a_restart(

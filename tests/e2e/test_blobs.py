@@ -10,7 +10,7 @@ import pytest
 
 from blob_kit import bare_endpoint, content, false_provider, hash_of, random_file, response
 from e2e.hosts import are_neighbors, close_stdin, meet, new_topic, nodes, refusal, refused, until
-from kukuri_sidecar.node.blobs.blobs import ALPN
+from kukuri_sidecar.node.blobs.constants import ALPN
 from kukuri_sidecar.node.blobs.store import PARTIAL_KEPT_S
 from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.rpc.methods.blobs import MAX_INLINE_BYTES

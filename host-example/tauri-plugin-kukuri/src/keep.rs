@@ -18,11 +18,6 @@ use crate::process::Process;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-
-/// A call's default time limit. Two calls take as long as their file, and end by themselves if it stalls.
-pub(crate) fn timeout_of(method: &str) -> Duration {
-    if matches!(method, "blob.add" | "blob.get") { Duration::MAX } else { CALL_TIMEOUT }
-}
 const GOOD_LIFE: Duration = Duration::from_secs(60);
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 

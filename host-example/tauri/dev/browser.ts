@@ -16,7 +16,7 @@ const SHIM = `window.__TAURI_INTERNALS__ ??= { invoke: async (command, args) => 
   return value;
 } };`;
 
-type Feed = { events: unknown[]; wake: () => void; ended: boolean };
+type Feed = { name: string; events: unknown[]; wake: () => void; ended: boolean };
 
 export function browser(): Plugin {
   const run = Date.now();
@@ -29,8 +29,8 @@ export function browser(): Plugin {
       case "call":
         return sidecar!.call(args.method, args.params);
       case "subscribe": {
-        for (const old of feeds.values()) [old.ended] = [true, old.wake()];
-        const feed: Feed = { events: [], wake: () => {}, ended: false };
+        for (const old of feeds.values()) if (old.name === args.name) [old.ended] = [true, old.wake()];
+        const feed: Feed = { name: args.name, events: [], wake: () => {}, ended: false };
         feeds.set(++last, feed);
         void (async () => {
           for await (const event of sidecar!.subscribe(args.filter)) {

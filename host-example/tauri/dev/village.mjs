@@ -13,7 +13,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { findSidecar, Sidecar } from "../../../packages/node/client.mjs";
+import { findSidecar, Kukuri } from "../../../packages/node/client.mjs";
 
 const HISTORY = { hours: 24, max_messages: 500 };
 const NAMES = ["Aoi", "Marek", "Inês", "Tomoe", "Jonas", "Wanjiru", "Lucía", "Henrik", "さくら"];
@@ -51,9 +51,7 @@ const { config, homes, unrepeated, end } = process.env.VILLAGE
 const people = await Promise.all(
   NAMES.map(async (name, index) => {
     const [first = program, ...rest] = [...(homes[index] ?? []), program];
-    const sidecar = Sidecar.spawn({ command: [first, ...rest] });
-    await sidecar.call("initialize", { api_version: 1, client: { name }, ephemeral: true, config });
-    return { name, sidecar };
+    return { name, node: await Kukuri.open({ app: name, ephemeral: true, config, command: [first, ...rest] }) };
   }),
 );
 
@@ -85,24 +83,22 @@ async function loopback() {
 /** @param {string} topic */
 async function talk(topic) {
   const lines = TALKS[topic] ?? [];
-  const members = [...new Set(lines.map(([who]) => who))];
-  const ids = await Promise.all(
-    members.map((who) => people[who]?.sidecar.call("topic.join", { topic, mode: "signed", history: HISTORY })),
-  );
-  const topic_id = ids[0]?.topic_id ?? "";
+  const join = (/** @type {number} */ who) => {
+    const { name, node } = /** @type {typeof people[number]} */ (people[who]);
+    return node.join(topic, { history: HISTORY, me: { name } });
+  };
+  const rooms = await Promise.all(lines.map(([who]) => join(who)));
   for (let turn = 0; ; turn++) {
     await sleep(pause_ms);
     if (turn >= lines.length && unrepeated?.includes(topic)) continue;
-    const [who, text] = lines[turn % lines.length] ?? [0, ""];
-    const { name, sidecar } = /** @type {typeof people[number]} */ (people[who]);
-    const payload_b64 = Buffer.from(JSON.stringify({ name, text })).toString("base64");
-    await sidecar.call("topic.publish", { topic_id, payload_b64, if_isolated: "queue" });
+    const room = rooms[turn % lines.length];
+    await room?.send({ name: room.me.name, text: lines[turn % lines.length]?.[1] });
   }
 }
 
 const talks = Object.keys(TALKS).map(talk);
 process.stdin.resume();
 await Promise.race([once(process.stdin, "end"), ...talks]);
-await Promise.all(people.map(({ sidecar }) => sidecar.close()));
+await Promise.all(people.map(({ node }) => node.close()));
 end();
 process.exit();

@@ -6,6 +6,7 @@ import { render } from "lit-html";
 
 import { Live } from "./live.ts";
 import { Shell } from "./shell.ts";
+import { Talks } from "./talks.ts";
 import { app } from "./view/app.ts";
 import { claimedNames, emptyWorld, restore, save } from "./world.ts";
 
@@ -23,7 +24,8 @@ shell.draw = () => {
     render(app(shell), document.querySelector("#app") as HTMLElement);
   });
 };
-shell.live = new Live(world, shell.draw, () => (document.hidden ? null : shell.openTopic));
+shell.talks = new Talks(world, shell.draw, () => (document.hidden ? null : shell.openTopic), () => shell.ownName);
+shell.live = new Live(world, shell.draw, () => shell.talks.resume());
 
 // Before the first look no topic is known to be public, and saving would drop what was restored.
 const keep = () => world.info && localStorage.setItem("world", save(world));

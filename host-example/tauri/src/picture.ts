@@ -26,10 +26,10 @@ const STEPS = 5;
 const FARTHER = 12;
 
 /**
- * We are at 0,0. Neighbours stand around us, the farther the longer their round trip; whoever is only heard through
- * them stands behind the one who handed on their last message.
+ * We are at 0,0. Neighbours stand around us, the farther the longer their round trip. Any other member stands
+ * behind the neighbour who handed on their last message, or without a thread if there is none.
  */
-export function arrange(neighbours: Neighbour[], heard: { id: string; via: string }[]): Place[] {
+export function arrange(neighbours: Neighbour[], members: { id: string; via?: string }[]): Place[] {
   const sorted = [...neighbours].sort((a, b) => (a.id < b.id ? -1 : 1));
   const angles = new Map<string, number>();
   const places = sorted.map(({ id, rtt_ms, path }, index): Place => {
@@ -39,15 +39,21 @@ export function arrange(neighbours: Neighbour[], heard: { id: string; via: strin
     const distance = Math.round(STEPS * Math.min(Math.log1p(rtt_ms ?? 30) / Math.log1p(LONG_MS), 1)) / STEPS;
     return { id, ...thread(0, 0, angle, NEAR + (FAR - NEAR) * distance), kind: path === "relay" ? "relay" : "direct" };
   });
-  const farther = heard.filter(({ id, via }) => !angles.has(id) && angles.has(via)).slice(-FARTHER);
-  for (const { id, via } of farther) {
+  const farther = members
+    .filter(({ id }) => !angles.has(id) && sorted.length > 0)
+    .slice(-FARTHER)
+    .map(({ id, via = "" }, index) => {
+      const isKnown = angles.has(via);
+      return { id, isKnown, via: isKnown ? via : sorted[index % sorted.length]!.id };
+    });
+  for (const { id, via, isKnown } of farther) {
     const behind = farther.filter((other) => other.via === via);
     const room = Math.min(0.42, (2 * Math.PI) / sorted.length / behind.length);
     const index = behind.findIndex((other) => other.id === id);
     const angle = angles.get(via)! + (index - (behind.length - 1) / 2) * room;
     const from = places.find((place) => place.id === via)!;
     const end = { x: FARTHEST * Math.cos(angle), y: FARTHEST * Math.sin(angle) };
-    places.push({ id, ...end, thread: curve(from.x, from.y, end.x, end.y), kind: "farther" });
+    places.push({ id, ...end, thread: isKnown ? curve(from.x, from.y, end.x, end.y) : "", kind: "farther" });
   }
   return places;
 }

@@ -1,6 +1,7 @@
 /** What every view gets: the world, the person's choices, and ways to change both. */
 import { type Live, reasonOf } from "./live.ts";
 import { nameOf } from "./keys.ts";
+import type { Talks } from "./talks.ts";
 import type { World } from "./world.ts";
 import { en, type Words } from "./words/en.ts";
 import { ja } from "./words/ja.ts";
@@ -41,6 +42,7 @@ export class Shell {
   }
 
   live!: Live;
+  talks!: Talks;
   draw!: () => void;
 
   get words(): Words {
@@ -62,6 +64,12 @@ export class Shell {
   /** The name that they use, or one made of their key. */
   nameOf = (key: string): string =>
     key === this.me ? this.ownName : (this.names.get(key) ?? nameOf(key, this.choices.language));
+
+  /** Opens a topic that was just joined, once the list of topics has it. */
+  async enter({ id }: { id: string }) {
+    await this.live.look();
+    this.go({ at: "topic", id });
+  }
 
   /** The address part is the page, so that a reload and the back key lead there. */
   go(page: Page) {
@@ -91,6 +99,7 @@ export class Shell {
   choose(choices: Partial<Choices>) {
     Object.assign(this.choices, choices);
     localStorage.setItem("choices", JSON.stringify(this.choices));
+    if ("name" in choices || "language" in choices) this.talks.rename().catch((error) => this.say(reasonOf(error)));
     this.draw();
   }
 

@@ -1,22 +1,23 @@
-/** What this window knows. Pure: events go in, nothing goes out; `live.ts` asks the sidecar, `view/` draws. */
+/** What this window knows. Pure: events go in, nothing goes out; `live.ts` and `talks.ts` ask the sidecar, `view/` draws. */
 import type {
-  AnyEvent,
   ConfigGetResult,
   DiagnosticsRunResult,
   HealthGetResult,
   MetricsGetResult,
   NodeInfoResult,
   PeerInfo,
-  Position,
   PrivacyDescribeResult,
+  RoomMember,
+  RoomMessage,
+  SharedFile,
   State,
-  TopicHistoryResult,
   TopicInfo,
 } from "tauri-plugin-kukuri-api";
 
 import type { Sample } from "./figures.ts";
+import { PHOTO_BYTES } from "./photos.ts";
 
-/** Kept per topic; the sidecar itself keeps 4096 events. */
+/** Kept per topic. */
 export const KEPT_MESSAGES = 500;
 /** What the sidecar keeps of each topic, and passes on to whoever joins later. */
 export const HISTORY = { hours: 24, max_messages: KEPT_MESSAGES };
@@ -26,6 +27,7 @@ export interface Message {
   author: string;
   name: string | null;
   text: string;
+  photo?: SharedFile;
   /** When it was written, by the author's clock. */
   ts_ms: number;
   /** Authors number their messages (`seq`), anew with each start of their sidecar (`session`). */
@@ -33,12 +35,12 @@ export interface Message {
   seq?: number;
   /** True if it was said while we were away, and came from a neighbour's history. */
   late?: boolean;
-  /** Ours: what became of it. */
-  fate?: "sending" | "sent" | "waiting" | "lost";
   /** Others': the neighbour who handed it to us, and how many hops it came. */
   via?: string;
   hops?: number | null;
 }
+
+export const FATES = { acked: "sent", stored: "waiting", expired: "lost", failed: "lost", refused: "lost" } as const;
 
 export interface World {
   process: State;
@@ -46,14 +48,17 @@ export interface World {
   topics: TopicInfo[];
   peers: PeerInfo[];
   messages: Record<string, Message[]>;
+  /** The others who say that they are in a topic. */
+  members: Record<string, RoomMember[]>;
+  /** By ticket. */
+  photos: Record<string, "loading" | { url: string } | { reason: string }>;
   unread: Record<string, number>;
   /** Topics in which somebody writes without a signature: their messages are refused. */
   unsigned: Record<string, number>;
   /** Topics in which the sidecar has reported messages that it could not fetch. */
   gaps: Record<string, true>;
-  /** Of own messages that `topic.publish` has not answered yet. */
-  fates: Record<string, "sent" | "waiting" | "lost">;
-  position: Position | undefined;
+  /** What became of our own messages, by their id. */
+  fates: Record<string, "sending" | "sent" | "waiting" | "lost">;
   health: HealthGetResult | null;
   figures: MetricsGetResult | null;
   samples: Sample[];
@@ -70,11 +75,12 @@ export const emptyWorld = (): World => ({
   topics: [],
   peers: [],
   messages: {},
+  members: {},
+  photos: {},
   unread: {},
   unsigned: {},
   gaps: {},
   fates: {},
-  position: undefined,
   health: null,
   figures: null,
   samples: [],
@@ -84,56 +90,26 @@ export const emptyWorld = (): World => ({
   pulse: { via: "", author: "", count: 0 },
 });
 
-/** Take an event in. `open` is the topic that is being read. True: topics or peers should be looked at anew. */
-export function hear(world: World, event: AnyEvent & Position, open: string | null): boolean {
-  world.position = { run: event.run, seq: event.seq };
-  switch (event.type) {
-    case "topic.message": {
-      if (!event.author) return false;
-      const message = remember(world, event.topic_id, {
-        id: event.message_id,
-        author: event.author,
-        ...decode(event.payload_b64),
-        ts_ms: event.author_time_ms ?? event.ts_ms,
-        session: event.author_session ?? undefined,
-        seq: event.author_seq ?? undefined,
-      });
-      // Events are repeated after a reload; `via` or `late` shows that this one was counted already.
-      if (!message || message.via || message.late || message.author === world.info?.endpoint_id) return false;
-      if (event.topic_id !== open) world.unread[event.topic_id] = (world.unread[event.topic_id] ?? 0) + 1;
-      if (event.late) {
-        // The author may have left long ago, so the picture of the neighbourhood stays as it is.
-        message.late = true;
-        return false;
-      }
-      Object.assign(message, { via: event.delivered_from, hops: event.round });
-      world.pulse = { via: event.delivered_from, author: event.author, count: world.pulse.count + 1 };
-      return false;
-    }
-    case "topic.published": {
-      const own = world.messages[event.topic_id]?.find((message) => message.id === event.message_id);
-      const fate = event.state === "acked" ? "sent" : event.state === "stored" ? "waiting" : "lost";
-      if (own) own.fate = fate;
-      else world.fates[event.message_id] = fate;
-      return false;
-    }
-    case "topic.gap":
-      if (event.keep) world.gaps[event.topic_id] = true;
-      return false;
-    case "topic.invalid":
-      if (event.reason === "unsigned") world.unsigned[event.topic_id] = event.count;
-      return false;
-    default:
-      return true;
+/** Take a message in. `open` is the topic that is being read. */
+export function hear(world: World, topic: string, heard: RoomMessage, open: string | null) {
+  const { id, author, time, session, seq, via, hops } = heard;
+  const place = seq === null ? {} : { session: session!, seq };
+  const message = remember(world, topic, { id, author, ...read(heard.data), ts_ms: time, ...place });
+  // Only a message that has just arrived has a `via`; one that has it already, or `late`, was counted.
+  if (!message || !via || message.via || message.late || heard.own) return;
+  if (topic !== open) world.unread[topic] = (world.unread[topic] ?? 0) + 1;
+  if (heard.late) {
+    // The author may have left long ago, so the picture of the neighbourhood stays as it is.
+    message.late = true;
+    return;
   }
+  Object.assign(message, { via, hops });
+  world.pulse = { via, author, count: world.pulse.count + 1 };
 }
 
-/** Take in a page of `topic.history`. Only events make a message count as unread. */
-export function recall(world: World, topic: string, page: TopicHistoryResult["messages"]) {
-  for (const { message_id: id, author, payload_b64, author_time_ms, author_session, author_seq } of page) {
-    const place = { ts_ms: author_time_ms, session: author_session, seq: author_seq };
-    remember(world, topic, { id, author, ...decode(payload_b64), ...place });
-  }
+/** The others in a topic. A neighbour is here even if it is an earlier version, which does not say so. */
+export function othersIn({ members }: World, { topic_id, neighbors }: TopicInfo): string[] {
+  return [...new Set([...neighbors, ...(members[topic_id] ?? []).map(({ id }) => id)])];
 }
 
 /** Add a message, or update the one with its id. Returns the stored message; null if it is too old to be kept. */
@@ -156,26 +132,20 @@ function indexFor({ author, session, seq, ts_ms }: Message, messages: Message[])
   return Math.min(Math.max(byTime, previous + 1), next < 0 ? messages.length : next);
 }
 
-/** The payload of `make chat` and `kukuri-sidecar chat` too; any other is shown as text. */
-export function decode(payload_b64: string): { name: string | null; text: string } {
-  const text = new TextDecoder().decode(Uint8Array.from(atob(payload_b64), (letter) => letter.charCodeAt(0)));
-  try {
-    const value = JSON.parse(text);
-    if (typeof value?.text === "string") return { name: clean(value.name), text: value.text };
-  } catch {
-    // not ours
-  }
-  return { name: null, text };
-}
-
-export function encode(name: string, text: string): string {
-  const bytes = new TextEncoder().encode(JSON.stringify({ name, text }));
-  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+/** `{ name, text }` is what `make chat` and `kukuri-sidecar chat` send too; anything else is shown as text. */
+function read(data: any): Pick<Message, "name" | "text" | "photo"> {
+  if (typeof data === "string") return { name: null, text: data };
+  if (data instanceof Uint8Array) return { name: null, text: new TextDecoder().decode(data) };
+  if (typeof data?.text !== "string") return { name: null, text: JSON.stringify(data) };
+  const { hash, size, ticket } = data.file ?? {};
+  const isFile = typeof hash === "string" && typeof ticket === "string" && ticket.startsWith("blob");
+  const isPhoto = isFile && Number.isInteger(size) && size <= PHOTO_BYTES;
+  return { name: clean(data.name), text: data.text, ...(isPhoto && { photo: { name: "", hash, size, ticket } }) };
 }
 
 /** A name that somebody claims: one short line without marks that turn the text around it. */
 function clean(name: unknown): string | null {
-  const line = String(name ?? "").replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, "").trim();
+  const line = (typeof name === "string" ? name : "").replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, "").trim();
   return line ? Array.from(line).slice(0, 32).join("") : null;
 }
 
@@ -184,6 +154,10 @@ export function claimedNames(world: World): Map<string, string> {
   const names = new Map<string, string>();
   for (const messages of Object.values(world.messages)) {
     for (const { author, name } of messages) if (name) names.set(author, name);
+  }
+  for (const { id, state } of Object.values(world.members).flat()) {
+    const name = clean(state.name);
+    if (name) names.set(id, name);
   }
   return names;
 }
@@ -195,12 +169,12 @@ export function titleOf({ topics }: World, { topic_id, name, access }: TopicInfo
   return hasTwin ? `${name} · ${topic_id.slice(0, 4)}` : name;
 }
 
-const SAVED = ["messages", "unread", "position"] as const;
+const SAVED = ["messages", "unread"] as const;
 
 /** Only messages of topics that are known to be public are saved: the sidecar keeps the others encrypted. */
-export function save({ topics, messages, unread, position }: World): string {
+export function save({ topics, messages, unread }: World): string {
   const ids = topics.filter(({ access }) => access === "public").map(({ topic_id }) => topic_id);
-  return JSON.stringify({ messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread, position });
+  return JSON.stringify({ messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread });
 }
 
 export function restore(world: World, saved: string | null) {
@@ -208,6 +182,6 @@ export function restore(world: World, saved: string | null) {
     const value = JSON.parse(saved ?? "{}");
     for (const field of SAVED) if (value[field]) world[field] = value[field];
   } catch {
-    // unreadable: begin anew; the sidecar tells again what it keeps
+    // unreadable: begin anew, with what the sidecar keeps
   }
 }

@@ -30,7 +30,8 @@ test("the longer a round trip, the farther somebody stands; whoever is heard thr
     const place = places.find((one) => one.id === id)!;
     return Math.hypot(place.x, place.y);
   };
-  assert.deepEqual(places.map(({ kind }) => kind), ["direct", "relay", "farther"]);
+  assert.deepEqual(places.map(({ kind }) => kind), ["direct", "relay", "farther", "farther"]);
+  assert.deepEqual(places.map(({ thread }) => thread !== ""), [true, true, true, false]);
   assert.ok(distance(near.id) < distance(far.id) && distance(far.id) < distance(key("77")));
 });
 

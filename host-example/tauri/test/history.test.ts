@@ -2,29 +2,24 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import type { AnyEvent, Position, TopicInfo } from "tauri-plugin-kukuri-api";
+import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
 
-import { emptyWorld, encode, hear, KEPT_MESSAGES, recall, remember, restore, save, type World } from "../src/world.ts";
+import { emptyWorld, hear, KEPT_MESSAGES, restore, save, type World } from "../src/world.ts";
 
 const TOPIC = "aa".repeat(32);
 
-const kept = (author: string, author_seq: number, author_time_ms: number, author_session = 1) => ({
-  message_id: `${author} ${author_session} ${author_seq}`,
-  payload_b64: encode(author, "hi"),
-  author,
-  author_session,
-  author_seq,
-  author_time_ms,
+const kept = (author: string, seq: number, time: number, session = 1): RoomMessage => ({
+  id: `${author} ${session} ${seq}`,
+  data: { name: author, text: "hi" },
+  ...{ author, session, seq, time, size: 1, own: author === "me", late: false, via: null, hops: null },
 });
-type Kept = ReturnType<typeof kept>;
+type Kept = RoomMessage;
 
-function arrive(world: World, message: Kept, late = true) {
-  const event = { type: "topic.message", topic_id: TOPIC, ...message, late, delivered_from: "cy", ts_ms: 9999 };
-  hear(world, event as AnyEvent & Position, null);
-}
+const arrive = (world: World, message: Kept, late = true) => hear(world, TOPIC, { ...message, late, via: "cy" }, null);
+const recall = (world: World, topic: string, stored: Kept[]) => stored.forEach((one) => hear(world, topic, one, null));
 
 const shown = (world: World) => world.messages[TOPIC]?.map(({ id, ts_ms }) => [id, ts_ms]);
-const expected = (said: Kept[]) => said.map(({ message_id, author_time_ms }) => [message_id, author_time_ms]);
+const expected = (said: Kept[]) => said.map(({ id, time }) => [id, time]);
 
 const permutations = (said: Kept[]): Kept[][] =>
   said.length ? said.flatMap((one, at) => permutations(said.toSpliced(at, 1)).map((rest) => [one, ...rest])) : [[]];
@@ -49,12 +44,12 @@ test("after a restart the sidecar's history fills the gaps, and nothing stands t
   const before = emptyWorld();
   before.topics = [{ topic_id: TOPIC, access: "public" } as TopicInfo];
   arrive(before, said[0]!);
-  remember(before, TOPIC, { id: said[1]!.message_id, author: "me", name: null, text: "hi", ts_ms: 21, fate: "sent" });
+  hear(before, TOPIC, { ...said[1]!, time: 21, session: null, seq: null }, null);
   const world = emptyWorld();
   restore(world, save(before));
   recall(world, TOPIC, said.toReversed());
   assert.deepEqual(shown(world), expected(said));
-  assert.deepEqual(world.messages[TOPIC]?.map(({ late, fate }) => late ?? fate), [true, "sent", undefined]);
+  assert.deepEqual(world.messages[TOPIC]?.map(({ late }) => late), [true, undefined, undefined]);
   assert.equal(world.unread[TOPIC], 1);
 });
 
@@ -86,7 +81,9 @@ test("of a history that is too long the newest messages stay", () => {
 
 test("the plugin has a permission for every method that the page calls", () => {
   const permissions = readFileSync("../tauri-plugin-kukuri/permissions/default.toml", "utf8");
-  const methods = readFileSync("src/live.ts", "utf8").match(/(?<=call\()"[\w.]+"/g) ?? [];
+  const files = ["src/live.ts", "src/talks.ts", "../../packages/node/room.mjs", "../../packages/node/rooms.mjs"];
+  const code = files.map((file) => readFileSync(file, "utf8")).join();
+  const methods = code.match(/(?<=(call|inTopic|all)\()"[\w.]+"/g) ?? [];
   assert.ok(methods.some((method) => method === '"topic.history"'));
   assert.deepEqual(methods.filter((method) => !permissions.includes(method)), []);
 });

@@ -22,7 +22,7 @@ test("the plugin's ten-minute page is right in its types, and a slip is found", 
   const page = readFileSync("../tauri-plugin-kukuri/README.md", "utf8");
   const code = /```js\n(.*?)```/s.exec(page)?.[1] ?? "";
   assert.equal(check(code), "");
-  assert.match(check(code.replace("topic_id, payload_b64", "topic_id, payload")), /payload/);
+  assert.match(check(code.replace("history: true", "histroy: true")), /histroy/);
 });
 
 test("pages cannot grant credit, which is the plugin's job", () => {

@@ -6,14 +6,15 @@ import { en } from "../src/words/en.ts";
 import type { World } from "../src/world.ts";
 
 test("the status line reports trouble only when the network page says that nobody can be reached", () => {
-  for (const [overall, online, states, expected] of [
-    ["ok", "local_only", [], "Ready"],
-    ["ok", "local_only", ["connected", "blocked"], "Linked to 1 person in all"],
-    ["degraded", "online", ["connected"], "Linked to 1 person in all"],
-    ["down", "local_only", [], "Nobody can be reached"],
-    ["down", "offline", [], "No network"],
+  for (const [overall, online, people, expected] of [
+    ["ok", "local_only", 0, "Ready"],
+    ["ok", "local_only", 1, "1 person in your topics"],
+    ["degraded", "online", 1, "1 person in your topics"],
+    ["down", "local_only", 0, "Nobody can be reached"],
+    ["down", "offline", 0, "No network"],
   ] as const) {
-    const world = { process: { phase: "running" }, health: { overall, online }, peers: states.map((state) => ({ state })) };
-    assert.equal(status(world as World, en), expected);
+    const topics = ["a", "b"].map((topic_id) => ({ topic_id, neighbors: people ? ["ada"] : [] }));
+    const world = { process: { phase: "running" }, health: { overall, online }, members: {}, topics };
+    assert.equal(status(world as unknown as World, en), expected);
   }
 });

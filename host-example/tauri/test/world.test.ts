@@ -1,81 +1,68 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import type { AnyEvent, Position, TopicInfo } from "tauri-plugin-kukuri-api";
+import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
 
-import { decode, emptyWorld, encode, hear, KEPT_MESSAGES, remember, restore, save } from "../src/world.ts";
+import { PHOTO_BYTES } from "../src/photos.ts";
+import { claimedNames, emptyWorld, hear, KEPT_MESSAGES, othersIn, restore, save } from "../src/world.ts";
 
 const TOPIC = "aa".repeat(32);
-const AUTHOR = "bb".repeat(32);
 
-const message = (id: string, ts_ms = 1000) =>
-  ({
-    type: "topic.message",
-    topic_id: TOPIC,
-    message_id: id,
-    payload_b64: encode("Aoi", `text of ${id}`),
-    author: AUTHOR,
-    delivered_from: "cc".repeat(32),
-    round: 1,
-    ts_ms,
-    seq: 7,
-    run: 3,
-  }) as AnyEvent & Position;
+const message = (id: string, time = 1000, data: unknown = { name: "Aoi", text: id }) =>
+  ({ id, data, time, author: "bb".repeat(32), via: "cc".repeat(32), hops: 1, seq: null }) as RoomMessage;
+
+function shown(data: unknown) {
+  const world = emptyWorld();
+  hear(world, TOPIC, message("1", 1, data), null);
+  return world.messages[TOPIC]![0]!;
+}
 
 test("payloads are those of `make chat`; names cannot turn the text around them", () => {
-  assert.deepEqual(decode(encode("さくら", "切符 🎫")), { name: "さくら", text: "切符 🎫" });
-  assert.deepEqual(decode(btoa("plain words")), { name: null, text: "plain words" });
-  assert.equal(decode(encode("\u202eevil\nname\u200b", "")).name, "evilname");
-  assert.equal(decode(encode("x".repeat(33), "")).name?.length, 32);
-  assert.equal(decode(encode("  ", "")).name, null);
+  const { name, text } = shown({ name: "さくら", text: "切符 🎫" });
+  assert.deepEqual([name, text], ["さくら", "切符 🎫"]);
+  assert.deepEqual(["plain words", 12, null].map((data) => shown(data).text), ["plain words", "12", "null"]);
+  assert.equal(shown({ name: "\u202eevil\nname\u200b", text: "" }).name, "evilname");
+  assert.equal(shown({ name: "x".repeat(33), text: "" }).name?.length, 32);
+  for (const name of ["  ", { toString: 1 }]) assert.equal(shown({ name, text: "" }).name, null);
+});
+
+test("only a file that fits into a page is a picture", () => {
+  const sizes = [PHOTO_BYTES - 1, PHOTO_BYTES, PHOTO_BYTES + 1, "1"];
+  const photos = sizes.map((size) => shown({ text: "", file: { hash: "0", ticket: "blob", size } }).photo?.size);
+  assert.deepEqual(photos, [PHOTO_BYTES - 1, PHOTO_BYTES, undefined, undefined]);
 });
 
 test("what is told again after a reload is no news", () => {
   const world = emptyWorld();
-  hear(world, message("1"), null);
-  hear(world, message("1"), null);
+  hear(world, TOPIC, message("1"), null);
+  hear(world, TOPIC, message("1"), null);
   assert.equal(world.messages[TOPIC]?.length, 1);
   assert.equal(world.unread[TOPIC], 1);
-  hear(world, message("2"), TOPIC);
+  hear(world, TOPIC, message("2"), TOPIC);
   assert.equal(world.unread[TOPIC], 1, "nobody has to be told of what they read");
 
   const again = emptyWorld();
   restore(again, save({ ...world, topics: [{ topic_id: TOPIC, access: "public" } as TopicInfo] }));
-  assert.deepEqual(again.position, { run: 3, seq: 7 });
-  hear(again, message("2"), null);
+  hear(again, TOPIC, message("2"), null);
   assert.equal(again.messages[TOPIC]?.length, 2);
   restore(again, "{ broken");
 });
 
 test("messages stand by time, the oldest go", () => {
   const world = emptyWorld();
-  for (const ts_ms of [30, 10, 20]) hear(world, message(`${ts_ms}`, ts_ms), null);
+  for (const ts_ms of [30, 10, 20]) hear(world, TOPIC, message(`${ts_ms}`, ts_ms), null);
   assert.deepEqual(world.messages[TOPIC]?.map(({ id }) => id), ["10", "20", "30"]);
-  for (let ts_ms = 31; ts_ms <= 27 + KEPT_MESSAGES; ts_ms++) hear(world, message(`${ts_ms}`, ts_ms), null);
+  for (let ts_ms = 31; ts_ms <= 27 + KEPT_MESSAGES; ts_ms++) hear(world, TOPIC, message(`${ts_ms}`, ts_ms), null);
   assert.equal(world.messages[TOPIC]?.length, KEPT_MESSAGES);
   assert.equal(world.messages[TOPIC]?.[0]?.id, "10");
-  hear(world, message("last", 10_000), null);
+  hear(world, TOPIC, message("last", 10_000), null);
   assert.equal(world.messages[TOPIC]?.length, KEPT_MESSAGES);
   assert.equal(world.messages[TOPIC]?.[0]?.id, "20");
 });
 
-test("the fate of an own message is kept when it comes before the answer", () => {
+test("members and neighbours of earlier versions are here, each once and with a name", () => {
   const world = emptyWorld();
-  const fate = (id: string, state: string) =>
-    hear(world, { type: "topic.published", topic_id: TOPIC, message_id: id, state } as AnyEvent & Position, null);
-  fate("early", "acked");
-  assert.equal(world.fates["early"], "sent");
-  remember(world, TOPIC, { id: "mine", author: AUTHOR, name: null, text: "", ts_ms: 1, fate: "sending" });
-  fate("mine", "expired");
-  assert.equal(world.messages[TOPIC]?.[0]?.fate, "lost");
-  fate("mine", "stored");
-  assert.equal(world.messages[TOPIC]?.[0]?.fate, "waiting");
-});
-
-test("a gap is noted unless its messages were live only", () => {
-  for (const keep of [true, false]) {
-    const world = emptyWorld();
-    hear(world, { type: "topic.gap", topic_id: TOPIC, keep } as AnyEvent & Position, null);
-    assert.equal(TOPIC in world.gaps, keep);
-  }
+  world.members[TOPIC] = ["near", "far"].map((id) => ({ id, state: { name: ` ${id}\n` }, own: false }));
+  assert.deepEqual(othersIn(world, { topic_id: TOPIC, neighbors: ["old", "near"] } as TopicInfo), ["old", "near", "far"]);
+  assert.equal(claimedNames(world).get("far"), "far");
 });

@@ -2,7 +2,7 @@ import { html, nothing } from "lit-html";
 
 import { type Shell } from "../shell.ts";
 import { status } from "../status.ts";
-import { titleOf } from "../world.ts";
+import { othersIn, titleOf } from "../world.ts";
 import { around } from "./around.ts";
 import { dot } from "./dot.ts";
 import { invitation, openInvitation } from "./invite.ts";
@@ -13,6 +13,9 @@ import { privateTopic } from "./private.ts";
 import { settings } from "./settings.ts";
 import { talk } from "./talk.ts";
 import { welcome } from "./welcome.ts";
+
+/** As many dots as fit beside a name. */
+const KNOTS = 9;
 
 export function app(shell: Shell) {
   const { page } = shell;
@@ -45,13 +48,14 @@ function side(shell: Shell) {
       <ul class="topics">
         ${world.topics.map((topic) => {
           const unread = world.unread[topic.topic_id] ?? 0;
+          const others = othersIn(world, topic);
           return html`<li>
             <a href="#topic/${topic.topic_id}" aria-current=${shell.openTopic === topic.topic_id ? "page" : nothing}>
               <span class="name">${titleOf(world, topic)}</span>
               ${topic.access === "public" ? nothing : lock(words.access[topic.access][0])}
               ${unread ? html`<span class="unread" aria-label=${words.nav.unread(unread)}>${unread}</span>` : nothing}
-              <span class="knots" role="img" aria-label=${words.topic.here(topic.neighbors.length)}>
-                ${topic.neighbors.map(() => html`<i></i>`)}
+              <span class="knots" role="img" aria-label=${words.topic.here(others.length)}>
+                ${others.slice(0, KNOTS).map(() => html`<i></i>`)}
               </span>
             </a>
           </li>`;

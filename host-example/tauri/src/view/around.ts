@@ -4,13 +4,11 @@ import type { PeerInfo } from "tauri-plugin-kukuri-api";
 
 import { arrange, FAR, FARTHEST, NEAR, type Place } from "../picture.ts";
 import type { Shell } from "../shell.ts";
+import { othersIn } from "../world.ts";
 import { dot, dotParts } from "./dot.ts";
 import { choose } from "./talk.ts";
 
-/** Whoever wrote in this time belongs to the picture. */
-const LATELY_MS = 15 * 60_000;
-
-/** Who is near in a topic: a picture, and the same as a list. */
+/** Who is in a topic: a picture, and the same as a list. */
 export function around(shell: Shell, id: string) {
   const { words, world } = shell;
   const topic = world.topics.find((one) => one.topic_id === id);
@@ -20,15 +18,14 @@ export function around(shell: Shell, id: string) {
     rtt_ms: peers.get(key)?.rtt_ms ?? null,
     path: peers.get(key)?.path ?? null,
   }));
-  const vias = new Map<string, string>();
-  for (const { author, via, ts_ms } of world.messages[id] ?? []) {
-    if (via && author !== shell.me && ts_ms > Date.now() - LATELY_MS) vias.set(author, via);
-  }
+  const others = topic ? othersIn(world, topic) : [];
+  const vias = new Map((world.messages[id] ?? []).flatMap(({ author, via }) => (via ? [[author, via]] : [])));
   const places = arrange(
     neighbours,
-    Array.from(vias, ([key, via]) => ({ id: key, via })),
+    others.map((key) => ({ id: key, via: vias.get(key) })),
   );
-  const farther = places.filter(({ kind }) => kind === "farther").length;
+  const farther = others.length - neighbours.length;
+  const kinds = new Map(places.map(({ id, kind }) => [id, kind]));
   const near = neighbours.map(({ id }) => shell.nameOf(id));
   return html`
     <aside class="around">
@@ -52,9 +49,9 @@ export function around(shell: Shell, id: string) {
       <small class="legend">${words.around.legend}</small>
       <ul class="people">
         ${repeat(
-          places,
-          ({ id }) => id,
-          ({ id, kind }) => row(shell, id, kind, peers.get(id)),
+          others,
+          (key) => key,
+          (key) => row(shell, key, kinds.get(key) ?? "farther", peers.get(key)),
         )}
       </ul>
     </aside>

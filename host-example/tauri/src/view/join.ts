@@ -29,21 +29,19 @@ export function joinForm(shell: Shell, button: string) {
 
 /** Join a topic or follow an invitation. On failure, show the reason below the field and return false. */
 export async function enter(shell: Shell, text: string): Promise<boolean> {
-  const { words, live } = shell;
+  const { words, live, talks } = shell;
   const entry = readEntry(text);
   refuse(shell, "");
   try {
     if (entry.kind === "name") {
-      shell.go({ at: "topic", id: (await live.join({ topic: entry.name })).topic_id });
+      await shell.enter(await talks.join(entry.name));
       if (entry.changes.length) shell.say([words.join.as(entry.name), ...entry.changes.map((one) => words.join[one])].join(" "));
     } else if (entry.kind === "topicInvitation") {
-      const { topic_id, name } = await live.join({ invitation: entry.invitation });
-      shell.go({ at: "topic", id: topic_id });
-      shell.say(words.join.as(name ?? topic_id.slice(0, 12)));
+      const room = await talks.join({ invitation: entry.invitation });
+      await shell.enter(room);
+      shell.say(words.join.as(room.name ?? room.id.slice(0, 12)));
     } else if (entry.kind === "invitation") {
-      if (entry.topic !== null) {
-        shell.go({ at: "topic", id: (await live.join({ topic: entry.topic, bootstrap: [entry.peer] })).topic_id });
-      }
+      if (entry.topic !== null) await shell.enter(await talks.join(entry.topic, { peers: [entry.peer] }));
       shell.say(words.join.connecting);
       await live.connect(entry.peer);
       shell.say(words.join.connected);

@@ -29,7 +29,7 @@ export function privateTopic(shell: Shell) {
 }
 
 function fields(shell: Shell, own: NonNullable<typeof form>) {
-  const { words, live } = shell;
+  const { words, talks } = shell;
   const change = (changes: Partial<typeof own>) => {
     Object.assign(own, changes);
     shell.draw();
@@ -42,9 +42,9 @@ function fields(shell: Shell, own: NonNullable<typeof form>) {
     if (own.way === "password" && !password) return change({ refusal: words.private.noPassword });
     change({ isBusy: true, refusal: "" });
     try {
-      const { topic_id } = await (own.way === "password" ? live.join({ topic: entry.name, password }) : live.create(entry.name));
+      const room = await (own.way === "password" ? talks.join(entry.name, { password }) : talks.create(entry.name));
+      await shell.enter(room);
       if (form === own) dialog().close();
-      shell.go({ at: "topic", id: topic_id });
       if (entry.changes.length) shell.say([words.join.as(entry.name), ...entry.changes.map((one) => words.join[one])].join(" "));
     } catch (error) {
       change({ isBusy: false, refusal: reasonOf(error) });

@@ -5,10 +5,11 @@ import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
-import { HISTORY, type Message, titleOf } from "../world.ts";
+import { HISTORY, type Message, othersIn, titleOf } from "../world.ts";
 import { alone } from "./alone.ts";
 import { dot } from "./dot.ts";
 import { lock } from "./lock.ts";
+import { photo, photoButton } from "./photo.ts";
 
 /** Messages of one author within this time stand under one name. */
 const BREATH_MS = 4 * 60_000;
@@ -17,7 +18,7 @@ export function talk(shell: Shell, id: string) {
   const { words, world } = shell;
   const topic = world.topics.find((one) => one.topic_id === id);
   const messages = world.messages[id] ?? [];
-  const neighbours = topic?.neighbors.length ?? 0;
+  const others = topic ? othersIn(world, topic).length : 0;
   const unsigned = world.unsigned[id];
   const leave = async () => {
     if (!shell.leaving) {
@@ -25,7 +26,8 @@ export function talk(shell: Shell, id: string) {
       shell.draw();
       return;
     }
-    await shell.live.leave(id);
+    await shell.talks.leave(id);
+    await shell.live.look();
     shell.go({ at: "welcome" });
   };
   return html`
@@ -33,19 +35,19 @@ export function talk(shell: Shell, id: string) {
       <div>
         <h1>${topic ? titleOf(world, topic) : id.slice(0, 12)}</h1>
         ${topic ? access(shell, topic) : nothing}
-        <p>${neighbours ? words.topic.here(neighbours) : words.topic.searching}</p>
+        <p>${others ? words.topic.here(others) : words.topic.searching}</p>
       </div>
       <button class="quiet" @click=${leave}>${shell.leaving ? words.topic.leaveSure : words.topic.leave}</button>
     </header>
     <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0" ${ref(stayAtTheEnd)}>
-      ${neighbours === 0 && topic ? alone(shell, topic) : nothing}
-      ${messages.length === 0 && neighbours > 0 && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
+      ${others === 0 && topic ? alone(shell, topic) : nothing}
+      ${messages.length === 0 && others > 0 && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
       <p class="kept">${words.topic.kept(HISTORY.hours)}</p>
       <ol>
         ${repeat(
           messages,
           (message) => message.id,
-          (message, index) => line(shell, message, messages[index - 1], messages[index + 1]),
+          (message, index) => line(shell, id, message, messages[index - 1], messages[index + 1]),
         )}
       </ol>
       ${world.gaps[id] ? html`<p class="still">${words.topic.gap}</p>` : nothing}
@@ -60,9 +62,10 @@ function access({ words }: Shell, topic: TopicInfo) {
   return html`<p class="access">${topic.access === "public" ? html`<b>${word}</b>` : lock(word)} ${meaning}</p>`;
 }
 
-function line(shell: Shell, message: Message, before: Message | undefined, after: Message | undefined) {
+function line(shell: Shell, id: string, message: Message, before: Message | undefined, after: Message | undefined) {
   const { words, choices } = shell;
-  const { author, ts_ms, text, fate, late } = message;
+  const { author, ts_ms, text, late } = message;
+  const fate = shell.world.fates[message.id];
   const opens = before?.author !== author || before.late !== late || ts_ms - before.ts_ms > BREATH_MS;
   const at = new Date(ts_ms);
   const time = at.toLocaleTimeString(choices.language, { hour: "numeric", minute: "2-digit" });
@@ -77,7 +80,7 @@ function line(shell: Shell, message: Message, before: Message | undefined, after
             ${author === shell.me ? html`<small class="you">${words.you}</small>` : nothing}
             <time datetime=${at.toISOString()}>${time}</time>`
         : nothing}
-      <p>${text}</p>
+      ${message.photo ? photo(shell, id, message, message.photo) : html`<p>${text}</p>`}
       ${fate && words.topic.fate[fate] ? html`<small class="fate ${fate}">${words.topic.fate[fate]}</small>` : nothing}
     </li>
     ${late && !after?.late ? html`<li class="away">${words.topic.away}</li>` : nothing}
@@ -96,7 +99,7 @@ function composer(shell: Shell, id: string) {
     if (!text) return;
     field.value = "";
     try {
-      await shell.live.say(id, shell.ownName, text);
+      await shell.talks.say(id, text);
     } catch (error) {
       field.value = text;
       shell.say(reasonOf(error));
@@ -123,6 +126,7 @@ function composer(shell: Shell, id: string) {
           void send(event.target as HTMLTextAreaElement);
         }}
       ></textarea>
+      ${photoButton(shell, id)}
       <button class="strong">${words.topic.send}</button>
     </form>
   `;
@@ -132,12 +136,15 @@ function composer(shell: Shell, id: string) {
 function stayAtTheEnd(element?: Element) {
   if (!element || watched.has(element)) return;
   watched.add(element);
-  let atEnd = true;
+  let [atEnd, top] = [true, 0];
   const toEnd = () => atEnd && (element.scrollTop = element.scrollHeight);
   element.addEventListener("scroll", () => {
-    atEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 60;
+    // A picture may have grown the list since the scroll, so only a scroll upwards leaves the end.
+    atEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 60 || (atEnd && element.scrollTop >= top);
+    top = element.scrollTop;
   });
   new MutationObserver(toEnd).observe(element, { childList: true, subtree: true });
+  element.addEventListener("load", toEnd, true); // A picture has its height only then.
   new ResizeObserver(toEnd).observe(element);
 }
 const watched = new WeakSet<Element>();

@@ -17,7 +17,7 @@ export const en = {
     invite: "Invite somebody",
     join: "Join a topic",
     joinHint: "Name or invitation",
-    knots: "One dot per person linked to you",
+    knots: "One dot per person who is there",
     unread: (count: number) => `${count} unread`,
   },
 
@@ -60,7 +60,7 @@ export const en = {
   online: {
     starting: "Starting …",
     offline: "No network",
-    ok: (count: number) => (count ? `Linked to ${people(count)} in all` : "Ready"),
+    ok: (count: number) => (count ? `${people(count)} in your topics` : "Ready"),
     down: "Nobody can be reached",
     waiting: "The network part stopped and starts again",
     failed: "The network part cannot start",
@@ -68,7 +68,7 @@ export const en = {
   },
 
   topic: {
-    here: (count: number) => (count === 0 ? "Nobody else here yet" : `Linked to ${people(count)}`),
+    here: (count: number) => (count === 0 ? "Nobody else here yet" : `${people(count)} here with you`),
     searching: "Looking for others",
     paused: "Paused",
     say: "Write something",
@@ -84,6 +84,16 @@ export const en = {
     kept: (hours: number) => `Whoever joins this topic can read its last ${hours} hours.`,
     away: "↑ Said before you came",
     quiet: "Nothing was said yet. You could begin.",
+  },
+
+  photo: {
+    send: "Send a picture",
+    text: "(a picture)",
+    of: (name: string) => `A picture from ${name}`,
+    show: (kilobytes: number) => `Show the picture (${kilobytes} kB)`,
+    loading: "Fetching a picture …",
+    failed: "The picture could not be fetched. Try again",
+    unreadable: "This file is no picture that Kanoko can read. Choose a JPEG or PNG.",
   },
 
   welcome: {
@@ -185,7 +195,7 @@ export const en = {
     figure: {
       messages: ["Messages", "heard", "sent"],
       data: ["Data", "received", "sent"],
-      people: ["Links to people", "", ""],
+      people: ["Connections", "", ""],
       questions: ["Questions to the directory", "", ""],
     },
     perSecond: "/s",

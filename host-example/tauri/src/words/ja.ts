@@ -59,7 +59,7 @@ export const ja: Words = {
     invite: "人を招く",
     join: "話題に入る",
     joinHint: "名前か招待状",
-    knots: "点の数は、つながっている人数",
+    knots: "点の数は、そこにいる人数",
     unread: (count) => `未読 ${count}件`,
   },
 
@@ -102,7 +102,7 @@ export const ja: Words = {
   online: {
     starting: "はじめています…",
     offline: "ネットワークがありません",
-    ok: (count) => (count ? `全部で${people(count)}と接続中` : "準備ができました"),
+    ok: (count) => (count ? `話題に全部で${people(count)}` : "準備ができました"),
     down: "いまは誰にも届きません",
     waiting: "通信が止まりました。もう一度はじめます",
     failed: "通信をはじめられません",
@@ -110,7 +110,7 @@ export const ja: Words = {
   },
 
   topic: {
-    here: (count) => (count === 0 ? "まだほかに誰もいません" : `${people(count)}とつながっています`),
+    here: (count) => (count === 0 ? "まだほかに誰もいません" : `ほかに${people(count)}がいます`),
     searching: "人を探しています",
     paused: "休止中",
     say: "ひとこと書く",
@@ -126,6 +126,16 @@ export const ja: Words = {
     kept: (hours) => `この話題に参加した人は、過去${hours}時間の会話を読めます。`,
     away: "↑ あなたが来る前の会話",
     quiet: "まだ何も話されていません。最初のひとことをどうぞ。",
+  },
+
+  photo: {
+    send: "写真を送る",
+    text: "(写真)",
+    of: (name) => `${name}さんの写真`,
+    show: (kilobytes) => `写真を見る(${kilobytes} kB)`,
+    loading: "写真を受け取っています…",
+    failed: "写真を受け取れませんでした。もう一度試す",
+    unreadable: "このファイルは写真として読めません。JPEGかPNGを選んでください。",
   },
 
   welcome: {
@@ -220,7 +230,7 @@ export const ja: Words = {
     figure: {
       messages: ["メッセージ", "届いた", "送った"],
       data: ["データ", "受信", "送信"],
-      people: ["つながっている人", "", ""],
+      people: ["接続の数", "", ""],
       questions: ["名簿への質問", "", ""],
     },
     perSecond: "/秒",

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
+from kukuri_sidecar.node.blobs.constants import ALPN, MAX_BLOBS, MAX_DOWNLOADS, MAX_UPLOADS, MAX_WINDOW_BYTES
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.storage.profile import Profile
@@ -16,12 +17,7 @@ from kukuri_sidecar.node.topics.topics import Topics
 if TYPE_CHECKING:
     from kukuri_sidecar.node.blobs.transfers import Transfers
 
-ALPN = "/iroh-bytes/4"
 FOLDER = "blobs"
-MAX_BLOBS = 10_000
-MAX_DOWNLOADS = 8  # Further ones wait.
-MAX_UPLOADS = 64
-MAX_WINDOW_BYTES = 12 << 20  # What all downloads together may have under way, beyond QUIC's usual windows.
 CONNECTIONS_PER_PEER = 16  # kukuri opens one for each blob.
 FIRST_SWEEP_S, SWEEP_S = 60.0, 3_600.0
 

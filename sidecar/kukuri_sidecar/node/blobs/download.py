@@ -22,7 +22,7 @@ from kukuri_sidecar.errors import (
     TransferStalled,
     UnknownBlob,
 )
-from kukuri_sidecar.node.blobs.blobs import ALPN, MAX_WINDOW_BYTES
+from kukuri_sidecar.node.blobs.constants import ALPN, MAX_WINDOW_BYTES
 from kukuri_sidecar.node.blobs.partial import Partial
 from kukuri_sidecar.node.blobs.progress import INTERVAL_S, Progress
 from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError, LimitReached
-from kukuri_sidecar.node.blobs.blobs import MAX_BLOBS
+from kukuri_sidecar.node.blobs.constants import MAX_BLOBS
 from kukuri_sidecar.node.blobs.files import Source, Stamp, stamp_of
 from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, with_retries
 from kukuri_sidecar.wire.bao import tree_bytes

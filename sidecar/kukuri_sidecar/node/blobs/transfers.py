@@ -25,7 +25,7 @@ from kukuri_sidecar.errors import (
     UnknownBlob,
     UnknownTopic,
 )
-from kukuri_sidecar.node.blobs.blobs import MAX_DOWNLOADS
+from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.node.blobs.download import Download, Windows
 from kukuri_sidecar.node.blobs.files import Source, put_in_place, refuse_existing, typed_errors
 from kukuri_sidecar.node.blobs.hashing import hash_up_to, write_tree

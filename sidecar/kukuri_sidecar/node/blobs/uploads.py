@@ -15,7 +15,7 @@ from anyio.abc import TaskGroup
 from kukuri_sidecar.errors import DecodeError, FileError, SourceChanged
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.quic import Connection, ConnectionUser
-from kukuri_sidecar.node.blobs.blobs import ALPN, MAX_UPLOADS
+from kukuri_sidecar.node.blobs.constants import ALPN, MAX_UPLOADS
 from kukuri_sidecar.node.blobs.files import Source
 from kukuri_sidecar.node.blobs.progress import Progress
 from kukuri_sidecar.node.blobs.store import EVERYBODY, Held, Store
