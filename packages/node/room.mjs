@@ -93,11 +93,15 @@ export class Room {
       throw new TypeError("not a file: pass `message.data.file`, or the result of `share`");
     }
     const params = { ticket: file.ticket, max_bytes: file.size, path: path && this.#node.absolute(path), overwrite };
-    const stop = this.#node.onProgress((event) => event.task === "get" && event.hash === file.hash && onProgress?.(event));
+    let isRunning = true;
+    const hear = (event) => isRunning && event.task === "get" && event.hash === file.hash && onProgress?.(event);
+    const stop = this.#node.onProgress(hear);
     try {
       const got = await this.#node.inTopic("blob.get", params, { signal });
+      onProgress?.({ bytes: got.size, size: got.size }); // The answer can overtake the last event.
       return { path: got.path, bytes: got.data_b64 === null ? null : fromBase64(got.data_b64) };
     } finally {
+      isRunning = false;
       stop();
     }
   }

@@ -59,7 +59,8 @@ export interface FetchOptions {
   /** Where to write the file; by default into the sidecar's store. */
   path?: string;
   overwrite?: boolean;
-  onProgress?: (progress: BlobProgressEvent) => void;
+  /** The last call has only `bytes` and `size`, which are then equal. */
+  onProgress?: (progress: Pick<BlobProgressEvent, "bytes" | "size"> & Partial<BlobProgressEvent>) => void;
   /** Cancels the download. Not in Tauri. */
   signal?: AbortSignal;
 }
@@ -106,7 +107,7 @@ export interface Room<Data = any> {
 export interface Rooms {
   /** This node's endpoint id. */
   readonly id: string;
-  /** Joins by name or by invitation. Joining a room again returns the same object. */
+  /** Joins by name or by invitation. Joining a room again returns the same object, with the new `me`. */
   join<Data = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data>>;
   /** Returns the rooms that were joined with `remember`, in this run or an earlier one. */
   remembered<Data = any>(options?: Pick<JoinOptions, "history" | "me" | "params">): Promise<Room<Data>[]>;

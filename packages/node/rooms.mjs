@@ -75,7 +75,7 @@ export class Rooms {
     }
     const [joined, used] = await this.#join(params);
     const entry = this.#joined.get(joined.topic_id) ?? this.#add(joined);
-    // A second join must not reset what it leaves out.
+    // `history` and `remember` outlast a second join that leaves them out.
     entry.params = params.topic_id ? { ...entry.params, ...used } : { ...optionsOf(entry.params), ...used };
     entry.room.access = joined.access;
     const members = used.presence ? await this.#all("topic.members", { topic_id: joined.topic_id }, "members") : [];

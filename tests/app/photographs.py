@@ -116,6 +116,9 @@ def session(one: Window) -> None:
     one.wait(
         "answer", lambda: one.run("return document.querySelector('.message:has(img) + .message') !== null")
     )
+    in_view = "const list = document.querySelector('.messages');"
+    in_view += "return list.scrollHeight - list.scrollTop - list.clientHeight < 2"
+    one.wait("end of the list", lambda: one.run(in_view))
     photograph(one, "talk")
     one.click(".pages .invite")
     one.wait("code", lambda: one.run("return document.querySelector('.code') !== null"))

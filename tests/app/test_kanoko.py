@@ -270,9 +270,6 @@ def test_pictures_travel_both_ways(display: str, network: dict[str, str], tmp_pa
                 assert len(invoke(ada, "call", method="blob.list", params={})["blobs"]) == 1
                 ada.click("p.photo button")
             ada.wait("both pictures", lambda got=got: sizes() == [[*got.size], [60, 40]])
-            script = "const list = document.querySelector('.messages');"
-            script += "return list.scrollHeight - list.scrollTop - list.clientHeight < 2"
-            ada.wait("end of the list", lambda script=script: ada.run(script))
             leave(ada)
             assert invoke(ada, "call", method="blob.list", params={})["blobs"] == []
 

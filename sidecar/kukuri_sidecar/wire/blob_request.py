@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from itertools import accumulate, pairwise
-
-from msgspec import Struct
+from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.addr import EndpointAddr, is_relay_url
@@ -34,7 +33,7 @@ _GET = _VERSION = _RAW = b"\x00"
 _SOCKET_ADDR_BYTES = 6  # at least
 
 
-class Get(Struct, frozen=True):
+class Get(NamedTuple):
     """A request for the chunks that ``edges`` selects. Rust ignores the ``proof`` that may follow it."""
 
     hash: BlobHash

@@ -136,15 +136,12 @@ function composer(shell: Shell, id: string) {
 function stayAtTheEnd(element?: Element) {
   if (!element || watched.has(element)) return;
   watched.add(element);
-  let [atEnd, top] = [true, 0];
+  let atEnd = true;
   const toEnd = () => atEnd && (element.scrollTop = element.scrollHeight);
   element.addEventListener("scroll", () => {
-    // A picture may have grown the list since the scroll, so only a scroll upwards leaves the end.
-    atEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 60 || (atEnd && element.scrollTop >= top);
-    top = element.scrollTop;
+    atEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 60;
   });
   new MutationObserver(toEnd).observe(element, { childList: true, subtree: true });
-  element.addEventListener("load", toEnd, true); // A picture has its height only then.
   new ResizeObserver(toEnd).observe(element);
 }
 const watched = new WeakSet<Element>();

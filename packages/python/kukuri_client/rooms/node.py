@@ -106,7 +106,7 @@ class NodeState:
                 raise RuntimeError("the sidecar no longer remembers this room: join it again")
         joined, used = yield from _join(params)
         room = self._rooms.setdefault(joined["topic_id"], RoomState(self, joined))
-        # A second join must not reset what it leaves out.
+        # `history` and `remember` outlast a second join that leaves them out.
         kept: Json = {name: room.params[name] for name in ("history", "remember") if name in room.params}
         room.params, room.access, members = {**kept, **used}, joined["access"], []
         if "presence" in used:

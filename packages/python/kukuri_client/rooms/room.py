@@ -142,6 +142,8 @@ class RoomState:
             )
         finally:
             self._node.on_progress.remove(hear)
+        if on_progress:  # The answer can overtake the last event.
+            self._node.tell(on_progress, {"bytes": got["size"], "size": got["size"]})
         return Fetched(Path(got["path"]), None if got["data_b64"] is None else b64decode(got["data_b64"]))
 
     def invite(self, role: str) -> Steps[str]:
