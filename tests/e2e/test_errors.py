@@ -30,6 +30,14 @@ _TestT = TypeVar("_TestT", bound=Callable[..., Any])
 _provoked: set[str] = set()
 
 ELSEWHERE = {  # what the real process does not do on demand, or is told there -> the test that provokes it
+    "unknown_blob": "tests/e2e/test_blobs.py",
+    "blob_too_large": "tests/e2e/test_blobs.py",
+    "blob_corrupt": "tests/e2e/test_blobs.py",
+    "source_changed": "tests/e2e/test_blobs.py",
+    "transfer_stalled": "tests/e2e/test_blobs.py",
+    "disk_full": "tests/e2e/test_blobs.py",
+    "file_error": "tests/e2e/test_blobs.py",
+    "file_exists": "tests/e2e/test_blobs.py",
     "duplicate_message": "tests/e2e/test_messages.py",
     "not_delivered": "tests/e2e/test_direct_messages.py",
     "unsupported_by_peer": "tests/e2e/test_direct_messages.py",

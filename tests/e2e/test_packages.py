@@ -77,7 +77,7 @@ def network(bare: dict[str, str]) -> Iterator[dict[str, str]]:
 def page(package: str, language: str) -> str:
     """The program on the ten-minute page."""
     text = (ROOT / "packages" / package / "README.md").read_text()
-    found = re.search(rf"```{language}\n(.*?)```", text, re.DOTALL)
+    found = re.search(rf"`app\.\w+`:\n\n```{language}\n(.*?)```", text, re.DOTALL)
     assert found is not None
     return found[1]
 

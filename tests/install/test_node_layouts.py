@@ -67,7 +67,10 @@ def test_import_and_require_give_the_same_objects(npm: EmptyProject) -> None:
           console.log(...Object.keys(imported));
         });"""
     npm.write({"both.cjs": code})
-    assert npm.run("node both.cjs") == "KeptSidecar RpcError Sidecar SidecarExit findSidecar tidyName\n"
+    assert (
+        npm.run("node both.cjs")
+        == "KeptSidecar Kukuri RpcError Sidecar SidecarExit TestNetwork findSidecar tidyName\n"
+    )
 
 
 @pytest.mark.parametrize(

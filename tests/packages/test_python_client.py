@@ -118,12 +118,12 @@ def status(pid: int) -> str:
 def test_the_page_is_right_in_its_types_and_a_slip_is_found(tmp_path: Path) -> None:
     """What an editor tells: a wrong method, a missing param, a field of another event."""
     page = (ROOT / "packages/python/README.md").read_text("utf-8")
-    blocking, asynchronous = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    _, blocking, asynchronous = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     calls = ['call("topic.joinn")', 'call("topic.publish")', "subscribe(typs=[])"]
     apps = {
         "app.py": (blocking, [*(f"sidecar.{call}" for call in calls), 'event["nope"]']),
         "async_app.py": (
-            asynchronous + "async def slips(sidecar: Sidecar) -> None:\n",
+            asynchronous + "async def slips(node: Kukuri) -> None:\n    sidecar = node.sidecar\n",
             [*(f"await sidecar.{call}" for call in calls), 'sidecar.call("ping")'],
         ),
     }
