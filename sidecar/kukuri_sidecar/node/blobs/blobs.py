@@ -15,6 +15,8 @@ from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.net.quic import Connection
+    from kukuri_sidecar.node.blobs.streams import Channel, Stream
     from kukuri_sidecar.node.blobs.transfers import Transfers
 
 FOLDER = "blobs"
@@ -35,7 +37,9 @@ class Blobs(Service):
         self._topics = topics
         self._folder = profile.path / FOLDER if profile else None
         self._transfers: Transfers | None = None
-        peers.serve(ALPN, lambda connection: self.transfers.uploads.accept(connection), CONNECTIONS_PER_PEER)
+        # The endpoint starts before this service, and a getter may already be waiting for a restarted node.
+        self._early: list[Stream] | None = []
+        peers.serve(ALPN, self._accept, CONNECTIONS_PER_PEER)
 
     @property
     def transfers(self) -> Transfers:
@@ -50,6 +54,9 @@ class Blobs(Service):
         """Hold the tasks of all transfers until cancelled."""
         try:
             async with anyio.create_task_group() as self._tasks:
+                early, self._early = self._early or [], None
+                for stream in early:
+                    self._on_stream(stream)
                 task_status.started()
                 await anyio.sleep(FIRST_SWEEP_S)
                 while True:
@@ -78,3 +85,14 @@ class Blobs(Service):
             "the peers that are asked for a file learn its hash"
         )
         return [line] if self._transfers else []
+
+    def _accept(self, connection: Connection) -> Channel:
+        from kukuri_sidecar.node.blobs.streams import Channel
+
+        return Channel(connection, self._on_stream)
+
+    def _on_stream(self, stream: Stream) -> None:
+        if self._early is None:
+            self.transfers.uploads.start(stream)
+        else:
+            self._early.append(stream)

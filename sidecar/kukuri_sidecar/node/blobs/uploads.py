@@ -14,12 +14,12 @@ from anyio.abc import TaskGroup
 
 from kukuri_sidecar.errors import DecodeError, FileError, SourceChanged
 from kukuri_sidecar.events import Emit
-from kukuri_sidecar.net.quic import Connection, ConnectionUser
+from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.blobs.constants import ALPN, MAX_UPLOADS
 from kukuri_sidecar.node.blobs.files import Source
 from kukuri_sidecar.node.blobs.progress import Progress
 from kukuri_sidecar.node.blobs.store import EVERYBODY, Held, Store
-from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken
+from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.buckets import TokenBucket
@@ -68,9 +68,9 @@ class Uploads:
         self._readers = anyio.CapacityLimiter(2)  # More threads would only compete with the event loop.
         self._refunds = TokenBucket(REFUNDS_PER_S, 3 * REFUNDS_PER_S)
 
-    def accept(self, connection: Connection) -> ConnectionUser:
-        """Return the receiver of an inbound connection's events."""
-        return Channel(connection, lambda stream: self._tasks.start_soon(self._serve, stream))
+    def start(self, stream: Stream) -> None:
+        """Answer the request of an inbound stream."""
+        self._tasks.start_soon(self._serve, stream)
 
     async def _serve(self, stream: Stream) -> None:
         connection, leases = stream.connection, self._peers.leases

@@ -1,0 +1,50 @@
+"""A getter that waits for a restarted provider can reach it before all its services run."""
+
+import json
+
+import anyio
+import pytest
+
+from blob_kit import bare_endpoint
+from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.node.blobs.constants import ALPN
+from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
+from kukuri_sidecar.node.config.file import ConfigFile
+from kukuri_sidecar.node.node import Node
+from kukuri_sidecar.node.startup import NodeOptions
+from kukuri_sidecar.wire.blob_request import UNAVAILABLE, Get, encode_get
+from kukuri_sidecar.wire.ids import BlobHash
+from node.config.test_live import LOOPBACK
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+async def test_a_request_before_the_service_runs_is_answered(tmp_path, monkeypatch):
+    is_reached, may_run, run = anyio.Event(), anyio.Event(), Blobs.run
+
+    async def run_late(self, *, task_status):
+        is_reached.set()
+        await may_run.wait()
+        await run(self, task_status=task_status)
+
+    monkeypatch.setattr(Blobs, "run", run_late)
+    options = NodeOptions(data_dir=tmp_path, bundle=ConfigFile("app.json", json.dumps(LOOPBACK).encode()))
+    node = await Node.open(options, lambda _: None)
+    with anyio.fail_after(60):
+        async with anyio.create_task_group() as tasks, bare_endpoint() as (endpoint, _):
+            tasks.start_soon(node.run)
+            await is_reached.wait()
+            connection = await endpoint.dial(None, node.endpoint.bound, ALPN, Channel, timeout_s=20)
+            stream = connection.user.request(encode_get(Get(BlobHash(bytes(32)), (0,))))
+            while not node.blobs._early:  # noqa: ASYNC110 - nothing signals it
+                await anyio.sleep(0.01)
+            may_run.set()
+            with pytest.raises(StreamBroken) as broken:
+                await stream.receive()
+            tasks.cancel_scope.cancel()
+    assert broken.value.code == UNAVAILABLE
