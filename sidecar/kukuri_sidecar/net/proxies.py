@@ -5,9 +5,8 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Mapping
 from contextlib import suppress
+from typing import NamedTuple
 from urllib.parse import unquote_to_bytes, urlsplit
-
-from msgspec import Struct
 
 from kukuri_sidecar.wire.addr import HostPort
 
@@ -15,7 +14,7 @@ _PORTS = {"http": 80, "https": 443, "socks5": 1080, "socks5h": 1080}
 _VARIABLES = ("https_proxy", "http_proxy", "all_proxy")
 
 
-class Proxy(Struct, frozen=True):
+class Proxy(NamedTuple):
     """A proxy server. ``login`` is its user name and password, in UTF-8."""
 
     scheme: str
