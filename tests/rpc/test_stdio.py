@@ -2,15 +2,21 @@
 
 import asyncio
 import os
+import select
 from collections.abc import Callable
 
 import pytest
 
 from kukuri_sidecar.rpc.framing import Framer
 from kukuri_sidecar.rpc.stdio import FRAMES_PER_TURN, StdioLink
+from kukuri_sidecar.rpc.stdout_queue import CHUNK_BYTES
 
 FRAME = b"{}\n"
 MANY_TURNS = 10_000
+
+
+def can_read(fd):
+    return bool(select.select([fd], [], [], 0)[0])
 
 
 class Ends:
@@ -82,6 +88,28 @@ def test_so_many_frames_and_then_the_network_gets_its_turn(surplus: int) -> None
             assert ends.link.caught_up.is_set() is (surplus <= 0)
             await ends.until(ends.link.caught_up.is_set)
             assert ends.received == count
+
+    asyncio.run(main())
+
+
+def test_a_host_that_keeps_reading_gets_a_full_pipe_in_every_pass_of_the_loop():
+    """A flooded node has only a few passes a second, and dropped events for a host that was not slow."""
+
+    async def main():
+        async with Ends() as ends:
+            ends.link._take = lambda: bytes(CHUNK_BYTES + 100)  # The last frame of a chunk never fits.
+            ends.link.wake()
+            await ends.until(lambda: ends.link.is_blocked)
+            loop, sizes = asyncio.get_running_loop(), []
+
+            def read():
+                sizes.append(len(os.read(ends.read_fd, 2 * CHUNK_BYTES)) if can_read(ends.read_fd) else 0)
+                if len(sizes) < 20:
+                    loop.call_at(0, read)  # Timers run at the end of a pass, after its writes.
+
+            read()
+            await ends.until(lambda: len(sizes) == 20)
+            assert min(sizes) > CHUNK_BYTES / 2, sizes
 
     asyncio.run(main())
 
