@@ -9,6 +9,7 @@ from math import inf
 import anyio
 import pytest
 
+from kukuri_sidecar.node.peers.link import Frame
 from kukuri_sidecar.node.peers.links import MUTE_TIMEOUT_S, SLOW_TIMEOUT_S
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord
 from kukuri_sidecar.wire.gossip_messages import ALPN
@@ -128,6 +129,22 @@ async def test_a_peer_that_reads_nothing_is_closed(pair, reads_again):
     assert link.connection.is_closed is not reads_again
     await anyio.sleep(SLOW_TIMEOUT_S)
     assert link.connection.is_closed
+
+
+@pytest.mark.anyio
+async def test_our_own_payload_replaces_a_forwarded_one_in_a_full_queue(pair):
+    a, b = pair
+    link = a.peers.links.get(b.id)
+    for reads in (True, False):  # The second acknowledgement is overdue, so payloads wait in the link.
+        link.connection.reads = reads
+        link.write(TOPIC, b"timed")
+        await anyio.sleep(1)
+    link.flush(anyio.current_time())
+    while link.slow_since is None:
+        link.queue(Frame(TOPIC, bytes(4_000), is_payload=True, passed_on=(bytes(32), 1)))
+        link.flush(anyio.current_time())
+    assert link.write(TOPIC, b"our own", is_payload=True)
+    assert len(link.held.dropped) == 1
 
 
 @pytest.mark.anyio

@@ -9,7 +9,7 @@ def test_payloads_that_wait_for_a_free_graft_are_not_all_looked_at_in_every_retr
     payloads = MissingPayloads(config, Total(config.max_missing))
     ids = [message_id(b"%d" % number) for number in range(config.max_missing_per_peer)]
     for one in ids:
-        payloads.wait(payloads.add(peer_id(1), one, 1, 0.0), 0.0)
+        payloads.wait(payloads.add(peer_id(1), one, 0, 0.0), 0.0)
     requested = []
     for now in range(1, 4):
         looked_at = 0

@@ -204,6 +204,17 @@ def test_a_second_copy_makes_the_link_lazy() -> None:
     assert (script.eager, script.lazy) == ([1], [2])
 
 
+def test_duplicates_that_were_in_flight_get_one_prune():
+    script = Script(lazy=[2], eager=[1])
+    contents = [b"%d" % i for i in range(100)]
+    for content in contents:
+        script.gossip(1, content)
+    assert [effect for one in contents for effect in script.gossip(2, one)] == [
+        Send(peers([2]), TOPIC, Prune())
+    ]
+    assert script.gossip(2, contents[0], now=CONFIG.prune_again_s) == [Send(peers([2]), TOPIC, Prune())]
+
+
 def test_a_payload_that_the_owner_refuses_goes_nowhere_and_is_not_asked_for() -> None:
     script = Script(eager=[1, 2])
     script.ihave(2, HI)
@@ -726,11 +737,12 @@ def test_sixteen_promises_of_one_payload_are_enough(count: int) -> None:
     assert len(script.tree._missing[HI].sources) == min(count, 16)
 
 
-@pytest.mark.parametrize("count", [15, 16, 17])
-def test_sixteen_grafts_are_in_flight_to_one_peer(count: int) -> None:
-    script = Script(eager=[1], lazy=[2])
-    script.ihave(2, *some_ids(count))
-    assert len(sent_to(script.wait(0.31), 2)) == min(count, 16)
+@pytest.mark.parametrize(("hops", "most"), [(0, 20), (1, 16)])
+@pytest.mark.parametrize("over", [-1, 0, 1])
+def test_so_many_grafts_are_in_flight_to_one_peer(hops: int, most: int, over: int) -> None:
+    script, count = Script(eager=[1], lazy=[2]), most + over
+    script.ihave(2, *some_ids(count), hops=hops)
+    assert len(sent_to(script.wait(0.31), 2)) == min(count, most)
     script.wait(0.31 + RETRY_S)
     assert script.counters.grafts_sent == count  # the others follow when those have failed
 
@@ -761,6 +773,26 @@ def test_two_hundred_payloads_a_second_are_sent_to_one_peer_on_request(count: in
     answers = [bool(script.graft(1, message_id(content))) for content in contents]
     assert answers.count(True) == min(count, 200)
     assert script.graft(1, message_id(contents[-1]), now=1.0)
+
+
+@pytest.mark.parametrize("limit", ["ids_per_peer_s", "max_missing_per_peer"])
+def test_a_forwarded_flood_leaves_room_to_request_the_forwarders_own_message(limit):
+    script = Script(replace(CONFIG, **{limit: 10_000}), eager=[1], lazy=[2])
+    for ids in frames_of(some_ids(3_000)):
+        script.ihave(2, *ids, hops=1)
+    assert script.missing == 1_600
+    script.ihave(2, HI)
+    assert Graft(HI, 0) in sent_to(script.wait(0.31), 2)
+
+
+def test_requests_for_a_forwarded_flood_leave_room_to_send_our_own_message():
+    script = Script(eager=[1, 2])
+    contents = [b"%d" % i for i in range(300)]
+    for content in contents:
+        script.gossip(2, content)
+    script.publish(b"hi")
+    assert sum(bool(script.graft(1, message_id(content))) for content in contents) == 160
+    assert script.graft(1, HI) == [Send(peers([1]), TOPIC, Gossip(HI, b"hi", 0))]
 
 
 def test_records_of_answers_are_bounded() -> None:
@@ -871,7 +903,7 @@ def test_ids_of_peers() -> None:
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_so_many_broken_promises_are_blamed_at_once(over: int) -> None:
     script = Script(eager=[1, 2])
-    ids = some_ids(MAX_UNKEPT + 2 * 16 + over)  # 16 Grafts per peer are still open at the end
+    ids = some_ids(MAX_UNKEPT + 2 * 20 + over)  # 20 Grafts per peer are still open at the end
     for begin in range(0, len(ids), 100):
         script.ihave(1 + (begin >= 1_000), *ids[begin : begin + 100])
     effects = [effect for tenth in range(250) for effect in script.wait(tenth / 10)]

@@ -180,8 +180,8 @@ class Link:
         if not self._batches:
             self._measure_backlog()
         if item.is_payload:
-            is_full = self._room_bytes < 0 and (passed_on or not self.held.make_room(len(frame)))
-            if self.slow_since is not None or is_full:
+            is_full = self.slow_since is not None or self._room_bytes < 0
+            if is_full and (passed_on or not self.held.make_room(len(frame))):
                 self.dropped += 1
                 return
             if self.held.size or self._window_bytes < 0:

@@ -113,6 +113,8 @@ class BroadcastConfig(Struct, frozen=True):
     # Replaces ``steer_s`` while we flood messages to all neighbors, as we do under light traffic. Flooding
     # does not use the broadcast tree, so the tree needs fewer updates.
     calm_steer_s: float = 5.0
+    # After a Prune, duplicates from that neighbor get no further Prune for this long: they were in flight.
+    prune_again_s: float = 0.2
     # A lazy neighbor replaces an eager neighbor if its path from the publisher is this many hops shorter.
     # iroh-gossip uses 7, but 2 did best in simulations.
     optimize_hops: int = 2
@@ -130,6 +132,9 @@ class BroadcastConfig(Struct, frozen=True):
     seen_s: float = 90.0  # Message ids are kept for this long to detect duplicates, as in iroh-gossip.
     evict_interval_s: float = 1.0  # Expired payloads and ids are removed this often, as in iroh-gossip.
 
+    # Forwarded messages may use only this share of the limits on one peer's announcements and Grafts, so that
+    # a flood cannot crowd out the messages that the forwarder publishes itself.
+    forwarded_share: float = 0.8
     # Rate limit on the message ids that one peer announces; the burst is one second's worth.
     ids_per_peer_s: float = 2_000.0
     max_missing_per_peer: int = 2_000
@@ -139,7 +144,7 @@ class BroadcastConfig(Struct, frozen=True):
     # normally have only five neighbors.
     max_sources_per_id: int = 16
     missing_s: float = 10.0  # We stop waiting for a payload this long after its first announcement.
-    max_grafts_per_peer: int = 16  # Limit on our unanswered Grafts to one peer.
+    max_grafts_per_peer: int = 20  # Limit on our unanswered Grafts to one peer.
     graft_answers_s: float = 200.0  # We answer at most this many Grafts per second from one peer.
     max_graft_answers: int = 3  # A peer may fetch the same payload by Graft this many times.
     # Limit on the (peer, message id) counters that enforce ``max_graft_answers``; the oldest are evicted.
@@ -151,6 +156,10 @@ class BroadcastConfig(Struct, frozen=True):
     max_cache_bytes: int = 8 * 1024 * 1024
     # Rate limits are tracked for this many peers; the least recently seen peer is evicted.
     max_strangers: int = 256
+
+    def share(self, hops: int) -> float:
+        """Return the share of a per-peer limit that messages with this hop count may use."""
+        return self.forwarded_share if hops else 1.0
 
 
 class ProbeConfig(Struct, frozen=True):

@@ -28,11 +28,11 @@ class Buckets:
     def __len__(self) -> int:
         return len(self._levels)
 
-    def take(self, peer: EndpointId, now: float, want: int = 1) -> int:
-        """Take up to ``want`` whole tokens; return how many were taken."""
+    def take(self, peer: EndpointId, now: float, want: int = 1, share: float = 1.0) -> int:
+        """Take up to ``want`` whole tokens from the top ``share`` of the bucket; return how many."""
         level, then = self._levels.pop(peer, (self._burst, now))
         level = min(self._burst, level + (now - then) * self._rate)
-        granted = min(want, int(level + _ROUNDING))
+        granted = min(want, max(0, int(level - (1 - share) * self._burst + _ROUNDING)))
         self._levels[peer] = (max(0.0, level - granted), now)
         if len(self._levels) > self._limit:
             del self._levels[next(iter(self._levels))]
@@ -66,14 +66,14 @@ class GraftAnswers:
         """Number of peers whose Graft rate is being tracked."""
         return len(self._rate)
 
-    def take(self, peer: EndpointId, message_id: MessageId, now: float) -> bool:
+    def take(self, peer: EndpointId, message_id: MessageId, now: float, share: float = 1.0) -> bool:
         """Count a Graft from ``peer``; return whether the limits allow us to answer it with the payload."""
         key = (peer, message_id)
         times = self._times.pop(key, 0)
         self._times[key] = times + 1
         if len(self._times) > self._records:
             del self._times[next(iter(self._times))]
-        return times < self._of_one and self._rate.take(peer, now) > 0
+        return times < self._of_one and self._rate.take(peer, now, 1, share) > 0
 
 
 class Total(Struct):

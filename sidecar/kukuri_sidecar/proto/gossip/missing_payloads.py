@@ -53,7 +53,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
         missing = self.get(message_id)
         if missing is not None and sender in missing.sources:
             return missing
-        if len(self._promised.get(sender, ())) >= config.max_missing_per_peer:
+        if len(self._promised.get(sender, ())) >= config.max_missing_per_peer * config.share(hops):
             return None
         if missing is None:
             if len(self) >= config.max_missing_per_topic or self._total.full():
@@ -134,8 +134,9 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
         Returns the peer and its announced hop count. Returns None if every peer that announced the payload
         has reached the limit on unanswered Grafts.
         """
-        for peer in missing.sources:
-            if (in_flight := self._in_flight.get(peer, 0)) < self._config.max_grafts_per_peer:
+        config = self._config
+        for peer, hops in missing.sources.items():
+            if (in_flight := self._in_flight.get(peer, 0)) < config.max_grafts_per_peer * config.share(hops):
                 self._in_flight[peer] = in_flight + 1
                 missing.asked = peer
                 return peer, missing.sources.pop(peer)

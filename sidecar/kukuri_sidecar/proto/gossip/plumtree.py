@@ -118,7 +118,7 @@ class PlumTree:
         self._max_body = max_message_bytes - 1
         self._ids_per_frame = max_ihave_items(max_message_bytes)
         self.eager: dict[EndpointId, None] = {}
-        self.lazy: dict[EndpointId, None] = {}
+        self.lazy: dict[EndpointId, float] = {}  # Value: the earliest time to repeat our Prune.
         self.seen = SeenIds(config.seen_s)
         self.timing = GraftTiming(config)
         self._offers = Offers(config.cache_s)
@@ -332,9 +332,11 @@ class PlumTree:
         counters.announced_ignored += max(0, len(items) - self._ids_per_frame)
         if not news:
             return
-        allowed = self._ids_rate.take(sender, now, len(news))
-        counters.announced_ignored += len(news) - allowed
-        for message_id, hops in news[:allowed]:
+        own, forwarded = [item for item in news if not item[1]], [item for item in news if item[1]]
+        allowed = own[: self._ids_rate.take(sender, now, len(own))]
+        allowed += forwarded[: self._ids_rate.take(sender, now, len(forwarded), self._config.forwarded_share)]
+        counters.announced_ignored += len(news) - len(allowed)
+        for message_id, hops in allowed:
             missing = self._missing.add(sender, message_id, hops, now)
             if missing is None:
                 counters.announced_ignored += 1
@@ -352,7 +354,7 @@ class PlumTree:
         payload = None if message.id is None else self._cached.get(message.id)
         if message.id is None or payload is None:
             return
-        if self._answers.take(sender, message.id, now):
+        if self._answers.take(sender, message.id, now, self._config.share(payload[1])):
             out.append(Send((sender,), self._topic_id, Gossip(message.id, *payload)))
         else:
             self._counters.grafts_refused += 1
@@ -408,7 +410,7 @@ class PlumTree:
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
-            self.lazy[peer] = None
+            self.lazy[peer] = -inf
             self._targets.clear()
 
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
@@ -469,9 +471,11 @@ class PlumTree:
         if sender in self.eager:
             if not self._may_prune(message_id, now):
                 return
-        elif sender in self.lazy and self._copies.is_copy(sender, content):
+        elif sender in self.lazy and (now < self.lazy[sender] or self._copies.is_copy(sender, content)):
             return
         self._to_lazy(sender)
+        if sender in self.lazy:
+            self.lazy[sender] = now + self._config.prune_again_s
         self._counters.prunes_sent += 1
         # Non-neighbors get a Prune too, because they may still count us as eager.
         out.append(Send((sender,), self._topic_id, _PRUNE))
