@@ -249,7 +249,7 @@ faults: setup ## break one thing after the other in a lab: does `doctor` name it
 
 adversary: $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
 	@build/need.sh cargo
-	@tests/peers/build_rust_peers.sh >/dev/null
+	@tests/peers/build_rust_peers.sh iroh-peer >/dev/null
 	@PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
 
 fuzz: setup .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md

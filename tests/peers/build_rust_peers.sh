@@ -1,6 +1,6 @@
 #!/bin/sh
 # Build the real Rust peers into a target folder outside the tree; prints the folder of the programs.
-#   tests/peers/build_rust_peers.sh [--release]
+#   tests/peers/build_rust_peers.sh [--release | PEER...]
 # A cold build takes about 3 minutes on 2 cores, a warm one seconds. CARGO_TARGET_DIR and CARGO_BUILD_JOBS are respected.
 set -eu
 
@@ -19,7 +19,8 @@ if [ "${1:-}" = --release ]; then # only the peer that the bench uses
     exit
 fi
 
-for peer in iroh-peer tracker-peer dht-peer record-servers relay-server; do
+[ $# -gt 0 ] || set -- iroh-peer tracker-peer dht-peer record-servers relay-server
+for peer; do
     cargo build --locked --quiet --manifest-path "$here/$peer/Cargo.toml"
     echo "$CARGO_TARGET_DIR/debug/$peer"
 done

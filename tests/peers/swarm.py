@@ -219,8 +219,13 @@ def history_of(members: Sequence[Member]) -> History:
 
 async def until_complete(members: Sequence[Member], since: float, within_s: float) -> bool:
     """Wait until all live members have the survivors' messages since ``since``; return whether they do."""
+
+    def is_incomplete() -> bool:
+        return any(fact.at >= since for fact in history_of(members).incomplete())
+
     with anyio.move_on_after(within_s):
-        while any(fact.at >= since for fact in history_of(members).incomplete()):  # noqa: ASYNC110
+        # After a flood the search takes so long that the members would drop events for their slow host.
+        while await anyio.to_thread.run_sync(is_incomplete):  # noqa: ASYNC110
             await anyio.sleep(0.5)
         return True
     return False
