@@ -1,4 +1,4 @@
-"""A getter that waits for a restarted provider can reach it before all its services run."""
+"""A getter can reach a restarting provider after its service for files has ended, and before it runs."""
 
 import json
 
@@ -48,3 +48,29 @@ async def test_a_request_before_the_service_runs_is_answered(tmp_path, monkeypat
                 await stream.receive()
             tasks.cancel_scope.cancel()
     assert broken.value.code == UNAVAILABLE
+
+
+async def test_a_request_after_the_service_has_ended_is_no_error(tmp_path, monkeypatch, caplog):
+    has_ended, run = anyio.Event(), Blobs.run
+
+    async def end_early(self, *, task_status):
+        async with anyio.create_task_group() as tasks:
+            await tasks.start(run, self)
+            tasks.cancel_scope.cancel()
+        task_status.started()
+        has_ended.set()
+        await anyio.sleep_forever()
+
+    monkeypatch.setattr(Blobs, "run", end_early)
+    options = NodeOptions(data_dir=tmp_path, bundle=ConfigFile("app.json", json.dumps(LOOPBACK).encode()))
+    node = await Node.open(options, lambda _: None)
+    with anyio.fail_after(60):
+        async with anyio.create_task_group() as tasks, bare_endpoint() as (endpoint, _):
+            tasks.start_soon(node.run)
+            await has_ended.wait()
+            connection = await endpoint.dial(None, node.endpoint.bound, ALPN, Channel, timeout_s=20)
+            stream = connection.user.request(encode_get(Get(BlobHash(bytes(32)), (0,))))
+            while connection.backlog(stream.id) and not connection.is_closed:  # noqa: ASYNC110
+                await anyio.sleep(0.01)
+            tasks.cancel_scope.cancel()
+    assert not [record for record in caplog.records if record.levelname == "ERROR"]

@@ -64,6 +64,7 @@ class Blobs(Service):
                         await self.transfers.sweep()
                     await anyio.sleep(SWEEP_S)
         finally:
+            self._early = []  # The endpoint also stops after this service.
             if self._transfers:
                 self._transfers.store.close()
 
