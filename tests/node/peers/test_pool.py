@@ -313,3 +313,30 @@ async def test_our_own_dials_find_places_among_guests(world: World) -> None:
     await anyio.sleep(GRACE_S)
     await host.peers.connect(another.hint, 5)
     assert host.peers.connected <= 5
+
+
+async def test_peers_that_gossip_has_dialled_leave_the_host_its_place(world):
+    """Sybils made gossip dial so many of them that `peer.connect` failed."""
+    host, sybil, friend, another = await world.node(max_peers=5), *[await world.node() for _ in range(3)]
+    host.peers.learn(sybil.hint, "ticket")
+    host.peers.leases.hold(sybil.id, host.topics.swarm)
+    host.peers.want(sybil.id)
+    await until(lambda: host.peers.connected == 1)
+    await visit(world, host, 4)
+    await host.peers.connect(friend.hint, 5)
+    assert host.peers.connection(sybil.id)
+    with pytest.raises(LimitReached):
+        await host.peers.connect(another.hint, 5)
+
+
+async def test_a_guest_that_comes_during_the_look_up_does_not_keep_our_place(world):
+    host, friend = await world.node(max_peers=5), await world.node()
+    await visit(world, host, 5)
+    seek(host, Source("slow", 2, [friend.endpoint.address]))
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(host.peers.connect, PeerHint(friend.id), 10)
+        await until(lambda: host.peers.connected == 4)
+        await visit(world, host, 1)
+        assert host.peers.connected == 5
+    assert host.peers.connection(friend.id)
+    assert host.peers.connected == 5

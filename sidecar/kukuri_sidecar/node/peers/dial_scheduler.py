@@ -214,7 +214,7 @@ class DialScheduler:
         if hosts and not addresses:
             raise DnsFailure("no name of this peer resolves", server=None, reason="unresolved")
         if not self._is_connected(endpoint_id):
-            self._eviction.make()
+            self._eviction.make(for_host=True)
             await self.endpoint.dial(
                 endpoint_id,
                 list(addresses),
@@ -298,9 +298,13 @@ class DialScheduler:
                 relays = (dial.only_relay,)
             if not (hosts or relays or can_search):
                 raise NoAddresses("nothing dialable is known for this peer", source_errors={})
-            # A peer that is already connected has a pool slot and must not be reported as "connecting".
-            if not peer.connections:
-                self._eviction.make()
+
+            def make_room() -> None:
+                if not peer.connections:
+                    self._eviction.make(for_host=dial.is_urgent)
+
+            make_room()
+            if not peer.connections:  # A peer that is already connected must not be reported as "connecting".
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
             return await dial.run(
                 self._alpn,
@@ -310,4 +314,5 @@ class DialScheduler:
                 relay_urls=relays,
                 timeout_s=self._config.connect.timeout_ms / 1000,
                 is_here=is_here,
+                make_room=make_room,
             )

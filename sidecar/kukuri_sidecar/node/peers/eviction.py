@@ -13,8 +13,10 @@ from msgspec import Struct
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
+from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # This many pool slots are reserved for outbound peers and peers that the application wants connected. Other
@@ -41,10 +43,11 @@ class EvictionCandidate(Struct, frozen=True):
     weight: int = 0  # Set by the application. Peers with a lower weight are evicted first.
     score: float = 0.0  # This is our own rating of the peer's behaviour.
     is_idle: bool = False
+    is_for_topics: bool = False  # True if only gossip has chosen the peer, and not the application.
 
 
 def choose_eviction(
-    guests: Sequence[EvictionCandidate], max_peers: int, now: float, *, for_us: bool
+    guests: Sequence[EvictionCandidate], max_peers: int, now: float, *, for_us: bool, for_host: bool = False
 ) -> EndpointId | None:
     """Return the peer to evict, or None if all are protected.
 
@@ -54,14 +57,15 @@ def choose_eviction(
     Other peers are protected while a topic uses them, and for ``GRACE_S`` after they connect.
 
     There is one exception, so that inbound peers cannot block our dials. If we need room to dial (``for_us``)
-    and chosen peers have not filled their reserved slots, the other peers lose their protection.
+    and chosen peers have not filled their reserved slots, the other peers lose their protection. Peers can
+    make gossip dial them, so its connections do not count against a dial of the application (``for_host``).
 
     The peer with the lowest ``weight + min(0, score)`` is evicted. Ties go to the fewest topics, then the
     lowest score, then the newest connection.
     """
     if idle := [guest for guest in guests if guest.is_idle]:
         return min(idle, key=lambda guest: guest.since).endpoint_id
-    ours = sum(guest.is_chosen for guest in guests)
+    ours = sum(guest.is_chosen and not (for_host and guest.is_for_topics) for guest in guests)
     is_our_place = for_us and ours < min(RESERVED_SLOTS, max_peers // RESERVED_SLOT_DIVISOR)
     leaving = [
         guest
@@ -117,13 +121,13 @@ class EvictionPolicy:
         if self.taken >= self._config.max_peers:
             self._crowded.set()
 
-    def make(self) -> None:
+    def make(self, *, for_host: bool) -> None:
         """Make room for an outbound connection by evicting an inbound peer if the pool is full.
 
         Raises LimitReached when no peer may be evicted.
         """
         most = self._config.max_peers
-        if self.taken >= most and not self._displace(for_us=True):
+        if self.taken >= most and not self._displace(for_us=True, for_host=for_host):
             raise LimitReached(
                 "as many peers as allowed are connected", limit="max_peers", max=most, retry_at_ms=None
             )
@@ -148,14 +152,15 @@ class EvictionPolicy:
                 await anyio.sleep(EVICTION_INTERVAL_S)
             self._crowded = anyio.Event()
 
-    def _displace(self, *, for_us: bool) -> bool:
+    def _displace(self, *, for_us: bool, for_host: bool = False) -> bool:
         """Disconnect the least valuable evictable peer; return False if no peer may be evicted."""
         guests = [
             self._candidate(endpoint_id)
             for endpoint_id, peer in self._records.items()
             if peer.connections and not peer.connections[-1].is_closed
         ]
-        leaving = choose_eviction(guests, self._config.max_peers, anyio.current_time(), for_us=for_us)
+        most, now = self._config.max_peers, anyio.current_time()
+        leaving = choose_eviction(guests, most, now, for_us=for_us, for_host=for_host)
         if leaving:
             self.expel(leaving, "making room")
         return leaving is not None
@@ -164,10 +169,12 @@ class EvictionPolicy:
         peer, standing = self._records[endpoint_id], self._reputation.of(endpoint_id)
         came_by_itself = all(connection.inbound for connection in peer.connections)
         is_named = peer.is_for_host or standing.opinion.pinned
+        holders = [holder for alpn, holder in peer.leases if alpn == GOSSIP_ALPN]
         return EvictionCandidate(
             endpoint_id,
             is_chosen=is_named or not came_by_itself,
             is_idle=peer.is_ours and not (is_named or peer.leases),
+            is_for_topics=not is_named and all(isinstance(one, StreamHandler) for one in holders),
             topics=len(self.topics_of(endpoint_id)),
             since=peer.connections[0].established_at,
             weight=standing.opinion.weight,

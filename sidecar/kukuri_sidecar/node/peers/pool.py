@@ -127,7 +127,7 @@ class PeerPool(Service):
             book=book,
             rate_limit=self._rate_limit,
             searches=self._searches,
-            make_room=self._eviction.make,
+            make_room=lambda: self._eviction.make(for_host=True),
         )
         self.leases = Leases(
             records=self._peers,

@@ -68,6 +68,7 @@ class SideDials:
                 relay_urls=relays if mode != "disabled" else (),
                 timeout_s=self._config.connect.timeout_ms / 1000,
                 is_here=lambda: False,
+                make_room=self._make_room,
             )
         finally:
             del peer.side_dials[alpn]
