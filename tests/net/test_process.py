@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 import sys
 
@@ -18,11 +19,13 @@ def anyio_backend() -> str:
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere it is null")
 def test_memory_that_is_used_is_seen() -> None:
     before = rss_bytes()
-    block = bytearray(os.urandom(1)) * (32 << 20)
-    after = rss_bytes()
+    size = 32 << 20
+    with mmap.mmap(-1, size) as block:  # malloc may reuse memory of earlier tests, which is resident already.
+        block.write(b"x" * size)
+        after = rss_bytes()
     assert before is not None
     assert after is not None
-    assert after - before >= len(block) // 2
+    assert after - before >= size // 2
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there are none")
