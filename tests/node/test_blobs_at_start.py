@@ -1,6 +1,7 @@
 """A getter can reach a restarting provider after its service for files has ended, and before it runs."""
 
 import json
+from contextlib import asynccontextmanager
 
 import anyio
 import pytest
@@ -24,6 +25,20 @@ def anyio_backend():
     return "asyncio"
 
 
+@asynccontextmanager
+async def request_after(moment, folder):
+    """Run a node, and ask it for a file once ``moment`` is set."""
+    options = NodeOptions(data_dir=folder, bundle=ConfigFile("app.json", json.dumps(LOOPBACK).encode()))
+    node = await Node.open(options, lambda _: None)
+    with anyio.fail_after(60):
+        async with anyio.create_task_group() as tasks, bare_endpoint() as (endpoint, _):
+            tasks.start_soon(node.run)
+            await moment.wait()
+            connection = await endpoint.dial(None, node.endpoint.bound, ALPN, Channel, timeout_s=20)
+            yield node, connection.user.request(encode_get(Get(BlobHash(bytes(32)), (0,))))
+            tasks.cancel_scope.cancel()
+
+
 async def test_a_request_before_the_service_runs_is_answered(tmp_path, monkeypatch):
     is_reached, may_run, run = anyio.Event(), anyio.Event(), Blobs.run
 
@@ -33,20 +48,12 @@ async def test_a_request_before_the_service_runs_is_answered(tmp_path, monkeypat
         await run(self, task_status=task_status)
 
     monkeypatch.setattr(Blobs, "run", run_late)
-    options = NodeOptions(data_dir=tmp_path, bundle=ConfigFile("app.json", json.dumps(LOOPBACK).encode()))
-    node = await Node.open(options, lambda _: None)
-    with anyio.fail_after(60):
-        async with anyio.create_task_group() as tasks, bare_endpoint() as (endpoint, _):
-            tasks.start_soon(node.run)
-            await is_reached.wait()
-            connection = await endpoint.dial(None, node.endpoint.bound, ALPN, Channel, timeout_s=20)
-            stream = connection.user.request(encode_get(Get(BlobHash(bytes(32)), (0,))))
-            while not node.blobs._early:  # noqa: ASYNC110 - nothing signals it
-                await anyio.sleep(0.01)
-            may_run.set()
-            with pytest.raises(StreamBroken) as broken:
-                await stream.receive()
-            tasks.cancel_scope.cancel()
+    async with request_after(is_reached, tmp_path) as (node, stream):
+        while not node.blobs._early:  # noqa: ASYNC110 - nothing signals it
+            await anyio.sleep(0.01)
+        may_run.set()
+        with pytest.raises(StreamBroken) as broken:
+            await stream.receive()
     assert broken.value.code == UNAVAILABLE
 
 
@@ -62,15 +69,8 @@ async def test_a_request_after_the_service_has_ended_is_no_error(tmp_path, monke
         await anyio.sleep_forever()
 
     monkeypatch.setattr(Blobs, "run", end_early)
-    options = NodeOptions(data_dir=tmp_path, bundle=ConfigFile("app.json", json.dumps(LOOPBACK).encode()))
-    node = await Node.open(options, lambda _: None)
-    with anyio.fail_after(60):
-        async with anyio.create_task_group() as tasks, bare_endpoint() as (endpoint, _):
-            tasks.start_soon(node.run)
-            await has_ended.wait()
-            connection = await endpoint.dial(None, node.endpoint.bound, ALPN, Channel, timeout_s=20)
-            stream = connection.user.request(encode_get(Get(BlobHash(bytes(32)), (0,))))
-            while connection.backlog(stream.id) and not connection.is_closed:  # noqa: ASYNC110
-                await anyio.sleep(0.01)
-            tasks.cancel_scope.cancel()
+    async with request_after(has_ended, tmp_path) as (_, stream):
+        connection = stream.connection
+        while connection.backlog(stream.id) and not connection.is_closed:  # noqa: ASYNC110 - a getter hears no ACK
+            await anyio.sleep(0.01)
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
