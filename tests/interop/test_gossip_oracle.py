@@ -25,7 +25,6 @@ from msgspec.structs import replace
 from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
-    ClosePeer,
     Delivered,
     DownReason,
     GossipInput,
@@ -474,7 +473,10 @@ FAST = GossipCoreConfig(membership=MembershipConfig(shuffle_interval_s=0.4))
 
 
 class CoreNode:
-    """Our production core behind a carrier; cores pass messages to each other without a network."""
+    """Our production core behind a carrier; cores pass messages to each other without a network.
+
+    The oracle closes the connections, because a close by the carrier could discard an unsent Disconnect.
+    """
 
     def __init__(
         self, carrier: Carrier, topic: TopicId, others: list[CoreNode], config: GossipCoreConfig
@@ -511,8 +513,6 @@ class CoreNode:
                     self.ups.append(peer)
                 case NeighborDown(_, peer, reason):
                     self.downs.append((peer, reason))
-                case ClosePeer(peer) if peer == self.carrier.oracle.id:
-                    self.carrier.oracle.do("hang_up", carrier=self.carrier.number)
 
     def _send(self, peer: EndpointId, topic_id: TopicId, message: GossipMessage) -> None:
         self.sent[type(message).__name__] += 1

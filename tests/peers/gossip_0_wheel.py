@@ -17,7 +17,6 @@ stdio.
         {"do": "subscribe", "topic": hex, "bootstrap": [id]}
         {"do": "publish", "topic": hex, "content": hex, "scope": "swarm" | "neighbors"}
         {"do": "send", "carrier": n, "topic": hex, "body": hex}     dials if there is no connection
-        {"do": "hang_up", "carrier": n}
         {"do": "shut_down"}     ends the oracle after it has said goodbye
 """
 
@@ -122,10 +121,6 @@ class Carrier:
             self.sender = self.connection = None
         emit("closed", carrier=self.number)
 
-    def hang_up(self) -> None:
-        if self.connection is not None:
-            self.connection.close(0, b"")
-
 
 class Subscription:
     """One topic of the oracle."""
@@ -193,9 +188,6 @@ class Host:
 
     async def send(self, carrier: int, topic: str, body: str) -> None:
         await self.carriers[carrier].send(topic, body)
-
-    async def hang_up(self, carrier: int) -> None:
-        self.carriers[carrier].hang_up()
 
     async def shut_down(self) -> None:
         await self.oracle.node().shutdown()
