@@ -11,7 +11,7 @@ from peers.sidecar import node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
-each_release = pytest.mark.parametrize("commit", released.COMMITS, ids=lambda commit: commit[:7])
+each_release = pytest.mark.parametrize("commit", released.WITHOUT_ROOMS, ids=lambda commit: commit[:7])
 
 
 @each_release

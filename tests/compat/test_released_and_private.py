@@ -9,7 +9,7 @@ from peers.sidecar import node
 pytestmark = [
     pytest.mark.anyio,
     pytest.mark.long,
-    pytest.mark.parametrize("commit", released.COMMITS, ids=lambda commit: commit[:7]),
+    pytest.mark.parametrize("commit", released.WITHOUT_ROOMS, ids=lambda commit: commit[:7]),
 ]
 
 

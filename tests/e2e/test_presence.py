@@ -82,7 +82,7 @@ async def test_presence_is_for_those_who_ask():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", released.COMMITS)
+@pytest.mark.parametrize("commit", released.WITHOUT_ROOMS)
 async def test_the_host_of_a_released_sidecar_sees_nothing_of_it(commit):
     topic = new_topic()
     async with nodes(2) as (ada, ben), released.node(commit=commit) as old:

@@ -25,7 +25,9 @@ from peers.sidecar import ROOT, Sidecar, sidecar
 
 FIRST = "6784e806202d5dd99a9022a64a858746fb332133"
 SECOND = "3a91b9f036efc73f2090e1d5c77d66504788be00"  # the first with history and direct messages
-COMMITS = (FIRST, SECOND)
+THIRD = "e5cf3de50e676e499b88121c9a0724d9a07417db"  # the first with private topics, rooms and files
+COMMITS = (FIRST, SECOND, THIRD)
+WITHOUT_ROOMS = (FIRST, SECOND)
 CACHE = ROOT / ".cache" / "released"
 FOLDER = CACHE / FIRST[:7]
 
