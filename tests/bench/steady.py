@@ -56,7 +56,7 @@ async def crowd(peers: int, topics: int) -> None:
     from kukuri_sidecar.events import Event
     from kukuri_sidecar.node.node import Node
     from kukuri_sidecar.node.startup import NodeOptions
-    from kukuri_sidecar.node.topics.topics import JoinRequest
+    from kukuri_sidecar.node.topics.settings import JoinRequest
     from kukuri_sidecar.wire.ids import TopicId
 
     def ignore(_: Event) -> None: ...

@@ -8,7 +8,7 @@ from kukuri_sidecar.events import NeighborUpEvent, PeerStateEvent, TopicMessageE
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.wire.ids import TopicId
 from peers.peer import DEADLINE_S, PeerError, rust_peer
 from peers.sidecar import LOOPBACK

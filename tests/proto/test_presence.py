@@ -5,6 +5,7 @@ import pytest
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto import presence
 from kukuri_sidecar.proto.presence import BURST_BYTES, BYTES_PER_S, MAX_STATE_BYTES, Change, Roll
+from kukuri_sidecar.wire.access import access_to
 from kukuri_sidecar.wire.delivery import Present, decode_delivery, encode_delivery
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.keys import SecretKey
@@ -16,7 +17,7 @@ KEYS = TopicKeys(b"k" * 32)
 
 
 def roll(secret, rng, keys=None, clock_ms=1_000, neighbor=BEN):
-    one = Roll(keys.topic_id if keys else TOPIC, secret, keys, rng, lambda: clock_ms)
+    one = Roll(access_to(TOPIC, keys), secret, rng, lambda: clock_ms)
     one.neighbor_up(neighbor.endpoint_id, 0.0)
     return one
 
@@ -100,7 +101,9 @@ def test_a_keeper_passes_records_on_but_can_neither_read_nor_make_them(rng):
     assert hear(keeper, hello) == []
     ((_, passed),) = keeper.on_deadline(1.1)[1]
     assert passed.records[0][1] == hello.records[0][1]
-    outsider = Roll(KEYS.topic_id, CY, TopicKeys(b"o" * 32), rng, lambda: 1)
+    forged = TopicKeys(b"o" * 32)
+    forged.topic_id = KEYS.topic_id
+    outsider = Roll(access_to(TOPIC, forged), CY, rng, lambda: 1)
     outsider.neighbor_up(BEN.endpoint_id, 0.0)
     with pytest.raises(DecodeError):
         hear(roll(ADA, rng, KEYS), said(outsider))

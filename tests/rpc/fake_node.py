@@ -34,7 +34,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.startup import NodeOptions
-    from kukuri_sidecar.node.topics.topics import JoinRequest
+    from kukuri_sidecar.node.topics.settings import JoinRequest
 
 OWN_ID = EndpointId(bytes(range(32)))
 PEER_ID = EndpointId(bytes(32))
@@ -46,19 +46,16 @@ class Topics:
         self.emit = emit
         self.joined: dict[TopicId, JoinRequest] = {}
 
-    async def join(self, request: JoinRequest, history: object = None) -> Any:
+    async def join(self, request: JoinRequest) -> Any:
         created = request.topic_id not in self.joined
         self.joined[request.topic_id] = request
         self.emit(TopicStateEvent(request.topic_id.hex(), "joined", 1, None, None))
         self.emit(NeighborUpEvent(request.topic_id.hex(), PEER_ID.hex()))
+        settings = SimpleNamespace(
+            topic_id=request.topic_id, mode=request.mode or "auto", name=request.name, access="public"
+        )
         return SimpleNamespace(
-            topic_id=request.topic_id,
-            state=TopicState.JOINED,
-            mode=request.mode or "auto",
-            max_payload_bytes=4057,
-            created=created,
-            name=request.name,
-            access="public",
+            settings=settings, state=TopicState.JOINED, max_payload_bytes=4057, created=created
         )
 
     async def leave(self, topic_id: TopicId, *, forget: bool = True) -> TopicState:

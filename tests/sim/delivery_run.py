@@ -9,11 +9,12 @@ from random import Random
 
 import anyio
 import msgspec
+from msgspec.structs import asdict, replace
 
 from kukuri_sidecar.errors import LimitReached, NoNeighbors, RateLimited
 from kukuri_sidecar.events import Event
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -133,7 +134,7 @@ class Run:
         request = JoinRequest(
             self._topic_id, None, tuple(one.hint for one in known), Mode.SIGNED, 1 << 20, keys=self._keys
         )
-        await process.history.join(request, ROOMY if plan.has_history else None)
+        await process.topics.join(replace(request, history=asdict(ROOMY) if plan.has_history else None))
         self._current[member] = process
         self._tell(f"{process.host.name} joins through {[one.host.name for one in known]}")
 

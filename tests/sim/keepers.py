@@ -9,11 +9,12 @@ from random import Random
 from unittest.mock import patch
 
 import anyio
+from msgspec.structs import asdict, replace
 
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.keys import SecretKey
@@ -28,7 +29,7 @@ class Member(Node):
 
     async def run(self, folder: Path | None, *, task_status) -> None:
         self.profile = Profile.open(folder) if folder else None
-        self.history = History(self.context, self.peers, self.topics, self.profile, ())
+        self.history = History(self.context, self.peers, self.topics, self.profile)
         self.sent, self.offers = [], []
         streams = self.history.sender
         write = streams._write
@@ -48,13 +49,13 @@ class Member(Node):
 
     async def enter(self, *others: Node, limits: HistoryLimits | None = DAY) -> None:
         request = JoinRequest(TOPIC, None, tuple(other.hint for other in others), Mode.SIGNED, None)
-        await self.history.join(request, limits)
+        await self.topics.join(replace(request, history=limits and asdict(limits)))
 
     async def kill(self) -> None:
         """Cut the node off, and stop its history service without a last save."""
         self.net.kill(self.endpoint)
         self.tasks.cancel_scope.cancel()
-        await self.topics.leave(TOPIC)
+        await self.topics.leave(TOPIC, forget=False)
         await anyio.sleep(0.001)
 
     @property

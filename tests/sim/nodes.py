@@ -19,7 +19,8 @@ from kukuri_sidecar.node.service import NodeContext, Signal
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.info import TopicStatus
-from kukuri_sidecar.node.topics.topics import JoinRequest, Topics
+from kukuri_sidecar.node.topics.settings import JoinRequest
+from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.gossip.events import Send
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.gossip_messages import GossipMessage
@@ -99,7 +100,7 @@ class Node:
         now = anyio.current_time()
         for message in messages:
             self.topics.swarm._perform(Send((peer.id,), TOPIC, message), now)
-        self.topics.swarm._flush(now)
+        self.topics.swarm.streams.flush(now)
 
     @property
     def messages(self) -> list[TopicMessageEvent]:

@@ -9,8 +9,8 @@ from math import inf
 from random import Random
 from unittest.mock import patch
 
-from kukuri_sidecar.proto import presence
 from kukuri_sidecar.proto.presence import RECORDS_PER_S, RENEW_S, Roll
+from kukuri_sidecar.wire import access
 from kukuri_sidecar.wire.delivery import encode_delivery
 from kukuri_sidecar.wire.gossip_messages import LENGTH_BYTES
 from kukuri_sidecar.wire.ids import TopicId
@@ -28,7 +28,9 @@ class Crowd:
         secrets = [SecretKey(rng.randbytes(32)) for _ in range(size)]
         skews = [rng.randrange(10**8) for _ in secrets]
         self.rolls = {
-            one.endpoint_id: Roll(TOPIC, one, None, rng, lambda skew=skew: skew + int(1e3 * self.now))
+            one.endpoint_id: Roll(
+                access.TopicAccess(TOPIC), one, rng, lambda skew=skew: skew + int(1e3 * self.now)
+            )
             for one, skew in zip(secrets, skews, strict=True)
         }
         ids = list(self.rolls)
@@ -48,7 +50,7 @@ class Crowd:
         """Let time pass; return how many members each node has dropped meanwhile."""
         end, dropped = self.now + seconds, 0
         # Each record is verified once, not by each of a thousand nodes.
-        with patch.object(presence, "verify_envelope", cache(presence.verify_envelope)):
+        with patch.object(access, "verify_envelope", cache(access.verify_envelope)):
             while self._queue and self._queue[0][0] <= end:
                 self.now, _, member, sender, message = heapq.heappop(self._queue)
                 roll = self.rolls.get(member)

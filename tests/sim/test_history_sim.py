@@ -28,7 +28,7 @@ async def test_whoever_stays_ten_seconds_has_exactly_the_window(rng: Random, tmp
             wanted = [n for n in range(min(12, 8 + turn // 4)) if n not in away]
             for number in present:
                 if number not in wanted:
-                    await members[number].history.leave(TOPIC, forget=False)
+                    await members[number].topics.leave(TOPIC, forget=False)
             for number in wanted:
                 if number not in present:
                     await members[number].enter(members[0])

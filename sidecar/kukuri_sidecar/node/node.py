@@ -81,7 +81,7 @@ class Node:
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
         self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous)
-        self.history = add(History(context, peers, topics, state.profile, state.topics))
+        self.history = add(History(context, peers, topics, state.profile))
         add(topics)
         self.direct = add(DirectMessages(context, peers))
         self.blobs = add(Blobs(context, peers, topics, state.profile))

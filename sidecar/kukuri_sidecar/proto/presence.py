@@ -14,12 +14,12 @@ from msgspec import Struct, field
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import OrderedSet, Rng, Timers
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import Present
-from kukuri_sidecar.wire.envelope import FLAG_SEALED, Envelope, parse_envelope, seal, verify_envelope
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.private_topic import NONCE_BYTES, SEALED_BYTES, TopicKeys, is_by_member
 
 MAX_MEMBERS = 2_048
 MAX_STATE_BYTES = 256  # With this, a private topic's record fits into the smallest frame.
@@ -61,19 +61,11 @@ class _Neighbor(Struct):
 class Roll:
     """The records of one topic. A node without a state of its own still passes those of others on."""
 
-    def __init__(
-        self,
-        topic_id: TopicId,
-        secret: SecretKey,
-        keys: TopicKeys | None,
-        rng: Rng,
-        wall_ms: Callable[[], int],
-    ) -> None:
-        self._topic_id = topic_id
+    def __init__(self, access: TopicAccess, secret: SecretKey, rng: Rng, wall_ms: Callable[[], int]) -> None:
+        self._access = access
         # Signed for this id, a record cannot pass for a message of the topic.
-        self._scope = TopicId(content_hash(b"kukuri-sidecar/presence/1" + topic_id))
+        self._scope = TopicId(content_hash(b"kukuri-sidecar/presence/1" + access.topic_id))
         self._secret = secret
-        self._keys = keys
         self._rng = rng
         self._wall_ms = wall_ms
         self._records: dict[EndpointId, _Record] = {}
@@ -136,7 +128,7 @@ class Roll:
                 if self._state is not None:
                     self._renew_at = min(self._renew_at, max(now, self._signed_at + CHANGE_S))
                 continue
-            state = None if envelope.seq else self._keys.open(envelope) if self._keys else envelope.payload
+            state = None if envelope.seq else self._access.open(envelope)
             life_s = min(life_s, envelope.session, LONGEST_LIFE_S)
             self._keep(member, _Record(version, content, now + life_s, state), now, but=peer)
             if state != (known.state if known else None):
@@ -192,25 +184,21 @@ class Roll:
 
     def _sign(self, now: float) -> bytes:
         self._version = min(max(self._version + 1, self._wall_ms()), _LAST_VERSION)
-        self._signed_at, payload = now, self._state or b""
-        if self._keys:
-            nonce = self._rng.getrandbits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
-            payload = self._keys.seal(self._secret.endpoint_id, payload, nonce)
-        return seal(
-            *(self._secret, self._scope, payload),
+        self._signed_at = now
+        return self._access.seal(
+            *(self._secret, self._state or b"", self._rng.getrandbits),
             ts_ms=self._version,
             session=self._life_s(),
             seq=self._state is None,
-            flags=FLAG_SEALED if self._keys else 0,
+            scope=self._scope,
         )
 
     def _verified(self, content: bytes) -> Envelope:
         envelope = parse_envelope(content)
         if (
             envelope is None
-            or len(envelope.payload) > MAX_STATE_BYTES + (SEALED_BYTES if self._keys else 0)
-            or (self._keys and not is_by_member(envelope, self._topic_id))
-            or not verify_envelope(envelope, self._scope)
+            or len(envelope.payload) > MAX_STATE_BYTES + self._access.overhead_bytes
+            or not self._access.admit(envelope, self._scope)
         ):
             raise DecodeError("presence", 0, "a forged record")
         return envelope

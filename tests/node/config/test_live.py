@@ -24,7 +24,7 @@ from kukuri_sidecar.node.reachability.port_mapping import PortMapping
 from kukuri_sidecar.node.reachability.port_rotation import PortRotation
 from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import TopicId
@@ -171,8 +171,8 @@ PROOFS: dict[str, Proof] = {
         ["tracker"], lambda node: node.rendezvous._running[TOPIC][0].schemes, ("tracker",)
     ),
     "gossip.mode": Proof("raw", lambda node: node.topics._config.gossip.mode, "raw"),
-    "gossip.max_message_bytes": Proof(8_192, lambda node: node.topics.swarm._default_max_bytes, 8_192),
-    "gossip.announce_capabilities": Proof(False, lambda node: node.topics.swarm.announces, False),
+    "gossip.max_message_bytes": Proof(8_192, lambda node: node.topics.streams._default_max_bytes, 8_192),
+    "gossip.announce_capabilities": Proof(False, lambda node: node.topics.streams.announces, False),
     "gossip.active_view": Proof(
         3, lambda node: node.topics.swarm._core._topics[TOPIC].membership._config.active_view, 3
     ),

@@ -10,6 +10,7 @@ from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, HistoryExchange
 from kukuri_sidecar.proto.history.fetch import PATIENCE_S
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import parse_envelope, seal
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import message_id
@@ -127,7 +128,7 @@ async def test_ten_simultaneous_offers_deliver_each_message_once(village: Villag
     await until(lambda: all(one.kept == said for one in village.started), 60)
     # Gossip keeps fewer than ten neighbours by default, so the state machine is driven directly.
     now, wall_ms = anyio.current_time(), a.wall_ms()
-    late = HistoryExchange(TOPIC, Archive(DAY), a.context.rng, 4096)
+    late = HistoryExchange(TopicAccess(TOPIC), Archive(DAY), a.context.rng, 4096)
     archives = {one.id: one.history.archive(TOPIC) for one in village.started}
     for peer in archives:
         late.neighbor_up(peer, now)
@@ -180,6 +181,6 @@ async def test_messages_for_neighbours_are_not_kept(village: Village) -> None:
 
 async def test_a_paused_topic_has_no_partners(village: Village) -> None:
     a, b, said = await village.talkers(1)
-    await a.history.leave(TOPIC, forget=False)
+    await a.topics.leave(TOPIC, forget=False)
     await anyio.sleep(1)
     assert [(one.kept, one.history._open[TOPIC]._exchange.partners) for one in (a, b)] == [(said, {})] * 2

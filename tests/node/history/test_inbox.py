@@ -7,7 +7,7 @@ import pytest
 
 from kukuri_sidecar.node.history.inbox import MAX_INBOX_BYTES, MAX_INBOX_FRAMES, PAUSE_S, HistoryInbox
 from kukuri_sidecar.node.history.stream import HISTORY_FRAME_BYTES
-from kukuri_sidecar.proto.history import fetch
+from kukuri_sidecar.wire import access
 from kukuri_sidecar.wire.envelope import seal, verify_envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, decode_history, encode_history
 from sim.keepers import Member, Village
@@ -37,7 +37,7 @@ async def test_a_burst_of_pages_is_verified_one_page_per_iteration(
         checks_at[anyio.current_time()] += 1
         return verify_envelope(envelope, topic_id)
 
-    monkeypatch.setattr(fetch, "verify_envelope", counted)
+    monkeypatch.setattr(access, "verify_envelope", counted)
     hasty.history.frames = lambda *_: None
     await hasty.enter()
     await reader.enter(hasty)

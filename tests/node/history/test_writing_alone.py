@@ -73,5 +73,5 @@ async def test_leaving_says_whether_they_are_kept(village: Village, forget: bool
     author = await village.member()
     await author.enter()
     write(author, b"note")
-    await author.history.leave(TOPIC, forget=forget)
+    await author.topics.leave(TOPIC, forget=forget)
     assert states(author) == [state]

@@ -26,7 +26,7 @@ from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, ProbeConfig
 from kukuri_sidecar.proto.gossip.events import PeersDiscovered, Send
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
@@ -212,7 +212,7 @@ async def test_what_is_announced_and_does_not_come_is_asked_for(fields: tuple[st
         def promise() -> None:
             message, now = IHave(((MessageId(os.urandom(32)), 1),)), anyio.current_time()
             swarm._perform(Send((we.id,), TOPIC, message), now)
-            swarm._flush(now)
+            swarm.streams.flush(now)
 
         await until_moved(fields, we, meanwhile=promise)
 

@@ -11,8 +11,9 @@ import pytest
 
 from kukuri_sidecar.errors import LimitReached, RateLimited, UnknownTopic
 from kukuri_sidecar.events import TopicGapEvent, TopicInvalidEvent, TopicPublishedEvent
+from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.node.topics.turns import MAX_TURNS, Turn
 from kukuri_sidecar.node.topics.verdicts import MAX_VERDICTS, RecentVerdicts
 from kukuri_sidecar.proto.delivery.clocks import DOUBT_S, MAX_AGE_MS, MAX_AHEAD_MS, timestamp_flaw
@@ -224,8 +225,9 @@ async def test_a_member_behind_one_that_drops_a_burst_turns_to_the_author(world:
     await anyio.sleep(100)
     world.net.apart.clear()
     behind.peers.learn(PeerHint(author.id, (HostPort("127.0.0.1", 1),)), "ticket")  # ends the dial's backoff
-    accept = between.topics._deliveries.accept
-    between.topics._deliveries.accept = lambda *all: len(between.messages) < 200 and accept(*all)
+    delivery = between.topics.find(TOPIC).part(Delivery)
+    accept = delivery.accept
+    delivery.accept = lambda *all: len(between.messages) < 200 and accept(*all)
     await publish_all(author, [b"burst"] * 300)
     await anyio.sleep(1)
     assert (numbers(behind), gaps(behind)) == (list(range(1, 301)), [])
@@ -240,7 +242,7 @@ async def test_a_false_report_suppresses_nothing(world: World) -> None:
     await anyio.sleep(1)
     key = parse_envelope(logged(liar)[0]).session_key
     lie = wire.Report(key, True, wire.LAST_NUMBER, wire.LAST_NUMBER, wire.LAST_NUMBER, 0)
-    liar.topics.swarm.tell(victim.id, TOPIC, wire.Status((lie,)))
+    liar.topics.streams.tell(victim.id, TOPIC, wire.Status((lie,)))
     await anyio.sleep(GIVE_UP_S + 1)
     assert gaps(victim) == [(2, wire.LAST_NUMBER, False)]
     await anyio.sleep(MAX_AHEAD_MS / 1000)
@@ -260,9 +262,9 @@ async def test_a_forged_answer_delivers_nothing_and_costs_the_liar(world: World)
     await anyio.sleep(1)
     (genuine,) = logged(liar)
     forged = genuine[:47] + (2).to_bytes(4) + genuine[51:]
-    liar.topics.told = lambda peer, *_: liar.topics.swarm.tell(peer, TOPIC, wire.Page((forged,)))
+    liar.topics.told = lambda peer, *_: liar.topics.streams.tell(peer, TOPIC, wire.Page((forged,)))
     claim = wire.Report(parse_envelope(genuine).session_key, True, 1, 2, 2, 0)
-    liar.topics.swarm.tell(victim.id, TOPIC, wire.Status((claim,)))
+    liar.topics.streams.tell(victim.id, TOPIC, wire.Status((claim,)))
     await anyio.sleep(1)
     author.publish(b"two")
     await anyio.sleep(1)
@@ -315,7 +317,7 @@ async def test_evicting_a_session_does_not_bring_its_messages_back(
 async def test_invented_sessions_do_not_circulate(world: World) -> None:
     liar, a, b = await swarm(world, 3, is_chain=True)
     lies = tuple(wire.Report(b"%36d" % number, True, 2, 1, 1, HOUR_MS) for number in range(2100))
-    liar.topics.swarm.tell(a.id, TOPIC, wire.Status(lies))
+    liar.topics.streams.tell(a.id, TOPIC, wire.Status(lies))
     await anyio.sleep(2)
     sent = b.endpoint.sent
     await anyio.sleep(2)
@@ -330,10 +332,10 @@ async def test_a_request_for_what_exceeds_our_own_frames_is_answered_as_gone(wor
     content = seal(asker.secret, TOPIC, bytes(4087 - 115), ts_ms=asker.wall_ms(), session=7, seq=1)
     key, heard = parse_envelope(content).session_key, []
     asker.topics.told = lambda _peer, _topic_id, message: heard.append(message)
-    asker.topics.swarm.tell(holder.id, TOPIC, wire.Status((wire.Report(key, True, 1, 1, 1, 0),)))
+    asker.topics.streams.tell(holder.id, TOPIC, wire.Status((wire.Report(key, True, 1, 1, 1, 0),)))
     await until(lambda: bool(heard))
-    asker.topics.swarm.tell(holder.id, TOPIC, wire.Page((content,)))
-    asker.topics.swarm.tell(holder.id, TOPIC, wire.Request(key, ((1, 1),)))
+    asker.topics.streams.tell(holder.id, TOPIC, wire.Page((content,)))
+    asker.topics.streams.tell(holder.id, TOPIC, wire.Request(key, ((1, 1),)))
     await anyio.sleep(1)
     assert (len(holder.messages), wire.Answered(key, 1, 2) in heard) == (1, True)
     assert holder.peers.reputation.of(asker.id).faults == {}
@@ -345,7 +347,7 @@ async def test_a_report_may_fall_due_in_the_same_pass_as_a_publish(world: World)
     began = anyio.current_time()
     await anyio.sleep(0.01)
     a.publish(b"hello")
-    a.topics._deliveries._drivers[TOPIC].core.report(began)
+    a.topics.find(TOPIC).part(Delivery).driver.core.report(began)
     await until(lambda: b.received == [b"hello"], 1)
 
 
@@ -406,7 +408,7 @@ async def test_the_only_neighbour_cannot_pass_a_recording_off_as_live(
     def lie(peer, topic_id, message) -> None:
         if isinstance(message, wire.ClockQuery):
             signature = liar.secret.sign(wire.clock_statement(TOPIC, *message, liar.wall_ms()))
-            liar.topics.swarm.tell(peer, TOPIC, wire.ClockProof(*message, liar.wall_ms(), signature))
+            liar.topics.streams.tell(peer, TOPIC, wire.ClockProof(*message, liar.wall_ms(), signature))
         told(peer, topic_id, message)
 
     liar.topics.told = lie

@@ -5,7 +5,7 @@ import pytest
 
 from kukuri_sidecar.events import TopicInvalidEvent
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.envelope import FLAG_SEALED, parse_envelope, seal
 from kukuri_sidecar.wire.gossip_messages import Gossip, Join, encode
@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import HistoryRequest, encode_history, position_at, position_of
 from kukuri_sidecar.wire.private_topic import TopicKeys
 from kukuri_sidecar.wire.topic_tags import LISTED_TOPICS, PADDED_TO, TAGS_STREAM, encode_tags, lists
-from sim.keepers import DAY, simulated_village
+from sim.keepers import simulated_village
 from sim.nodes import until
 from sim.quic_net import SimConnection
 
@@ -48,7 +48,7 @@ def wire(monkeypatch):
 
 async def enter(member, keys, *others, topic_id=ID):
     hints = tuple(other.hint for other in others)
-    await member.history.join(JoinRequest(topic_id, None, hints, Mode.SIGNED, None, keys=keys), DAY)
+    await member.topics.join(JoinRequest(topic_id, None, hints, Mode.SIGNED, None, keys=keys, history={}))
 
 
 def neighbours(member):
@@ -181,10 +181,10 @@ async def test_a_keeper_plants_nothing(village, number, way):
 
 async def test_a_members_unreadable_message_holds_up_nothing_and_bans_nobody(village):
     a, b = await pair(village)
-    a.topics.find(ID).keys = broken = TopicKeys(KEYS.secret)
+    a.topics.find(ID).access._keys = broken = TopicKeys(KEYS.secret)
     broken._read = bytes(32)
     a.publish(b"unreadable", topic_id=ID)
-    a.topics.find(ID).keys = KEYS
+    a.topics.find(ID).access._keys = KEYS
     a.publish(b"next", topic_id=ID)
     await until(lambda: b.received == [SAID, b"next"], 1)
     late = await village.member()
@@ -198,7 +198,7 @@ async def test_a_member_that_leaves_and_comes_back_on_the_same_connection_is_let
     members = a, b = await pair(village)
     await b.peers.connect(a.hint, 1)
     connection = a.peers.connection(b.id)
-    await members[who].history.leave(ID, forget=True)
+    await members[who].topics.leave(ID, forget=True)
     await anyio.sleep(1)
     await enter(members[who], KEYS)
     await until(lambda: neighbours(a) and neighbours(b), 1)

@@ -107,7 +107,7 @@ async def queue(timer_queue: TimerQueue, told: Told) -> Queue:
 
 @pytest.fixture
 async def receipts(timer_queue: TimerQueue, told: Told) -> Receipts:
-    return Receipts(timer_queue, told.emit, Clocks(), PlainNeighbors())
+    return Receipts(timer_queue, told.emit, Clocks(), PlainNeighbors(), lambda _: ())
 
 
 def message(number: int, ttl_s: float = 30.0) -> QueuedMessage:
@@ -344,7 +344,9 @@ async def test_a_neighbour_whose_clock_rejects_a_message_does_not_confirm_it(
     timer_queue: TimerQueue, told: Told, ages_ms: list[int | None], state: str, acked_by: int
 ) -> None:
     clocks = Clocks({name(number): age_ms for number, age_ms in enumerate(ages_ms)})
-    receipt = Receipts(timer_queue, told.emit, clocks, PlainNeighbors()).open(TOPIC, name(1), signed_ms=0)
+    receipt = Receipts(timer_queue, told.emit, clocks, PlainNeighbors(), lambda _: ()).open(
+        TOPIC, name(1), signed_ms=0
+    )
     for step in (receipt.note_sent, receipt.note_ack):
         for peer in clocks:
             step(peer)

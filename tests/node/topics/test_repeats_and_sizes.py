@@ -9,7 +9,7 @@ import pytest
 from kukuri_sidecar.errors import DuplicateMessage
 from kukuri_sidecar.events import NeighborDownEvent, TopicPublishedEvent
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.gossip.events import Received
 from kukuri_sidecar.wire.gossip_messages import Gossip, Prune
 from kukuri_sidecar.wire.hashes import message_id

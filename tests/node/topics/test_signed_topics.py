@@ -18,7 +18,7 @@ from kukuri_sidecar.events import (
 )
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.delivery.repair import HOLD_S
 from kukuri_sidecar.proto.delivery.state import TICK_S
 from kukuri_sidecar.proto.delivery.topic import BURST_S
@@ -500,14 +500,14 @@ async def test_what_waited_goes_before_what_is_published_afterwards(
         a.publish(b"%d" % number, queue=True)
 
     is_up = anyio.Event()
-    emit = a.topics._emit
+    emit = a.context.emit
 
     def watch(event: Event) -> None:
         emit(event)
         if isinstance(event, NeighborUpEvent):
             is_up.set()
 
-    monkeypatch.setattr(a.topics, "_emit", watch)
+    monkeypatch.setattr(a.context, "emit", watch)
     await b.join(a.hint, mode=SIGNED)
     await is_up.wait()
     a.publish(b"3")

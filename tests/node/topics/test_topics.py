@@ -18,7 +18,7 @@ from kukuri_sidecar.node.service import NetworkChange
 from kukuri_sidecar.node.states import PeerState, TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.gossip_messages import ALPN, Gossip, GossipMessage, encode
 from kukuri_sidecar.wire.hashes import message_id

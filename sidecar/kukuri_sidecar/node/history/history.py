@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
 import anyio
 from anyio.abc import TaskStatus
 
-from kukuri_sidecar.errors import DecodeError, ModeMismatch, UnknownTopic
+from kukuri_sidecar.common_types import NeighborDownReason
+from kukuri_sidecar.errors import DecodeError, ModeMismatch
 from kukuri_sidecar.node.history.inbox import HistoryInbox
 from kukuri_sidecar.node.history.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
-from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.remembered import RememberedTopic
-from kukuri_sidecar.node.topics.topics import Joined, JoinRequest, Topics
+from kukuri_sidecar.node.topics.settings import TopicSettings
+from kukuri_sidecar.node.topics.streams import Told
+from kukuri_sidecar.node.topics.topic import Part, Topic
+from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.history.limits import MAX_BYTES, MAX_MESSAGES, MAX_TOMBSTONES, HistoryLimits
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.capabilities import Capability
@@ -47,14 +50,12 @@ class History(Service, StreamHandler):
         peers: PeerPool,
         topics: Topics,
         profile: Profile | None,
-        remembered: Sequence[RememberedTopic],
     ) -> None:
         self.sender = HistorySender(context, peers)
         self._context = context
         self._topics = topics
         self._peers = peers
         self._profile = profile
-        self._remembered = remembered
         self._open: dict[TopicId, TopicHistory] = {}
         self._savers: dict[TopicId, Saver] = {}
         self._inherited: dict[TopicId, Archive] = {}
@@ -66,7 +67,7 @@ class History(Service, StreamHandler):
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
         peers.links.serve(HISTORY_STREAM, self)
         peers.on_sidecar.connect(self._restart)
-        topics.swarm.on_hello.connect(self._hello)
+        topics.parts.append(partial(HistoryPart, service=self))
 
     @property
     def warnings(self) -> list[str]:
@@ -78,11 +79,7 @@ class History(Service, StreamHandler):
         self._inherited = {topic_id: one.archive for topic_id, one in predecessor._open.items()}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Load each topic's stored messages from disk, then keep saving changes until cancelled."""
-        for topic in self._remembered:
-            if topic.history and topic.mode is Mode.SIGNED:
-                is_private = bool(topic.private)
-                self._attach(topic.id, is_private, *await self._load(topic.id, is_private, topic.history))
+        """Keep saving changes until cancelled."""
         task_status.started()
         while True:
             await self._has_changed.wait()
@@ -96,59 +93,32 @@ class History(Service, StreamHandler):
         if self._savers:
             await self._save(is_last=True)
 
-    async def join(self, request: JoinRequest, limits: HistoryLimits | None) -> Joined:
-        """Join a topic. If ``limits`` is given, also store the topic's messages within these limits.
-
-        Raises ModeMismatch if the topic stores messages but its mode is not ``signed``.
-        """
-        topic_id = request.topic_id
-        if limits or topic_id in self._open:
-            self._require_signed(request)
-        if limits is None:
-            return await self._topics.join(request)
+    async def load(self, topic: Topic, limits: HistoryLimits) -> tuple[Archive, Saver | None, bool]:
+        """Return the topic's archive, its saver, and whether a save is due."""
         async with self._lock:
-            if history := self._open.get(topic_id):
-                joined = await self._topics.join(request)
-                if limits != history.limits:
-                    history.archive.limits = limits
-                    history.trim()
-                    self._topics.record_with(topic_id, history)
-                return joined
-            is_private = bool(request.keys or self._topics.keys_of(topic_id))
-            loaded = await self._load(topic_id, is_private, limits)
-            # Check again: during the load, another request may have joined the topic in a different mode.
-            self._require_signed(request)
-            if self._topics.keys_of(topic_id) and not is_private:
-                raise ModeMismatch("the topic has become private meanwhile: join it again")
-            joined = await self._topics.join(request)
-            self._attach(topic_id, is_private, *loaded)
-            return joined
+            return await anyio.to_thread.run_sync(
+                self._read, topic.topic_id, topic.keys is not None, limits, anyio.current_time()
+            )
 
-    async def leave(self, topic_id: TopicId, *, forget: bool) -> TopicState:
-        """Leave a topic. With ``forget``, also delete its stored messages, which may raise StorageError."""
-        is_signed = self._topics.mode_of(topic_id) is Mode.SIGNED
-        name = _file_name(topic_id, bool(self._topics.keys_of(topic_id)))
-        state = await self._topics.leave(topic_id, forget=forget)
-        if not forget:
-            return state
-        if history := self._open.pop(topic_id, None):
+    async def erase(self, topic: Topic) -> None:
+        """Delete a topic's stored messages. Raises StorageError."""
+        if history := self._open.pop(topic.topic_id, None):
             history.close()
-            self._savers.pop(topic_id, None)
+            self._savers.pop(topic.topic_id, None)
         # Delete the file even if history is off now, because an earlier run may have created it.
-        if self._profile and is_signed:
+        if self._profile and topic.settings.mode is Mode.SIGNED:
+            name = _file_name(topic.topic_id, topic.keys is not None)
             async with self._lock:
                 self._profile.report(name, None)
                 # The wildcard also matches SQLite's journal, the spare file and any backups.
                 await anyio.to_thread.run_sync(self._profile.remove, f"{name}*")
-        return state
 
     def archive(self, topic_id: TopicId) -> Archive:
         """Return the messages of a joined or paused topic. Raises UnknownTopic or ModeMismatch."""
         if history := self._open.get(topic_id):
             history.trim()
             return history.archive
-        if self._topics.mode_of(topic_id) is None:
-            raise UnknownTopic("this topic is not joined")
+        self._topics.require(topic_id)
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
 
     def max_frame_bytes(self, header: TopicId) -> int:
@@ -160,18 +130,10 @@ class History(Service, StreamHandler):
         for body in bodies if self._open else ():
             self._inbox.add(link.peer, body)
 
-    def linked(self, link: Link) -> None:
-        """Begin anew with a neighbour that has reconnected."""
-        self._restart(link.peer)
-
     def _restart(self, peer: EndpointId) -> None:
         for topic_id, history in self._open.items():
             if self._topics.knows(topic_id, peer):
                 history.neighbor_up(peer)
-
-    def _hello(self, peer: EndpointId, topic_id: TopicId, capabilities: Capability) -> None:
-        if Capability.HISTORY in capabilities and (history := self._open.get(topic_id)):
-            history.receive(peer, None)
 
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
         """Decode a history frame and pass it to its topic. Penalize the peer for an invalid frame."""
@@ -204,17 +166,6 @@ class History(Service, StreamHandler):
             for topic_id, one in self._open.items()
         ]
 
-    def _require_signed(self, request: JoinRequest) -> None:
-        mode = request.mode or self._topics.mode_of(request.topic_id) or self._context.config.gossip.mode
-        if mode != Mode.SIGNED:
-            raise ModeMismatch(f"history needs mode signed, not {mode}: join the topic with that mode")
-
-    async def _load(
-        self, topic_id: TopicId, is_private: bool, limits: HistoryLimits
-    ) -> tuple[Archive, Saver | None, bool]:
-        """Return the topic's archive, its saver, and whether a save is due."""
-        return await anyio.to_thread.run_sync(self._read, topic_id, is_private, limits, anyio.current_time())
-
     def _read(
         self, topic_id: TopicId, is_private: bool, limits: HistoryLimits, now: float
     ) -> tuple[Archive, Saver | None, bool]:
@@ -233,21 +184,12 @@ class History(Service, StreamHandler):
             is_due = True
         return archive, saver, is_due
 
-    def _attach(
-        self, topic_id: TopicId, is_private: bool, archive: Archive, saver: Saver | None, is_due: bool
-    ) -> None:
+    def attach(self, topic: Topic, archive: Archive, saver: Saver | None, is_due: bool) -> TopicHistory:
+        """Start keeping what ``load`` has returned."""
         from kukuri_sidecar.node.history.topic_history import TopicHistory
 
-        history = TopicHistory(
-            self._context,
-            self._topics,
-            self.sender,
-            topic_id,
-            archive,
-            self._changed,
-            self._peers.hellos.ahead_s,
-            is_private=is_private,
-        )
+        topic_id = topic.topic_id
+        history = TopicHistory(topic, self.sender, archive, self._changed, self._peers.hellos.ahead_s)
         self._open[topic_id] = history
         if saver:
             self._savers[topic_id] = saver
@@ -255,7 +197,7 @@ class History(Service, StreamHandler):
                 history.wait_for_file()
         if is_due:
             self._changed(topic_id, is_urgent=True)
-        self._topics.record_with(topic_id, history)
+        return history
 
     def _changed(self, topic_id: TopicId, is_urgent: bool) -> None:
         if self._profile and topic_id not in self._unsaved:
@@ -278,6 +220,61 @@ class History(Service, StreamHandler):
                         self._open[topic_id].file_was_read()
             due_at = min(self._retry_at.values(), default=inf)
             self._context.timer_queue.set("save history", due_at, lambda _: self._has_changed.set())
+
+
+class HistoryPart(Part):
+    """Passes a topic's events to its history, once it has one."""
+
+    def __init__(self, topic: Topic, service: History) -> None:
+        super().__init__(topic)
+        self._service = service
+        self._loaded: tuple[Archive, Saver | None, bool] | None = None
+        self._history: TopicHistory | None = None
+
+    async def load(self, settings: TopicSettings) -> None:
+        """Read the topic's file."""
+        if settings.history and self._history is None:
+            self._loaded = await self._service.load(self.topic, settings.history)
+
+    def apply(self, before: TopicSettings | None) -> None:
+        """Start the history or change its limits, and tell the neighbours."""
+        if self._loaded:
+            self.topic.recorder = self._history = self._service.attach(self.topic, *self._loaded)
+            self._loaded = None
+        history, limits = self._history, self.topic.settings.history
+        if history and limits and not (before and before.history == limits):
+            history.archive.limits = limits
+            history.trim()
+            for peer in self.topic.join.neighbors:
+                history.neighbor_up(peer)
+
+    def close(self) -> None:
+        """End the exchanges. The history of a paused topic stays readable."""
+        for peer in self.topic.join.neighbors:
+            self.neighbor_down(peer, "left")
+
+    async def erase(self) -> None:
+        """Delete the history."""
+        await self._service.erase(self.topic)
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Start the exchange with a neighbour."""
+        if self._history:
+            self._history.neighbor_up(peer)
+
+    def reconnected(self, peer: EndpointId) -> None:
+        """Start the exchange again."""
+        self.neighbor_up(peer)
+
+    def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
+        """End the exchange with a neighbour."""
+        if self._history:
+            self._history.neighbor_down(peer)
+
+    def told(self, peer: EndpointId, message: Told) -> None:
+        """Take a neighbour's offer."""
+        if self._history and isinstance(message, Capability) and Capability.HISTORY in message:
+            self._history.receive(peer, None)
 
 
 def _file_name(topic_id: TopicId, is_private: bool) -> str:

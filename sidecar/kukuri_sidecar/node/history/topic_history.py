@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator, Sequence
 import anyio
 
 from kukuri_sidecar.node.history.stream import HistorySender
-from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
-from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.exchange import HistoryExchange
 from kukuri_sidecar.proto.history.limits import HistoryLimits
@@ -34,24 +34,20 @@ class TopicHistory:
 
     def __init__(
         self,
-        context: NodeContext,
-        topics: Topics,
+        topic: Topic,
         sender: HistorySender,
-        topic_id: TopicId,
         archive: Archive,
         changed: Callable[[TopicId, bool], None],
         ahead_s: Callable[[], Sequence[float]],
-        *,
-        is_private: bool,
     ) -> None:
-        self.is_private = is_private
+        self.is_private = topic.keys is not None
         self.archive = archive
-        self._context = context
-        self._topics = topics
+        self._context = topic.context
+        self._topic = topic
         self._sender = sender
-        self._topic_id = topic_id
+        self._topic_id = topic.topic_id
         self._changed = changed
-        self._exchange = HistoryExchange(topic_id, archive, context.rng, is_private=is_private)
+        self._exchange = HistoryExchange(topic.access, archive, topic.context.rng)
         self._ahead_s = ahead_s
         self._expire_at = anyio.current_time() + EXPIRY_S
         self._sent_at = anyio.current_time()
@@ -132,7 +128,7 @@ class TopicHistory:
         ``message`` is None if the neighbour only announces that it stores past messages. Raises DecodeError
         if the response is invalid.
         """
-        if not self._topics.knows(self._topic_id, peer):
+        if peer not in self._topic.join.neighbors:
             return
         now = anyio.current_time()
         self._wake()
@@ -143,11 +139,11 @@ class TopicHistory:
         else:
             for envelope, content in self._exchange.on_page(peer, message, now, self._context.wall_ms()):
                 self._changed(self._topic_id, False)
-                self._topics.deliver_late(self._topic_id, peer, envelope, content)
+                self._topic.part(Delivery).deliver_late(peer, envelope, content)
 
     @property
     def _largest_bytes(self) -> int:
-        topic_limit = self._topics.max_message_bytes(self._topic_id) or 0
+        topic_limit = self._topic.settings.max_message_bytes
         return min(topic_limit, MAX_KEPT_ENVELOPE_BYTES, self.limits.max_bytes)
 
     def _wake(self) -> None:

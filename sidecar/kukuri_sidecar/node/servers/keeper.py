@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import msgspec
+from msgspec.structs import asdict, replace
 
 from kukuri_sidecar.errors import DecodeError, InvalidConfig, SidecarError
 from kukuri_sidecar.node.config.fields import Config
@@ -13,7 +14,7 @@ from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import Invitation, decode_invitation
 from kukuri_sidecar.node.topics.inviting import accept
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.hashes import derive_topic_id
 from kukuri_sidecar.wire.ids import TopicId
@@ -36,14 +37,14 @@ def invited(label: str, pasted: str) -> KeptTopic:
     """Return the topic of an invitation. Raises InvalidConfig unless it is one for a keeper."""
     try:
         invitation = decode_invitation(pasted)
-        request, _ = accept(invitation, Config())
+        settings = accept(invitation, Config()).invited
     except DecodeError as exc:
         raise InvalidConfig(f"{label}: {exc.reason}") from None
     if invitation.access == "private":
         raise InvalidConfig(f"{label}: {MEMBERS_INVITATION}")
-    if request.mode is not Mode.SIGNED:
+    if settings and settings.mode is not Mode.SIGNED:
         raise InvalidConfig(
-            f"{label}: a topic in mode {request.mode} cannot have history; its members must use mode signed"
+            f"{label}: a topic in mode {settings.mode} cannot have history; its members must use mode signed"
         )
     return KeptTopic(label, invitation)
 
@@ -62,7 +63,7 @@ def overridden(limits: HistoryLimits, overrides: Mapping[str, int]) -> HistoryLi
     """Return ``limits`` with some fields replaced. Raises InvalidConfig, which names the option."""
     for field, value in overrides.items():
         try:
-            limits = msgspec.convert(msgspec.structs.asdict(limits) | {field: value}, HistoryLimits)
+            limits = msgspec.convert(asdict(limits) | {field: value}, HistoryLimits)
         except msgspec.ValidationError as exc:
             expected = str(exc).partition(" - at ")[0].replace("Expected `int`", "expected a number")
             raise InvalidConfig(f"--{field.replace('_', '-')}: {expected}") from None
@@ -81,11 +82,10 @@ async def keep(
     joined: dict[TopicId, None] = {}
     for topic in topics:
         source = topic.source
-        request, limits = (
-            accept(source, node.context.config) if isinstance(source, Invitation) else (source, None)
-        )
+        request = accept(source, node.context.config) if isinstance(source, Invitation) else source
+        limits = overridden((request.invited and request.invited.history) or defaults, overrides)
         try:
-            await node.history.join(request, overridden(limits or defaults, overrides))
+            await node.topics.join(replace(request, history=asdict(limits)))
         except SidecarError as exc:
             raise InvalidConfig(f"{topic.label}: {exc.message}") from None
         joined[request.topic_id] = None

@@ -1,12 +1,11 @@
 """Gossip topics: joining, publishing, and delivery.
 
-The main modules are:
-
-- ``topics.py`` joins and leaves topics.
-- ``join.py`` schedules join attempts until a topic has a neighbour.
+- ``settings.py`` holds a topic's settings, and the rules by which a join changes them.
+- ``topic.py`` owns everything about one topic, most of it in a list of parts. ``topics.py`` is the registry.
+- The parts here: ``joining.py`` finds neighbours, ``delivery.py`` passes received messages to the
+  application, ``presence.py`` lists the members, and ``outbox.py`` holds what waits to be sent.
 - ``publisher.py`` sends the application's messages, and ``receipts.py`` reports their fate.
-- ``deliveries.py`` passes received messages to the application; ``proto.delivery`` orders and repairs them.
-- ``swarm.py`` drives the gossip state machine.
+- ``swarm.py`` drives the gossip state machine, and ``streams.py`` carries the frames of all parts.
 - ``gate.py`` keeps outsiders from a private topic, and ``inviting.py`` makes and reads invitations.
 - ``common_topics.py`` finds the topics that we share with a connected peer.
 - ``link_watch.py`` reconnects to neighbours that have stopped sending.

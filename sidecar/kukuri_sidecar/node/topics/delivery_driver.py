@@ -11,10 +11,10 @@ from msgspec import Struct
 from kukuri_sidecar.events import TopicGapEvent, TopicInvalidEvent, TopicMessageEvent, TopicRestoredEvent
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.receipts import PeerClocks
+from kukuri_sidecar.node.topics.receipts import PeerClocks, Receipts
 from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.node.topics.swarm import Swarm
-from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
+from kukuri_sidecar.node.topics.topic import Topic, TopicTotals
 from kukuri_sidecar.node.topics.verdicts import RecentVerdicts
 from kukuri_sidecar.proto.delivery.log import Log, Logged, Session
 from kukuri_sidecar.proto.delivery.state import TopicState
@@ -40,23 +40,35 @@ class Surroundings(Struct):
     counters: TopicTotals
     log: Log
     verdicts: RecentVerdicts
+    receipts: Receipts
     has_room: Callable[[str], bool] = lambda _topic_id: True
+    sweep_at: float = inf
+
+    def book_sweep(self) -> None:
+        """Set the timer that drops old messages from the log."""
+        self.sweep_at = self.log.due
+        self.context.timer_queue.set("sweep log", self.sweep_at, self._sweep)
+
+    def _sweep(self, now: float) -> None:
+        self.log.on_deadline(now)
+        self.book_sweep()
 
 
 class DeliveryDriver:
     """The ``Driver`` of one topic. Call ``arm`` after each call into ``core``."""
 
-    def __init__(self, topic: JoinedTopic, around: Surroundings) -> None:
+    def __init__(self, topic: Topic, around: Surroundings) -> None:
         context = around.context
         self.topic = topic
         self.wall_ms = context.wall_ms
-        self.speaks = around.swarm.speaks
-        self.may_answer = around.swarm.may_answer
+        self.speaks = around.swarm.streams.speaks
+        self.may_answer = around.swarm.streams.may_answer
         self._around = around
         self._topic_hex = topic.topic_id.hex()
         self._armed = inf
         self._sought_at = -inf
-        is_ordered = topic.mode is Mode.SIGNED
+        self._has_reported_size = False
+        is_ordered = topic.settings.mode is Mode.SIGNED
         self.core = TopicDelivery(
             TopicState(
                 topic.topic_id,
@@ -65,13 +77,15 @@ class DeliveryDriver:
                 around.log,
                 self,
                 is_ordered,
-                topic.max_message_bytes,
-                is_private=topic.keys is not None,
+                topic.settings.max_message_bytes,
+                topic.access,
             )
         )
 
     def arm(self, now: float) -> None:
-        """Set the core's timer."""
+        """Set the timers of the core and the log."""
+        if self._around.log.due < self._around.sweep_at:
+            self._around.book_sweep()
         if (deadline := self.core.deadline(now)) < self._armed:
             self._armed = deadline
             self._around.context.timer_queue.set(self, deadline, self._on_deadline)
@@ -97,7 +111,7 @@ class DeliveryDriver:
 
     def send(self, peer: EndpointId, message: DeliveryMessage) -> None:
         """Send a message to a connected peer."""
-        self._around.swarm.tell(peer, self.topic.topic_id, message)
+        self._around.swarm.streams.tell(peer, self.topic.topic_id, message)
 
     def seek(self, author: EndpointId) -> None:
         """Ask an author to become our neighbour."""
@@ -172,9 +186,8 @@ class DeliveryDriver:
 
     def _open(self, envelope: Envelope) -> bytes | None:
         """Return a message's plaintext, or None if we cannot read it."""
-        keys = self.topic.keys
-        payload = keys.open(envelope) if keys else envelope.payload
-        if payload is None and keys and not keys.is_keeper:
+        payload = self.topic.access.open(envelope)
+        if payload is None and self.topic.access.name != "keeper":
             self.reject(envelope.author, Flaw.MALFORMED)
         return payload
 
@@ -189,10 +202,10 @@ class DeliveryDriver:
         """Count an invalid message, and report some of them. ``size`` is given for one that is too large."""
         topic = self.topic
         topic.invalid += 1
-        is_first = topic.invalid == 1 if size is None else not topic.has_reported_size
+        is_first = topic.invalid == 1 if size is None else not self._has_reported_size
         if is_first or topic.invalid % INVALID_EVENT_EVERY == 0:
-            topic.has_reported_size |= size is not None
-            limit = None if size is None else topic.max_message_bytes
+            self._has_reported_size |= size is not None
+            limit = None if size is None else topic.settings.max_message_bytes
             self._around.context.emit(
                 TopicInvalidEvent(self._topic_hex, topic.invalid, str(flaw), sender.hex(), size, limit)
             )

@@ -6,10 +6,10 @@ from enum import IntEnum, StrEnum
 
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, FLAG_LOGGED, FLAG_SEALED, OVERHEAD_BYTES, seal
+from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, FLAG_LOGGED, OVERHEAD_BYTES
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.private_topic import NONCE_BYTES, TopicKeys
 
 
 class Mode(StrEnum):
@@ -40,24 +40,15 @@ class Envelopes:
         self._session = rng.getrandbits(32)
         self._next_seq: dict[tuple[TopicId, Series], int] = {}
 
-    def seal(
-        self,
-        topic_id: TopicId,
-        payload: bytes,
-        series: Series = Series.KEPT,
-        *,
-        is_logged: bool = False,
-        keys: TopicKeys | None = None,
-    ) -> bytes:
+    def seal(self, access: TopicAccess, payload: bytes, series: Series, *, is_logged: bool) -> bytes:
         """Wrap ``payload`` in a signed envelope that carries the next number of its series in the topic."""
-        seq = self._next_seq.get((topic_id, series), 1)
-        self._next_seq[topic_id, series] = seq + 1
+        seq = self._next_seq.get((access.topic_id, series), 1)
+        self._next_seq[access.topic_id, series] = seq + 1
         flags = FLAG_LOGGED * is_logged | FLAG_LIVE_ONLY * (series is Series.LIVE_ONLY)
-        if keys:
-            nonce = self._rng.getrandbits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
-            payload, flags = keys.seal(self._secret.endpoint_id, payload, nonce), flags | FLAG_SEALED
         session, ts_ms = self._session ^ series, self._wall_ms()
-        return seal(self._secret, topic_id, payload, ts_ms=ts_ms, session=session, seq=seq, flags=flags)
+        return access.seal(
+            self._secret, payload, self._rng.getrandbits, ts_ms=ts_ms, session=session, seq=seq, flags=flags
+        )
 
 
 def overhead_bytes(mode: Mode) -> int:

@@ -10,7 +10,7 @@ from kukuri_sidecar.common_types import Access
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topic import JoinedTopic
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
@@ -38,9 +38,8 @@ class TopicStatus(Struct, frozen=True):
 
 
 def describe(
-    topic: JoinedTopic,
+    topic: Topic,
     *,
-    is_paused: bool,
     paths: set[str],
     bootstrap: Iterable[EndpointId],
     connected: Container[EndpointId],
@@ -52,17 +51,17 @@ def describe(
     ``paths`` says how we reach the topic's neighbours, for example directly or by relay. ``bootstrap`` lists
     the bootstrap peers that the application supplied.
     """
-    supervisor = topic.join
+    supervisor, settings, is_paused = topic.join, topic.settings, not topic.is_open
     return TopicStatus(
         topic_id=topic.topic_id,
-        name=topic.name,
+        name=settings.name,
         state=TopicState.PAUSED if is_paused else supervisor.state,
-        mode=topic.mode,
+        mode=settings.mode,
         path="mixed" if len(paths) > 1 else next(iter(paths), None),
         neighbors=tuple(supervisor.neighbors),
         known_peers=len(supervisor.candidates),
         missing_bootstrap=tuple(peer for peer in bootstrap if peer not in connected),
-        remember=topic.remember,
+        remember=settings.remember,
         max_payload_bytes=topic.max_payload_bytes,
         join_attempts=supervisor.attempts,
         next_attempt_at_ms=None if is_paused else instants.date_ms(supervisor.next_attempt, now),
@@ -71,5 +70,5 @@ def describe(
         messages_out=topic.messages_out,
         invalid=topic.invalid,
         last_error=topic.last_error,
-        access=topic.access,
+        access=settings.access,
     )

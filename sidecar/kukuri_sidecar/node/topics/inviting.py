@@ -10,8 +10,8 @@ from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import MEMBERS, Invitation, encode_invitation, member_of
-from kukuri_sidecar.node.topics.topic import JoinedTopic
-from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
@@ -20,9 +20,14 @@ from kukuri_sidecar.wire.ticket import encode_ticket
 ADDRESSES_PER_MEMBER = 2
 
 
-def invite(topic: JoinedTopic, own_ticket: str, book: AddressBook, *, for_keeper: bool) -> str:
+def invite(topic: Topic, own_ticket: str, book: AddressBook, *, for_keeper: bool) -> str:
     """Return an invitation. Raises ModeMismatch if a keeper is to invite a member."""
-    keys, limits = topic.keys, topic.recorder.limits if topic.recorder else None
+    settings, keys, limits, plan = (
+        topic.settings,
+        topic.keys,
+        topic.settings.history,
+        topic.settings.rendezvous,
+    )
     if keys and keys.is_keeper and not for_keeper:
         raise ModeMismatch("a keeper has no key to pass on: it can invite only another keeper")
     # Peers that the host named come first, because a keeper among them is the most likely to be there.
@@ -37,14 +42,14 @@ def invite(topic: JoinedTopic, own_ticket: str, book: AddressBook, *, for_keeper
             else keys.keeper_secret
             if for_keeper
             else keys.secret,
-            name=None if keys and for_keeper else topic.name,
-            mode=topic.mode,
-            max_message_bytes=topic.max_message_bytes,
+            name=None if keys and for_keeper else settings.name,
+            mode=settings.mode,
+            max_message_bytes=settings.max_message_bytes,
             history=(limits.hours, limits.max_messages, limits.max_bytes) if limits else None,
-            allow_unsigned=topic.allow_unsigned,
-            author_per_s=topic.author_per_s or 0,
-            schemes=list(topic.plan.schemes) if topic.plan else None,
-            rendezvous_secret=topic.plan.secret if topic.plan else None,
+            allow_unsigned=settings.allow_unsigned,
+            author_per_s=settings.author_per_s,
+            schemes=list(plan.schemes) if plan else None,
+            rendezvous_secret=plan.secret if plan else None,
             members=[
                 member_of(own_ticket),
                 *(member_of(_ticket(one, book)) for one in others[: MEMBERS - 1]),
@@ -53,7 +58,7 @@ def invite(topic: JoinedTopic, own_ticket: str, book: AddressBook, *, for_keeper
     )
 
 
-def accept(invitation: Invitation, config: Config) -> tuple[JoinRequest, HistoryLimits | None]:
+def accept(invitation: Invitation, config: Config) -> JoinRequest:
     """Return how to join the topic. Raises DecodeError if the settings do not fit together."""
     keys, limits, plan = invitation.keys, None, None
     if invitation.history:
@@ -67,18 +72,20 @@ def accept(invitation: Invitation, config: Config) -> tuple[JoinRequest, History
         plan = Plan(
             tuple(invitation.schemes if config.rendezvous.schemes else ()), invitation.rendezvous_secret
         )
-    request = JoinRequest(
+    settings = TopicSettings(
         topic_id=invitation.topic_id,
         name=invitation.true_name,
-        bootstrap=invitation.hints,
         mode=Mode.SIGNED if keys else invitation.mode,
         max_message_bytes=invitation.max_message_bytes,
         rendezvous=plan,
         allow_unsigned=invitation.allow_unsigned,
         author_per_s=invitation.author_per_s,
         keys=keys,
+        history=limits,
     )
-    return request, limits
+    return JoinRequest(
+        settings.topic_id, settings.name, invitation.hints, None, None, keys=keys, invited=settings
+    )
 
 
 def _ticket(peer: EndpointId, book: AddressBook) -> str:

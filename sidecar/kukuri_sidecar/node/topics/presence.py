@@ -1,4 +1,4 @@
-"""Connects each signed topic's ``Roll`` to neighbours, timers and the application."""
+"""The part of a signed topic that connects its ``Roll`` to neighbours, timers and the application."""
 
 from __future__ import annotations
 
@@ -8,115 +8,112 @@ from typing import Any, Literal
 
 import anyio
 import msgspec
-from msgspec import Struct, field
 
+from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.events import TopicMemberEvent
-from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.service import Fill
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.swarm import Swarm
-from kukuri_sidecar.node.topics.topic import JoinedTopic
+from kukuri_sidecar.node.topics.settings import TopicSettings
+from kukuri_sidecar.node.topics.streams import Told, TopicStreams
+from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.proto.presence import MAX_MEMBERS, Change, Roll
 from kukuri_sidecar.wire.delivery import Present
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId
 
 State = dict[str, Any]  # any JSON object
 
 
-class _Entry(Struct):
-    topic: JoinedTopic
-    roll: Roll
-    shown: dict[EndpointId, State] = field(default_factory=dict)  # the members as the application knows them
+class Presence(Part):
+    """Passes the members' records on, and shows them to the application if the topic has presence."""
 
+    def __init__(self, topic: Topic, streams: TopicStreams) -> None:
+        super().__init__(topic)
+        self.members: dict[EndpointId, State] = {}  # The others, as the application knows them.
+        self._context = topic.context
+        self._streams = streams
+        self._roll: Roll | None = None
 
-class Presence:
-    """The members of all joined topics. Use it on the event loop only."""
+    @property
+    def is_full(self) -> bool:
+        """Whether further members may have found no room."""
+        return len(self._roll or ()) >= MAX_MEMBERS
 
-    def __init__(self, context: NodeContext, swarm: Swarm) -> None:
-        self._context = context
-        self._swarm = swarm
-        self._entries: dict[TopicId, _Entry] = {}
+    def fill(self) -> Fill:
+        """Return the number of records."""
+        return {"topic_members": (len(self._roll or ()), MAX_MEMBERS)}
 
-    def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the fullest topic, as limit name -> (used, maximum)."""
-        return {
-            "topic_members": (max((len(one.roll) for one in self._entries.values()), default=0), MAX_MEMBERS)
-        }
-
-    def members(self, topic_id: TopicId) -> tuple[dict[EndpointId, State], bool]:
-        """Return the other members of a topic, and whether further ones may have found no room."""
-        entry = self._entries.get(topic_id)
-        return (entry.shown, len(entry.roll) >= MAX_MEMBERS) if entry else ({}, False)
-
-    def open(self, topic: JoinedTopic) -> None:
-        """Start passing a signed topic's records on, and show our state if the topic has one."""
-        if topic.mode is not Mode.SIGNED:
-            return
+    def open(self) -> None:
+        """Start passing a signed topic's records on."""
         context = self._context
-        if topic.topic_id not in self._entries:
-            roll = Roll(topic.topic_id, context.secret, topic.keys, context.rng, context.wall_ms)
-            self._entries[topic.topic_id] = _Entry(topic, roll)
-        if topic.presence is not None:
-            entry = self._entries[topic.topic_id]
-            entry.roll.show(topic.presence, anyio.current_time())
-            self._report(entry, (Change(*member) for member in entry.roll.members().items()))
+        if self.topic.settings.mode is Mode.SIGNED:
+            self._roll = Roll(self.topic.access, context.secret, context.rng, context.wall_ms)
 
-    def close(self, topic_id: TopicId) -> None:
-        """Say that we leave. Call it while the topic still has its neighbours."""
-        if entry := self._entries.pop(topic_id, None):
-            self._context.timer_queue.cancel((self, topic_id))
-            self._send(topic_id, entry.roll.leave(anyio.current_time()))
+    def apply(self, before: TopicSettings | None) -> None:
+        """Show our state, if the topic has one."""
+        roll, state = self._roll, self.topic.settings.presence
+        if roll is not None and state is not None:
+            roll.show(state, anyio.current_time())
+            self._report(roll, (Change(*member) for member in roll.members().items()))
 
-    def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Start the exchange with a neighbour, or start it again on a new connection."""
-        if entry := self._entries.get(topic_id):
-            entry.roll.neighbor_up(peer, anyio.current_time())
-            self._report(entry, ())
+    def close(self) -> None:
+        """Say that we leave."""
+        roll, self._roll, self.members = self._roll, None, {}
+        if roll is not None:
+            self._context.timer_queue.cancel(self)
+            self._send(roll.leave(anyio.current_time()))
 
-    def neighbor_down(self, topic_id: TopicId, peer: EndpointId) -> None:
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Start the exchange with a neighbour."""
+        if (roll := self._roll) is not None:
+            roll.neighbor_up(peer, anyio.current_time())
+            self._report(roll, ())
+
+    def reconnected(self, peer: EndpointId) -> None:
+        """Start the exchange again."""
+        self.neighbor_up(peer)
+
+    def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Forget a neighbour."""
-        if entry := self._entries.get(topic_id):
-            entry.roll.neighbor_down(peer)
+        if self._roll is not None:
+            self._roll.neighbor_down(peer)
 
-    def told(self, peer: EndpointId, topic_id: TopicId, message: Present) -> None:
-        """Handle a neighbour's records. Raises DecodeError if one is forged."""
-        if entry := self._entries.get(topic_id):
-            self._report(entry, entry.roll.receive(peer, message, anyio.current_time()))
+    def told(self, peer: EndpointId, message: Told) -> None:
+        """Handle a neighbour's records."""
+        if (roll := self._roll) is not None and isinstance(message, Present):
+            self._report(roll, roll.receive(peer, message, anyio.current_time()))
 
-    def _on_deadline(self, entry: _Entry, now: float) -> None:
-        gone, messages = entry.roll.on_deadline(now)
-        self._send(entry.topic.topic_id, messages)
-        self._report(entry, gone)
+    def _on_deadline(self, roll: Roll, now: float) -> None:
+        gone, messages = roll.on_deadline(now)
+        self._send(messages)
+        self._report(roll, gone)
 
-    def _send(self, topic_id: TopicId, messages: Iterable[tuple[EndpointId, Present]]) -> None:
+    def _send(self, messages: Iterable[tuple[EndpointId, Present]]) -> None:
+        streams = self._streams
         for peer, message in messages:
             # Records are renewed, so a neighbour that does not read can do without these.
-            if not self._swarm.is_released(peer) and self._swarm.may_answer(
-                peer, overtakes=True, is_overdue=True
-            ):
-                self._swarm.tell(peer, topic_id, message)
+            if not streams.is_released(peer) and streams.may_answer(peer, overtakes=True, is_overdue=True):
+                streams.tell(peer, self.topic.topic_id, message)
 
-    def _report(self, entry: _Entry, changes: Iterable[Change]) -> None:
+    def _report(self, roll: Roll, changes: Iterable[Change]) -> None:
         """Emit the changes, and set the roll's timer."""
-        topic = entry.topic
         try:
             for change in changes:
-                if topic.presence is not None:
-                    self._emit(entry, change)
+                if self.topic.settings.presence is not None:
+                    self._emit(change)
         finally:
-            key, deadline = (self, topic.topic_id), entry.roll.deadline()
-            self._context.timer_queue.set(key, deadline, partial(self._on_deadline, entry))
+            self._context.timer_queue.set(self, roll.deadline(), partial(self._on_deadline, roll))
 
-    def _emit(self, entry: _Entry, change: Change) -> None:
-        before = entry.shown.get(change.member)
+    def _emit(self, change: Change) -> None:
+        before = self.members.get(change.member)
         what: Literal["joined", "changed", "left", "timed_out"]
         if change.state is None:
-            state, what = entry.shown.pop(change.member), "timed_out" if change.is_timeout else "left"
+            state, what = self.members.pop(change.member), "timed_out" if change.is_timeout else "left"
         else:
-            state = entry.shown[change.member] = _parsed(change.state)
+            state = self.members[change.member] = _parsed(change.state)
             what = "joined" if before is None else "changed"
             if state == before:
                 return
-        self._context.emit(TopicMemberEvent(entry.topic.topic_id.hex(), change.member.hex(), what, state))
+        self._context.emit(TopicMemberEvent(self.topic.topic_id.hex(), change.member.hex(), what, state))
 
 
 def _parsed(state: bytes) -> State:

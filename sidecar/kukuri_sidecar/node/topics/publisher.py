@@ -13,12 +13,12 @@ from kukuri_sidecar.events import TopicPublishedEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.node.topics.deliveries import Deliveries
+from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Series
 from kukuri_sidecar.node.topics.publish_queue import QueuedMessage
 from kukuri_sidecar.node.topics.receipts import Receipts
 from kukuri_sidecar.node.topics.swarm import Swarm
-from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
@@ -71,16 +71,13 @@ class Publisher:
         self,
         context: NodeContext,
         swarm: Swarm,
-        deliveries: Deliveries,
         receipts: Receipts,
-        counters: TopicTotals,
         instants: Instants,
     ) -> None:
         self._context = context
         self._swarm = swarm
-        self._deliveries = deliveries
+        self._streams = swarm.streams
         self._receipts = receipts
-        self._counters = counters
         self._envelopes = Envelopes(context.secret, context.rng, context.wall_ms)
         self._instants = instants
         self._sent_at = -inf
@@ -93,7 +90,7 @@ class Publisher:
         """Apply a changed publish rate, starting with full token buckets."""
         self._rate, self._queue_rate = _publish_rate(config), _publish_rate(config)
 
-    def publish(self, topic: JoinedTopic, message: Outgoing) -> Published:
+    def publish(self, topic: Topic, message: Outgoing) -> Published:
         """Send or queue a message. ``Topics.publish`` documents the result and the errors."""
         now, payload = anyio.current_time(), message.payload
         check_size(topic, payload)
@@ -107,7 +104,7 @@ class Publisher:
         if message.confirm:
             self._receipts.require_room()
         # Even in an unsigned topic we sign a repeated payload, as its number keeps peers from dropping it.
-        is_signed = topic.mode is Mode.SIGNED or self._is_repeat(
+        is_signed = topic.settings.mode is Mode.SIGNED or self._is_repeat(
             topic, name := message_id(payload), payload, now
         )
         _take(self._rates(topic, is_signed=is_signed) + self._released_rates(topic, is_signed=is_signed), now)
@@ -121,13 +118,16 @@ class Publisher:
         self._broadcast(topic, name, content, envelope, message.series, now)
         return Published(name, "accepted", takers)
 
-    def send_queue(self, topic: JoinedTopic, now: float) -> float:
+    def send_queue(self, topic: Topic, now: float) -> float:
         """Send what was queued while the topic had no neighbour; return when the rest can follow, or 0."""
         wait_s = 0.0
         for _ in range(MAX_SENT_AT_ONCE):
             if not topic.join.neighbors:
                 return 0.0
-            rates = [self._queue_rate, *self._released_rates(topic, is_signed=topic.mode is Mode.SIGNED)]
+            rates = [
+                self._queue_rate,
+                *self._released_rates(topic, is_signed=topic.settings.mode is Mode.SIGNED),
+            ]
             wait_s = max(rate.wait_s(now) for rate in rates) if self._takers(topic, now) else BEHIND_RETRY_S
             if wait_s or not (message := topic.queue.take(now)):
                 break
@@ -140,7 +140,7 @@ class Publisher:
         self.book_queue(topic, now + wait_s)
         return wait_s
 
-    def book_queue(self, topic: JoinedTopic, at: float) -> None:
+    def book_queue(self, topic: Topic, at: float) -> None:
         """Set the timer that sends a topic's queue."""
 
         def send(now: float) -> None:
@@ -148,14 +148,14 @@ class Publisher:
 
         self._context.timer_queue.set(("send queue", topic.topic_id), at, send)
 
-    def _enqueue(self, topic: JoinedTopic, message: Outgoing, now: float) -> Published:
+    def _enqueue(self, topic: Topic, message: Outgoing, now: float) -> Published:
         if not message.queue:
             raise NoNeighbors(
                 "no neighbour in this topic",
                 state=str(topic.join.state),
                 next_attempt_at_ms=self._instants.date_ms(topic.join.next_attempt, now),
             )
-        content, is_signed = message.payload, topic.mode is Mode.SIGNED
+        content, is_signed = message.payload, topic.settings.mode is Mode.SIGNED
         size, recorder = len(content) + topic.overhead_bytes, topic.recorder
         if message.queue_ttl_s is not None or message.series is not Series.KEPT:
             recorder = None
@@ -187,9 +187,9 @@ class Publisher:
             topic.queued_until[name] = max(expires_at, topic.queued_until.get(name, now))
         return Published(name, "queued", 0)
 
-    def _send_queued(self, topic: JoinedTopic, message: QueuedMessage, now: float) -> None:
+    def _send_queued(self, topic: Topic, message: QueuedMessage, now: float) -> None:
         name, content, envelope = message.message_id, message.content, None
-        if topic.mode is Mode.SIGNED:
+        if topic.settings.mode is Mode.SIGNED:
             envelope = parse_envelope(content)
         elif self._swarm.is_duplicate(topic.topic_id, name, now):
             if _duplicate_hint(topic, content):
@@ -206,13 +206,13 @@ class Publisher:
         else:
             self._broadcast(topic, name, content, envelope, message.series, now)
 
-    def _takers(self, topic: JoinedTopic, now: float) -> int:
+    def _takers(self, topic: Topic, now: float) -> int:
         """Return the number of neighbours that can take a message now, or 0 if we must wait for one."""
-        if self._deliveries.is_held_back(topic.topic_id, now):
+        if topic.part(Delivery).driver.core.is_held_back(now):
             return 0
-        return sum(not self._swarm.is_behind(peer) for peer in topic.join.neighbors)
+        return sum(not self._streams.is_behind(peer) for peer in topic.join.neighbors)
 
-    def _is_repeat(self, topic: JoinedTopic, name: MessageId, payload: bytes, now: float) -> bool:
+    def _is_repeat(self, topic: Topic, name: MessageId, payload: bytes, now: float) -> bool:
         """Return whether peers would drop a payload. Raises DuplicateMessage if signing cannot prevent it."""
         is_queued = name in topic.queued_until and now < topic.queued_until[name]
         is_repeat = is_queued or self._swarm.is_duplicate(topic.topic_id, name, now)
@@ -222,20 +222,22 @@ class Publisher:
             )
         return is_repeat
 
-    def _rates(self, topic: JoinedTopic, *, is_signed: bool) -> list[TokenBucket]:
+    def _rates(self, topic: Topic, *, is_signed: bool) -> list[TokenBucket]:
         return [self._rate, topic.own_rate] if is_signed and topic.own_rate else [self._rate]
 
-    def _released_rates(self, topic: JoinedTopic, *, is_signed: bool) -> list[TokenBucket]:
-        is_limited = is_signed and all(map(self._swarm.is_released, topic.join.neighbors))
+    def _released_rates(self, topic: Topic, *, is_signed: bool) -> list[TokenBucket]:
+        is_limited = is_signed and all(map(self._streams.is_released, topic.join.neighbors))
         return [self._released_rate] if is_limited else []
 
-    def _seal(self, topic: JoinedTopic, payload: bytes, series: Series) -> bytes:
-        is_logged = topic.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._swarm.announces
-        return self._envelopes.seal(topic.topic_id, payload, series, is_logged=is_logged, keys=topic.keys)
+    def _seal(self, topic: Topic, payload: bytes, series: Series) -> bytes:
+        is_logged = (
+            topic.settings.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._streams.announces
+        )
+        return self._envelopes.seal(topic.access, payload, series, is_logged=is_logged)
 
     def _broadcast(
         self,
-        topic: JoinedTopic,
+        topic: Topic,
         name: MessageId,
         content: bytes,
         envelope: Envelope | None,
@@ -245,18 +247,18 @@ class Publisher:
         topic.messages_out += 1
         neighbors_only = series is Series.NEIGHBORS
         if envelope:
-            self._deliveries.published(topic.topic_id, envelope, content, now, neighbors_only=neighbors_only)
+            topic.part(Delivery).published(envelope, content, now, neighbors_only=neighbors_only)
             if topic.recorder and series is Series.KEPT:
                 topic.recorder.record(content, envelope)
         broadcast = Broadcast(topic.topic_id, content, name, neighbors_only)
         is_busy, self._sent_at = now < self._sent_at + BATCH_S, now
-        if topic.mode is Mode.SIGNED and is_busy and len(content) <= BATCHED_BYTES:
+        if topic.settings.mode is Mode.SIGNED and is_busy and len(content) <= BATCHED_BYTES:
             self._swarm.handle_by(broadcast, now + BATCH_S)
         else:
             self._swarm.handle(broadcast)
 
 
-def check_size(topic: JoinedTopic, payload: bytes) -> None:
+def check_size(topic: Topic, payload: bytes) -> None:
     """Raise MessageTooLarge unless the payload fits into a message of the topic."""
     limit = topic.max_payload_bytes
     if len(payload) > limit:
@@ -277,12 +279,12 @@ def _rate_limited(cause: str, wait_s: float) -> RateLimited:
     return RateLimited(f"{cause}: retry, or pass if_busy: wait", retry_after_ms=int(wait_s * 1000) + 1)
 
 
-def _duplicate_hint(topic: JoinedTopic, payload: bytes) -> str | None:
+def _duplicate_hint(topic: Topic, payload: bytes) -> str | None:
     """Check whether we can make a duplicate payload unique by wrapping it in a signed envelope.
 
     Return None if we can. If we cannot, return advice to include in the DuplicateMessage error.
     """
-    if topic.mode is not Mode.AUTO:
+    if topic.settings.mode is not Mode.AUTO:
         return "add a counter to the payload, or join in mode signed"
     if len(payload) > topic.max_signed_bytes:
         return f"add a counter to the payload, or keep it within {topic.max_signed_bytes} bytes"

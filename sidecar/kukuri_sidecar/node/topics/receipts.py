@@ -42,13 +42,10 @@ class PeerClocks(Protocol):
 
 
 class Neighbors(Protocol):
-    """The neighbours that we can ask for verdicts."""
+    """The peers that we can ask for verdicts."""
 
     def speaks(self, peer: EndpointId) -> bool:
         """Return whether the peer answers a ``Confirm``."""
-
-    def neighbors(self, topic_id: TopicId) -> Sequence[EndpointId]:
-        """Return a topic's neighbours."""
 
     def tell(self, peer: EndpointId, topic_id: TopicId, message: Confirm) -> None:
         """Send a peer our question."""
@@ -87,9 +84,17 @@ class Receipt(Struct, eq=False):
 class Receipts:
     """Tracks published messages until each has an outcome. A message published twice is reported twice."""
 
-    def __init__(self, timer_queue: TimerQueue, emit: Emit, clocks: PeerClocks, swarm: Neighbors) -> None:
+    def __init__(
+        self,
+        timer_queue: TimerQueue,
+        emit: Emit,
+        clocks: PeerClocks,
+        streams: Neighbors,
+        neighbors: Callable[[TopicId], Sequence[EndpointId]],
+    ) -> None:
         self._clocks = clocks
-        self._swarm = swarm
+        self._streams = streams
+        self._neighbors = neighbors
         self._timer_queue = timer_queue
         self._emit = emit
         self._open: dict[Receipt, None] = {}
@@ -155,7 +160,7 @@ class Receipts:
     def _on_ack(self, receipt: Receipt, peer: EndpointId) -> None:
         if receipt not in self._open:
             return
-        if self._swarm.speaks(peer):
+        if self._streams.speaks(peer):
             self._ask(peer, receipt)
             return
         flaw = None
@@ -174,8 +179,8 @@ class Receipts:
     def _send_questions(self, now: float) -> None:
         questions, self._questions, self._asked_at = self._questions, {}, now
         for (peer, topic_id), ids in questions.items():
-            if peer in self._swarm.neighbors(topic_id):
-                self._swarm.tell(peer, topic_id, Confirm(tuple(ids)))
+            if peer in self._neighbors(topic_id):
+                self._streams.tell(peer, topic_id, Confirm(tuple(ids)))
 
     def _review(self, now: float) -> None:
         speakers: dict[TopicId, list[EndpointId]] = {}
@@ -187,7 +192,7 @@ class Receipts:
                 self._settle(receipt, is_overdue=age_s >= RECEIPT_TIMEOUT_S)
                 continue
             if topic_id not in speakers:
-                speakers[topic_id] = list(filter(self._swarm.speaks, self._swarm.neighbors(topic_id)))
+                speakers[topic_id] = list(filter(self._streams.speaks, self._neighbors(topic_id)))
             for peer in speakers[topic_id]:
                 if peer not in receipt.verdicts:
                     self._ask(peer, receipt)

@@ -7,7 +7,6 @@ from typing import Protocol
 
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.envelope import Envelope
-from kukuri_sidecar.wire.ids import EndpointId
 
 # We do not store messages above this size, because resending them would fill most of a peer's send queue.
 MAX_KEPT_ENVELOPE_BYTES = 256 * 1024
@@ -40,9 +39,3 @@ class Recorder(Protocol):
 
     def announce(self) -> None:
         """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
-
-    def neighbor_up(self, peer: EndpointId) -> None:
-        """Start exchanging history with a new neighbour, or restart after it has reconnected."""
-
-    def neighbor_down(self, peer: EndpointId) -> None:
-        """Stop exchanging history with a peer that is no longer a neighbour."""

@@ -12,6 +12,8 @@ from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.storage.entries import Entries, Entry
 from kukuri_sidecar.node.storage.state_files import HexId
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.settings import TopicSettings
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -70,6 +72,42 @@ class RememberedTopic(Entry, frozen=True):
     author_per_s: Annotated[int, Meta(ge=1, le=100_000)] | msgspec.UnsetType = msgspec.UNSET
     presence: Annotated[str, Meta(max_length=256)] | msgspec.UnsetType = msgspec.UNSET  # our state as JSON
     private: RememberedKey | msgspec.UnsetType = msgspec.UNSET
+
+    @classmethod
+    def of(cls, topic: Topic) -> RememberedTopic:
+        """Convert a topic to the format that is saved to disk."""
+        settings = topic.settings
+        return cls(
+            topic_id=topic.topic_id.hex(),
+            name=settings.name,
+            mode=settings.mode,
+            max_message_bytes=settings.max_message_bytes,
+            members=[member.hex() for member in topic.join.candidates[-MAX_MEMBERS_PER_TOPIC:]],
+            rendezvous=RememberedPlan.of(settings.rendezvous) if settings.rendezvous else None,
+            is_paused=not topic.is_open,
+            history=settings.history or msgspec.UNSET,
+            allow_unsigned=settings.allow_unsigned or msgspec.UNSET,
+            author_per_s=settings.author_per_s or msgspec.UNSET,
+            presence=settings.presence.decode() if settings.presence else msgspec.UNSET,
+            private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
+        )
+
+    def settings(self, *, remember: bool = True) -> TopicSettings:
+        """Return the saved settings, without the features that the saved mode does not allow."""
+        is_signed = self.mode is Mode.SIGNED
+        return TopicSettings(
+            topic_id=self.id,
+            name=self.name,
+            mode=self.mode,
+            max_message_bytes=self.max_message_bytes,
+            keys=self.keys,
+            remember=remember,
+            rendezvous=self.rendezvous.plan if self.rendezvous else None,
+            allow_unsigned=self.allow_unsigned or False,
+            author_per_s=self.author_per_s or 0,
+            history=self.history if self.history and is_signed else None,
+            presence=self.presence.encode() if self.presence and is_signed else None,
+        )
 
     @property
     def keys(self) -> TopicKeys | None:

@@ -8,7 +8,7 @@ from typing import Protocol
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.topics.receipts import Receipt
-from kukuri_sidecar.wire.delivery import DeliveryMessage
+from kukuri_sidecar.node.topics.streams import Told
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
@@ -21,8 +21,8 @@ class SwarmOwner(Protocol):
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Called when the peer stops being our gossip neighbour in the topic."""
 
-    def told(self, peer: EndpointId, topic_id: TopicId, message: DeliveryMessage) -> None:
-        """Handle a sidecar's message about delivery. Raises DecodeError if it holds a forgery."""
+    def told(self, peer: EndpointId, topic_id: TopicId, message: Told) -> None:
+        """Handle a sidecar's frame that is not gossip. Raises DecodeError if it holds a forgery."""
 
     def signed_messages(self) -> int:
         """Return how many valid signed messages we have received so far."""
@@ -35,9 +35,6 @@ class SwarmOwner(Protocol):
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Called when a dial to the peer has failed."""
-
-    def max_message_bytes(self, topic_id: TopicId) -> int | None:
-        """Return the topic's maximum message size, or None if we have not joined the topic."""
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
         """Return the receipts that track acknowledgements of a message that we published."""

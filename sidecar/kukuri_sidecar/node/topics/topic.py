@@ -1,26 +1,31 @@
-"""State of one joined or paused topic: the application's settings, known peers, message counters."""
+"""One joined or paused topic, and the base class of its parts."""
 
 from __future__ import annotations
 
 from collections import deque
-from functools import cached_property
+from collections.abc import Callable, Iterable
+from typing import TypeVar, cast
 
-from msgspec import Struct, field
+from msgspec import Struct
 
-from kukuri_sidecar.common_types import Access
-from kukuri_sidecar.node.rendezvous.search import Plan
-from kukuri_sidecar.node.states import TopicState
+from kukuri_sidecar.common_types import NeighborDownReason
+from kukuri_sidecar.node.service import Fill, NodeContext
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.join import JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import Queue
 from kukuri_sidecar.node.topics.recorder import Recorder
+from kukuri_sidecar.node.topics.settings import TopicSettings
+from kukuri_sidecar.node.topics.streams import Told
 from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.wire.access import access_to
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
-from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
-from kukuri_sidecar.wire.private_topic import SEALED_BYTES, TopicKeys
+from kukuri_sidecar.wire.ids import EndpointId, MessageId
+from kukuri_sidecar.wire.private_topic import TopicKeys
 
 # In base64, a payload of this size leaves 512 bytes of a 1 MiB JSON-RPC frame for the rest of the request.
 MAX_PAYLOAD_BYTES = 786_048
+
+_PartT = TypeVar("_PartT", bound="Part")
 
 
 class TopicTotals(Struct):
@@ -32,67 +37,110 @@ class TopicTotals(Struct):
     last_received_ms: int | None = None  # Unix time at which the last message was received.
 
 
-class JoinedTopic(Struct, dict=True):
-    """A topic's settings, peers and counters. Use it only from the event loop."""
+class Part:
+    """One feature of one topic. Overriding each hook is optional.
 
-    topic_id: TopicId
-    name: str | None
-    mode: Mode
-    max_message_bytes: int
-    join: JoinSupervisor
-    queue: Queue
-    remember: bool = False  # If True, the topic is joined again after a restart.
-    # How to find the topic's members; None means that the node's configuration decides.
-    plan: Plan | None = None
-    bootstrap: dict[EndpointId, None] = field(default_factory=dict)
-    # The (state, neighbour count) last reported to the application, kept to avoid duplicate events.
-    shown: tuple[TopicState, int] | None = None
-    last_error: str | None = None
-    last_received_ms: int | None = None
-    messages_in: int = 0
-    messages_out: int = 0
-    invalid: int = 0
-    # True once we have told the application about an oversize message in this topic.
-    has_reported_size: bool = False
-    # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
-    queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # Hashes of the latest delivered messages. The rendezvous scheme ``tracker`` publishes these hashes in the
-    # DHT. None until the topic uses that scheme.
-    latest: deque[bytes] | None = None
-    recorder: Recorder | None = None  # None if the topic keeps no history.
-    allow_unsigned: bool = False  # If True, a signed topic also delivers unsigned messages.
-    author_per_s: int | None = None  # The application's limit on each author's signed messages.
-    own_rate: TokenBucket | None = None  # Holds our own messages to ``author_per_s``.
-    keys: TopicKeys | None = None  # None if the topic is public.
-    presence: bytes | None = None  # Our state as JSON; None if the members are not to see us.
+    Hooks run in the order of ``Topics.parts``; ``close`` and ``erase`` run in reverse. The three that can
+    wait never overlap in one topic.
+    """
+
+    def __init__(self, topic: Topic) -> None:
+        self.topic = topic
+
+    async def load(self, settings: TopicSettings) -> None:
+        """Read from the disk what ``settings`` need, before they apply. The join may still fail."""
+
+    def open(self) -> None:
+        """Start, because the topic is joined or resumed."""
+
+    def apply(self, before: TopicSettings | None) -> None:
+        """Follow ``topic.settings`` after each join, and when a paused topic is restored.
+
+        ``before`` is None unless the topic was open already.
+        """
+
+    async def save(self) -> None:
+        """Write what must be on the disk before a join or a pause is answered."""
+
+    def close(self) -> None:
+        """Stop, because the topic is paused or left. It still has its neighbours."""
+
+    async def erase(self) -> None:
+        """Delete what is stored of a topic that was left for good. May raise StorageError."""
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Handle a new neighbour."""
+
+    def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
+        """Handle the loss of a neighbour."""
+
+    def reconnected(self, peer: EndpointId) -> None:
+        """Handle a neighbour's new connection; frames on the old one may have been lost."""
+
+    def told(self, peer: EndpointId, message: Told) -> None:
+        """Handle a sidecar's frame that is not gossip. Raises DecodeError if it holds a forgery."""
+
+    def fill(self) -> Fill:
+        """Return the usage and the maximum of each limit, while the topic is open."""
+        return {}
+
+
+class Topic:
+    """A topic's settings, peers, counters and parts. Use it only from the event loop."""
+
+    def __init__(
+        self, settings: TopicSettings, context: NodeContext, parts: Iterable[Callable[[Topic], Part]]
+    ) -> None:
+        self.topic_id = settings.topic_id
+        self.context = context
+        self.access = access_to(settings.topic_id, settings.keys)
+        self.is_open = False
+        self.is_left = False  # True once the topic is being left for good, which a pause is not.
+        self.join = JoinSupervisor(context.secret.endpoint_id, context.rng)
+        self.queue = Queue(self.topic_id, context.timer_queue, context.emit)
+        self.bootstrap: dict[EndpointId, None] = {}
+        self.last_error: str | None = None
+        self.last_received_ms: int | None = None
+        self.messages_in = self.messages_out = self.invalid = 0
+        # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
+        self.queued_until: dict[MessageId, float] = {}
+        # Hashes of the latest delivered messages, which the rendezvous scheme ``tracker`` publishes in the
+        # DHT. None until the topic uses that scheme.
+        self.latest: deque[bytes] | None = None
+        self.recorder: Recorder | None = None  # None if the topic keeps no history.
+        self.own_rate: TokenBucket | None = None  # Holds our own messages to ``author_per_s``.
+        self._adopt(settings)
+        self.parts = [make(self) for make in parts]
+        self._by_type = {type(part): part for part in self.parts}
 
     @property
-    def access(self) -> Access:
-        """Whether the topic is public, or we are a private topic's member or its keeper."""
-        return "public" if self.keys is None else "keeper" if self.keys.is_keeper else "private"
+    def keys(self) -> TopicKeys | None:
+        """The keys of a private topic."""
+        return self.settings.keys
 
-    @property
-    def rendezvous_secret(self) -> bytes | None:
-        """The secret that hides the topic's members from those who only know its id."""
-        return self.keys.rendezvous_secret if self.keys else self.plan.secret if self.plan else None
+    def part(self, type_: type[_PartT]) -> _PartT:
+        """Return the part of this class."""
+        return cast(_PartT, self._by_type[type_])
 
-    @cached_property
-    def overhead_bytes(self) -> int:
-        """How many bytes publishing adds to a payload."""
-        return overhead_bytes(self.mode) + (SEALED_BYTES if self.keys else 0)
+    def open(self, settings: TopicSettings) -> None:
+        """Take on ``settings``, and start the parts unless they run."""
+        before = self.settings if self.is_open else None
+        self._adopt(settings)
+        self.is_open = True
+        for part in () if before else self.parts:
+            part.open()
+        for part in self.parts:
+            part.apply(before)
 
-    def limit_authors(self, per_s: int | None) -> None:
-        """Set ``author_per_s``, unless ``per_s`` is None. 0 removes the limit."""
-        if per_s is not None and (per_s or None) != self.author_per_s:
-            self.author_per_s = per_s or None
-            self.own_rate = TokenBucket(per_s, 2.0 * per_s) if per_s else None
+    def close(self) -> None:
+        """Stop the parts."""
+        self.is_open = False
+        for part in reversed(self.parts):
+            part.close()
 
-    @cached_property
-    def max_payload_bytes(self) -> int:
-        """The largest payload we may publish; cached, as a topic's mode and size limit never change."""
-        return min(max_content_bytes(self.max_message_bytes) - self.overhead_bytes, MAX_PAYLOAD_BYTES)
-
-    @cached_property
-    def max_signed_bytes(self) -> int:
-        """The largest payload that fits into a message together with a signed envelope."""
-        return max_content_bytes(self.max_message_bytes) - overhead_bytes(Mode.SIGNED)
+    def _adopt(self, settings: TopicSettings) -> None:
+        self.settings = settings
+        room = max_content_bytes(settings.max_message_bytes)
+        self.overhead_bytes = overhead_bytes(settings.mode) + self.access.overhead_bytes
+        self.max_payload_bytes = min(room - self.overhead_bytes, MAX_PAYLOAD_BYTES)
+        self.max_signed_bytes = room - overhead_bytes(Mode.SIGNED)  # The most that fits beside an envelope.

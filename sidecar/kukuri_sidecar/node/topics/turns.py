@@ -11,7 +11,7 @@ import anyio
 from kukuri_sidecar.errors import LimitReached, RateLimited, SidecarError, UnknownTopic
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.publisher import MAX_SENT_AT_ONCE, Outgoing, Published, Publisher, check_size
-from kukuri_sidecar.node.topics.topic import JoinedTopic
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import TopicId
 
 MAX_TURNS = 8_192  # Limit on the waiting calls of all topics; each takes about 4 KiB besides its payload.
@@ -63,7 +63,7 @@ class Turns:
         """Return (current usage, maximum) for each limit."""
         return {"waiting_publishes": (sum(map(len, self._lines.values())), MAX_TURNS)}
 
-    def publish(self, topic: JoinedTopic, message: Outgoing) -> Published:
+    def publish(self, topic: Topic, message: Outgoing) -> Published:
         """Publish at once, or raise RateLimited; a message never overtakes one that waits."""
         if topic.topic_id in self._lines:
             check_size(topic, message.payload)
@@ -72,7 +72,7 @@ class Turns:
             )
         return self._publisher.publish(topic, message)
 
-    def wait(self, topic: JoinedTopic, message: Outgoing) -> Published | Turn:
+    def wait(self, topic: Topic, message: Outgoing) -> Published | Turn:
         """Publish at once, or put the message in line."""
         if topic.topic_id not in self._lines:
             outcome = self._try(topic, message)
@@ -97,7 +97,7 @@ class Turns:
         for turn in self._lines.pop(topic_id, ()):
             turn.end(UnknownTopic("the topic was left while the message waited"))
 
-    def _try(self, topic: JoinedTopic, message: Outgoing) -> Published | float:
+    def _try(self, topic: Topic, message: Outgoing) -> Published | float:
         """Publish, or return how long to wait."""
         try:
             return self._publisher.publish(topic, message)
@@ -108,11 +108,11 @@ class Turns:
                 raise
             return MOST_WAIT_S
 
-    def _book(self, topic: JoinedTopic, wait_s: float, moved_at: float) -> None:
+    def _book(self, topic: Topic, wait_s: float, moved_at: float) -> None:
         at = anyio.current_time() + min(max(wait_s, LEAST_WAIT_S), MOST_WAIT_S)
         self._timer_queue.set(("turn", topic.topic_id), at, partial(self._serve, topic, moved_at))
 
-    def _serve(self, topic: JoinedTopic, moved_at: float, now: float) -> None:
+    def _serve(self, topic: Topic, moved_at: float, now: float) -> None:
         line, wait_s = self._lines[topic.topic_id], 0.0
         for _ in range(min(len(line), MAX_SENT_AT_ONCE)):
             if message := line[0].message:

@@ -16,9 +16,7 @@ from kukuri_sidecar.wire.envelope import (
     FLAG_LOGGED,
     Envelope,
     parse_envelope,
-    verify_envelope,
 )
-from kukuri_sidecar.wire.private_topic import is_by_member
 
 
 class Undecided:
@@ -42,8 +40,7 @@ class Intake:
         session = topic.log.find(topic.topic_id, key)
         if not envelope.seq or (session and self._has(session, envelope.seq, message)):
             return Flaw.REPLAYED
-        is_allowed = not topic.is_private or is_by_member(envelope, topic.topic_id)
-        if not (is_allowed and verify_envelope(envelope, topic.topic_id)):
+        if not topic.access.admit(envelope):
             return Flaw.BAD_SIGNATURE
         session = session or topic.log.session(topic.topic_id, key)
         if not session.top:

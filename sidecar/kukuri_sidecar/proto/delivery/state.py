@@ -11,6 +11,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.proto.buckets import BucketPerKey, TokenBucket
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.delivery.log import Log, Logged, Session
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import DeliveryMessage, Flaw, Request
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -144,7 +145,7 @@ class TopicState(Struct):
     driver: Driver
     is_ordered: bool
     max_message_bytes: int
-    is_private: bool = False
+    access: TopicAccess
     rates: BucketPerKey | None = None  # One bucket per author, if the application limits their rate.
     per_s: int = 0
     neighbors: dict[EndpointId, Neighbor] = field(default_factory=dict)

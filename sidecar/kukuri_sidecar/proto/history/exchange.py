@@ -17,9 +17,10 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.fetch import Fetch
 from kukuri_sidecar.proto.history.limits import AHEAD_MS
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryRequest, position_of
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId
 
 # History responses are split into pages of this size, so that new gossip messages never queue behind more
 # than three packets of history.
@@ -58,11 +59,10 @@ class _Partner(Struct):
 class HistoryExchange(Struct):
     """Exchanges one topic's past messages with our neighbours in that topic, and ignores other peers."""
 
-    topic_id: TopicId
+    access: TopicAccess
     archive: Archive
     rng: Rng
     largest_bytes: int = 0  # The size of the largest signed message that we accept.
-    is_private: bool = False
     fetch_from: float = -inf  # We request nothing before this time.
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
 
@@ -150,7 +150,7 @@ class HistoryExchange(Struct):
                 yield peer, None
             if now >= self._request_at(partner) and may_send(peer):
                 partner.requested_at, partner.request_at = now, now + REFRESH_S
-                partner.fetch = Fetch(self._request(wall_ms), now, is_private=self.is_private)
+                partner.fetch = Fetch(self._request(wall_ms), now, self.access)
                 yield peer, partner.fetch.request
             if partner.request and now >= partner.answer_at and may_send(peer):
                 yield peer, self._next_page(partner, partner.request, now)
@@ -162,7 +162,7 @@ class HistoryExchange(Struct):
 
     def _request(self, wall_ms: int) -> HistoryRequest:
         return HistoryRequest(
-            topic_id=self.topic_id,
+            topic_id=self.access.topic_id,
             number=self.rng.getrandbits(32),
             after=self.archive.floor(wall_ms),
             until_ms=wall_ms + AHEAD_MS,
@@ -187,4 +187,4 @@ class HistoryExchange(Struct):
             unsent.popleft()
         if not unsent:
             partner.request = None
-        return HistoryPage(self.topic_id, request.number, not unsent, tuple(contents))
+        return HistoryPage(self.access.topic_id, request.number, not unsent, tuple(contents))

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.wire.envelope import Envelope, parse_envelope, verify_envelope
+from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, position_at, position_of
-from kukuri_sidecar.wire.private_topic import is_by_member
 
 PATIENCE_S = 1.5  # If a history response stalls for this long, we also ask the next neighbour.
 # A history response counts as stalled if its transfer rate stays below this value.
@@ -19,8 +19,8 @@ class Fetch:
     invalidate an honest response.
     """
 
-    def __init__(self, request: HistoryRequest, now: float, *, is_private: bool = False) -> None:
-        self._is_private = is_private
+    def __init__(self, request: HistoryRequest, now: float, access: TopicAccess) -> None:
+        self._access = access
         self.request = request
         self.heard_at = now
         self.overdue_at = now + PATIENCE_S
@@ -48,8 +48,7 @@ class Fetch:
         position = position_of(envelope)
         if not request.after < position < self._before:
             raise DecodeError("history", 0, "out of order, or outside the requested time")
-        is_allowed = not self._is_private or is_by_member(envelope, request.topic_id)
-        if not (is_allowed and verify_envelope(envelope, request.topic_id)):
+        if not self._access.admit(envelope):
             raise DecodeError("history", 0, "bad signature")
         self._before = position
         return envelope

@@ -22,3 +22,6 @@ class HistoryLimits(Struct, frozen=True):
     hours: Annotated[int, Meta(ge=1, le=LONGEST_HOURS)]
     max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES)]
     max_bytes: Annotated[int, Meta(ge=1, le=MAX_BYTES)]
+
+
+DEFAULT_LIMITS = HistoryLimits(hours=24, max_messages=1_000, max_bytes=4 << 20)

@@ -96,8 +96,11 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
     from kukuri_sidecar.wire.hashes import message_id
 
     topic_id = read_topic_id(params.topic_id, "topic_id")
-    archive, keys = call.server.node.history.archive(topic_id), call.server.node.topics.keys_of(topic_id)
-    if keys and keys.is_keeper:
+    archive, access = (
+        call.server.node.history.archive(topic_id),
+        call.server.node.topics.require(topic_id).access,
+    )
+    if access.name == "keeper":
         raise ModeMismatch("a keeper cannot read: join with a member's invitation")
     messages: list[HistoryMessage] = []
     size, last = 0, b""
@@ -107,7 +110,7 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
             return TopicHistoryResult(messages, last.hex())
         last = position
         one = parse_envelope(content)
-        if one and (payload := keys.open(one) if keys else one.payload) is not None:
+        if one and (payload := access.open(one)) is not None:
             name = message_id(content).hex()
             messages.append(HistoryMessage(name, payload, one.author.hex(), one.session, one.seq, one.ts_ms))
     return TopicHistoryResult(messages, None)

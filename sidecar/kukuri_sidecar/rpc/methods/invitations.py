@@ -15,8 +15,7 @@ from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.config.fields import Config
-    from kukuri_sidecar.node.topics.topics import JoinRequest
-    from kukuri_sidecar.proto.history.limits import HistoryLimits
+    from kukuri_sidecar.node.topics.settings import JoinRequest
     from kukuri_sidecar.wire.ids import TopicId
     from kukuri_sidecar.wire.private_topic import TopicKeys
 
@@ -57,14 +56,12 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult:
     from kukuri_sidecar.wire.ticket import encode_ticket
 
     node = call.server.node
-    topic = node.topics.find(read_topic_id(params.topic_id, "topic_id"))
-    if topic is None:
-        raise UnknownTopic("this topic is not joined")
+    topic = node.topics.require(read_topic_id(params.topic_id, "topic_id"))
     ticket = node.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(node.endpoint_id, (), ()))
     return TopicInviteResult(invite(topic, ticket, node.peers.book, for_keeper=params.role == "keeper"))
 
 
-def read_invitation(text: str, config: Config) -> tuple[JoinRequest, HistoryLimits | None]:
+def read_invitation(text: str, config: Config) -> JoinRequest:
     """Return how an invitation joins its topic. Raises InvalidParams."""
     from kukuri_sidecar.node.topics.invitation import decode_invitation
     from kukuri_sidecar.node.topics.inviting import accept

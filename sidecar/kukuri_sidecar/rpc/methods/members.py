@@ -63,12 +63,12 @@ def topic_members(call: Call, params: TopicMembersParams) -> TopicMembersResult:
     The call fails with `mode_mismatch` unless the topic was joined with `presence`. A paused topic has no
     members.
     """
-    topics, topic_id = call.server.node.topics, read_topic_id(params.topic_id, "topic_id")
-    topic = topics.find(topic_id)
-    if topic is None:
-        raise UnknownTopic("this topic is not joined")
-    if topic.presence is None:
+    from kukuri_sidecar.node.topics.presence import Presence
+
+    topic = call.server.node.topics.require(read_topic_id(params.topic_id, "topic_id"))
+    if topic.settings.presence is None:
         raise ModeMismatch("this topic has no presence: join it in mode signed with `presence`")
-    members, is_full = topics.presence.members(topic_id)
+    presence = topic.part(Presence)
+    members = presence.members
     page, cursor = page_of(list(members), bytes, params.limit, params.cursor)
-    return TopicMembersResult([Member(one.hex(), members[one]) for one in page], cursor, is_full)
+    return TopicMembersResult([Member(one.hex(), members[one]) for one in page], cursor, presence.is_full)

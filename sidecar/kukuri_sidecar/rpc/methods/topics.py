@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta, field
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from kukuri_sidecar.common_types import (
     MAX_PEER_TEXT_CHARS,
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.config.fields import Config
     from kukuri_sidecar.node.rendezvous.search import Plan
     from kukuri_sidecar.node.topics.publisher import Published
-    from kukuri_sidecar.node.topics.topics import JoinRequest
+    from kukuri_sidecar.node.topics.settings import JoinRequest
     from kukuri_sidecar.node.topics.turns import Turn
     from kukuri_sidecar.wire.ids import TopicId
 
@@ -323,22 +323,16 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     `signed`. Keep the key or pass `remember`, because its id alone joins nothing but an empty public topic.
     """
     from kukuri_sidecar.node.topics.envelopes import Mode
-    from kukuri_sidecar.node.topics.topics import JoinRequest
     from kukuri_sidecar.wire.topic_names import name_note
 
     if params.invitation is None:
-        base, limits = await _which_topic(params), None
+        base = await _which_topic(params)
     elif (params.topic, params.topic_id, params.password, params.key_hex) != (None,) * 4:
         raise invalid(
             "invitation", "it determines the topic: leave out topic, topic_id, password and key_hex"
         )
     else:
-        base, limits = read_invitation(params.invitation, call.server.node.context.config)
-        if call.server.node.topics.find(base.topic_id):
-            base, limits = (
-                JoinRequest(base.topic_id, base.name, base.bootstrap, None, None, keys=base.keys),
-                None,
-            )
+        base = read_invitation(params.invitation, call.server.node.context.config)
     node = call.server.node
     options = {
         "bootstrap": base.bootstrap + tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap)),
@@ -349,29 +343,31 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         "allow_unsigned": params.allow_unsigned,
         "author_per_s": params.author_per_s,
         "presence": params.presence and params.presence.encoded(),
+        "history": params.history and asdict(params.history),
     }
     request = replace(base, **{name: value for name, value in options.items() if value is not None})
-    joined = await node.history.join(request, params.history.limits() if params.history else limits)
-    if request.remember and joined.access != "public" and node.autosave:
+    joined = await node.topics.join(request)
+    settings = joined.settings
+    if request.remember and settings.access != "public" and node.autosave:
         await (
             node.autosave.keeper.save()
         )  # The host may keep no copy of the key, so a crash must not lose it.
     return TopicJoinResult(
-        topic_id=joined.topic_id.hex(),
+        topic_id=settings.topic_id.hex(),
         state=literal(joined.state),
-        mode=literal(joined.mode),
+        mode=literal(settings.mode),
         max_payload_bytes=joined.max_payload_bytes,
         created=joined.created,
         note=name_note(params.topic) if params.topic and params.derive != "folded" else None,
-        name=joined.name,
-        access=joined.access,
+        name=settings.name,
+        access=settings.access,
     )
 
 
 async def _which_topic(params: TopicJoinParams) -> JoinRequest:
     """Return a request without options for the topic that the params name, other than by invitation."""
     from kukuri_sidecar.node.topics.envelopes import Mode
-    from kukuri_sidecar.node.topics.topics import JoinRequest
+    from kukuri_sidecar.node.topics.settings import JoinRequest
 
     if params.key_hex is not None:
         if params.topic_id is not None or params.password is not None:
@@ -398,7 +394,7 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     counts towards `limits.topics`. If it was joined with `remember`, it is still paused after a restart.
     """
     topic_id = read_topic_id(params.topic_id, "topic_id")
-    state = await call.server.node.history.leave(topic_id, forget=params.forget)
+    state = await call.server.node.topics.leave(topic_id, forget=params.forget)
     return TopicLeaveResult(state=literal(state))
 
 

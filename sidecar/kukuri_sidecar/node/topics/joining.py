@@ -1,0 +1,192 @@
+"""The part of a topic that enters the swarm, keeps looking for neighbours, and reports the topic's state."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Sequence
+
+import anyio
+from msgspec import Struct
+
+from kukuri_sidecar.common_types import NeighborDownReason
+from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.events import NeighborUpEvent, TopicStateEvent
+from kukuri_sidecar.net.clock import Instants
+from kukuri_sidecar.node.peers.bootstrap import bootstrap_peers
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateListener
+from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
+from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
+from kukuri_sidecar.node.service import Fill
+from kukuri_sidecar.node.states import TopicState
+from kukuri_sidecar.node.topics.common_topics import CommonTopics
+from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
+from kukuri_sidecar.node.topics.swarm import Swarm
+from kukuri_sidecar.node.topics.topic import Part, Topic
+from kukuri_sidecar.proto.gossip.events import JoinTopic, PeersDiscovered, QuitTopic
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.ids import EndpointId
+
+# Number of recent message hashes kept per topic. Our DHT membership record has room for this many.
+LATEST_MESSAGES = 5
+# While we have fewer neighbours than this in a topic, we send a Join to every member that we discover.
+FEW_NEIGHBORS = 3
+
+_log = logging.getLogger(__name__)
+
+
+class Finders(Struct):
+    """The ways to find members, which all topics share."""
+
+    peers: PeerPool
+    swarm: Swarm
+    common: CommonTopics
+    rendezvous: Rendezvous | None
+    listener: CandidateListener
+    instants: Instants
+
+
+class Joining(Part):
+    """Feeds the topic's ``JoinSupervisor`` and sends the Joins that it chooses."""
+
+    def __init__(self, topic: Topic, finders: Finders) -> None:
+        super().__init__(topic)
+        self._finders = finders
+        self._peers, self._swarm = finders.peers, finders.swarm
+        self._context = topic.context
+        self._shown: tuple[TopicState, int] | None = None  # The state and neighbour count last reported.
+
+    def open(self) -> None:
+        """Enter the swarm. A resumed topic starts afresh, but for its candidates."""
+        topic, settings = self.topic, self.topic.settings
+        known, topic.join = topic.join.candidates, JoinSupervisor(self._peers.own_id, self._context.rng)
+        topic.join.add(known, anyio.current_time())
+        topic.last_error = self._shown = None
+        self._swarm.streams.open(topic.topic_id, settings.max_message_bytes, settings.keys)
+        self._swarm.handle(JoinTopic(topic.topic_id, (), settings.max_message_bytes))
+
+    def seek(self, named: Sequence[PeerHint], *, is_new: bool, is_new_plan: bool) -> None:
+        """Look for members, first among the peers that a join has ``named``."""
+        topic, now = self.topic, anyio.current_time()
+        topic.bootstrap |= dict.fromkeys(hint.endpoint_id for hint in named)
+        self.extend((*named, *(bootstrap_peers(self._context.config) if is_new else ())), now)
+        if is_new or is_new_plan:
+            self._finders.common.changed()
+            topic.join.add(filter(self._may_tell, self._peers.links.peers), now)
+        self.supervise(now)
+        if is_new or is_new_plan:
+            self.search()
+
+    def close(self) -> None:
+        """Leave the swarm."""
+        topic = self.topic
+        if self._finders.rendezvous:
+            self._finders.rendezvous.withdraw(topic.topic_id)
+        self._swarm.handle(QuitTopic(topic.topic_id))
+        self._swarm.streams.close(topic.topic_id)
+        self._context.timer_queue.cancel(self)
+        topic.join.neighbors.clear()
+
+    def fill(self) -> Fill:
+        """Return the number of candidates."""
+        return {"topic_candidates": (len(self.topic.join.candidates), MAX_CANDIDATES)}
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Report the new neighbour."""
+        topic = self.topic
+        topic.join.neighbor_up(peer)
+        topic.last_error = None
+        self._context.emit(NeighborUpEvent(topic.topic_id.hex(), peer.hex()))
+        self._show(anyio.current_time(), None)
+        self._context.timer_queue.cancel(self)
+
+    def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
+        """If the topic has no neighbour left, start rejoining at once."""
+        topic, now = self.topic, anyio.current_time()
+        topic.join.neighbor_down(peer, now)
+        if not topic.join.neighbors:
+            topic.join.add(self._swarm.passive_view(topic.topic_id), now)
+        self._show(now, reason)
+        self._book_attempt()
+
+    def offer(self, peer: EndpointId) -> None:
+        """Send a connected peer a Join, if we have no neighbour and it may learn the topic's id."""
+        supervisor = self.topic.join
+        if not supervisor.neighbors and self._may_tell(peer) and supervisor.add([peer], anyio.current_time()):
+            self._book_attempt()
+
+    def met(self, peer: EndpointId) -> None:
+        """Add a peer found by rendezvous as a candidate; it may turn out not to be a member."""
+        topic, now = self.topic, anyio.current_time()
+        topic.join.add([peer], now)
+        if topic.join.neighbors:
+            self._swarm.handle(PeersDiscovered(topic.topic_id, (peer,)))
+            if len(topic.join.neighbors) < FEW_NEIGHBORS:
+                self._swarm.handle(JoinTopic(topic.topic_id, (peer,)))
+        self.supervise(now)
+
+    def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
+        """Record a failed dial, if the peer is a candidate."""
+        topic = self.topic
+        if peer in topic.join.candidates:
+            topic.last_error = error.kind
+            topic.join.unreachable(peer, anyio.current_time())
+            self._book_attempt()
+
+    def extend(self, hints: Sequence[PeerHint], now: float) -> None:
+        """Add bootstrap peers to the candidates. A new one gets a Join even if we have neighbours."""
+        topic = self.topic
+        for hint in hints:
+            self._peers.learn(hint, "bootstrap")
+        wanted = [hint.endpoint_id for hint in hints if hint.endpoint_id != self._peers.own_id]
+        fresh = topic.join.add(wanted, now, by_host=True)
+        if fresh and topic.join.neighbors:
+            self._swarm.handle(JoinTopic(topic.topic_id, tuple(fresh)))
+
+    def search(self) -> None:
+        """Start searching for the topic's members, or restart the search if its configuration changed."""
+        topic, rendezvous = self.topic, self._finders.rendezvous
+        if rendezvous is None:
+            return
+        settings = topic.settings
+        schemes = (settings.rendezvous or self._context.config.rendezvous).schemes
+        if "tracker" in schemes and topic.latest is None:
+            topic.latest = deque(maxlen=LATEST_MESSAGES)
+        rendezvous.start(
+            TopicSearch(
+                topic_id=topic.topic_id,
+                plan=Plan(tuple(schemes), settings.rendezvous_secret),
+                topics=self._finders.listener,
+                neighbors=lambda: tuple(topic.join.neighbors),
+                message_hashes=lambda: tuple(topic.latest or ()),
+            )
+        )
+
+    def supervise(self, now: float) -> None:
+        """Send the Joins that are due, and set the timer for the next ones."""
+        topic = self.topic
+        while now >= topic.join.deadline:
+            if chosen := topic.join.on_deadline(now):
+                self._swarm.handle(JoinTopic(topic.topic_id, tuple(chosen)))
+        self._show(now, topic.last_error)
+        self._book_attempt()
+
+    def _may_tell(self, peer: EndpointId) -> bool:
+        return self._finders.common.may_tell(
+            peer, (self.topic.topic_id, self.topic.settings.rendezvous_secret)
+        )
+
+    def _book_attempt(self) -> None:
+        self._context.timer_queue.set(self, self.topic.join.deadline, self.supervise)
+
+    def _show(self, now: float, reason: str | None) -> None:
+        """Emit a TopicStateEvent if the state or the number of neighbours has changed."""
+        topic = self.topic
+        current = (topic.join.state, len(topic.join.neighbors))
+        if current != self._shown:
+            self._shown = current
+            _log.info("%s is %s with %d neighbours", topic.topic_id.short(), *current)
+            next_ms = self._finders.instants.date_ms(topic.join.next_attempt, now)
+            event = TopicStateEvent(topic.topic_id.hex(), current[0].value, current[1], next_ms, reason)
+            self._context.emit(event)

@@ -1,0 +1,115 @@
+"""A topic's settings, and the rules by which a join changes them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kukuri_sidecar.common_types import Access
+from kukuri_sidecar.errors import ModeMismatch
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.rendezvous.search import Plan
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, HistoryLimits
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.private_topic import TopicKeys
+
+
+class TopicSettings(Struct, frozen=True):
+    """The one value that is joined, saved, put into invitations and listed."""
+
+    topic_id: TopicId
+    name: str | None
+    mode: Mode
+    max_message_bytes: int
+    keys: TopicKeys | None = None  # None if the topic is public.
+    remember: bool = False  # If True, the topic is joined again after a restart.
+    rendezvous: Plan | None = None  # None means that the node's configuration decides.
+    allow_unsigned: bool = False  # If True, a signed topic also delivers unsigned messages.
+    author_per_s: int = 0  # The limit on each author's signed messages; 0 means none.
+    history: HistoryLimits | None = None
+    presence: bytes | None = None  # Our state as JSON; None if the members are not to see us.
+
+    @property
+    def access(self) -> Access:
+        """Whether the topic is public, or we are a private topic's member or its keeper."""
+        return "public" if self.keys is None else "keeper" if self.keys.is_keeper else "private"
+
+    @property
+    def rendezvous_secret(self) -> bytes | None:
+        """The secret that hides the topic's members from those who only know its id."""
+        if self.keys:
+            return self.keys.rendezvous_secret
+        return self.rendezvous.secret if self.rendezvous else None
+
+
+class JoinRequest(Struct, frozen=True):
+    """What a join asks for. None keeps a setting, or for a new topic takes the invited or default one."""
+
+    topic_id: TopicId
+    name: str | None
+    bootstrap: tuple[PeerHint, ...]
+    mode: Mode | None
+    max_message_bytes: int | None
+    remember: bool | None = None
+    rendezvous: Plan | None = None
+    allow_unsigned: bool | None = None
+    author_per_s: int | None = None
+    keys: TopicKeys | None = None  # These make a new topic private. A topic that has keys keeps them.
+    presence: bytes | None = None
+    history: Mapping[str, int] | None = None  # Those fields of ``HistoryLimits`` that the host has named.
+    invited: TopicSettings | None = None
+
+
+_OPTIONS = (
+    "mode",
+    "max_message_bytes",
+    "remember",
+    "rendezvous",
+    "allow_unsigned",
+    "author_per_s",
+    "presence",
+)
+
+
+def settle(
+    request: JoinRequest, before: TopicSettings | None, config: Config, *, is_running: bool = False
+) -> TopicSettings:
+    """Return the settings after a join. Raises ModeMismatch.
+
+    ``before`` are those of the joined or paused topic; ``is_running`` says that it is not paused.
+    """
+    base = before or request.invited or _defaults(request, config)
+    changes = {name: value for name in _OPTIONS if (value := getattr(request, name)) is not None}
+    history = base.history if request.history is None else replace(DEFAULT_LIMITS, **request.history)
+    after = replace(base, name=base.name or request.name, history=history, **changes)
+    if request.keys and (base.keys is None or base.keys.is_keeper > request.keys.is_keeper):
+        raise ModeMismatch(f"the topic is joined with access {base.access}: leave it first")
+    _check(after)
+    if is_running and after.mode is not base.mode:
+        raise ModeMismatch(f"the topic is joined in mode {base.mode}")
+    if is_running and after.max_message_bytes != base.max_message_bytes:
+        raise ModeMismatch(f"the topic is joined with {base.max_message_bytes} bytes per message")
+    return after
+
+
+def _defaults(request: JoinRequest, config: Config) -> TopicSettings:
+    mode = Mode.SIGNED if request.keys else Mode(config.gossip.mode)
+    return TopicSettings(request.topic_id, request.name, mode, config.gossip.max_message_bytes, request.keys)
+
+
+def _check(settings: TopicSettings) -> None:
+    """Raise ModeMismatch if the settings do not fit together."""
+    keys, mode = settings.keys, settings.mode
+    if keys and (settings.allow_unsigned or mode is not Mode.SIGNED):
+        raise ModeMismatch("a private topic has mode signed and allows no unsigned messages")
+    for feature in ("history", "presence"):
+        if getattr(settings, feature) is not None and mode is not Mode.SIGNED:
+            raise ModeMismatch(f"{feature} needs mode signed, not {mode}: join the topic with that mode")
+    if keys and keys.is_keeper and settings.presence is not None:
+        raise ModeMismatch("a keeper neither sees members nor is one: leave out presence")
+    if keys and settings.rendezvous and settings.rendezvous.secret:
+        raise ModeMismatch("a private topic's rendezvous derives from its key: leave out secret_b64")

@@ -1,0 +1,85 @@
+"""Who may write and read in a topic. Every envelope passes through here, however it travels."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kukuri_sidecar.common_types import Access
+from kukuri_sidecar.wire.envelope import FLAG_SEALED, Envelope, seal, verify_envelope
+from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.private_topic import NONCE_BYTES, SEALED_BYTES, TopicKeys, is_by_member
+
+
+class TopicAccess:
+    """The access to a public topic, and the base of the other kinds.
+
+    ``scope`` stands for the topic id in a signature, so that what is no message cannot pass for one.
+    """
+
+    name: Access = "public"
+    overhead_bytes = 0  # What ``seal`` adds to a payload, besides the envelope.
+
+    def __init__(self, topic_id: TopicId) -> None:
+        self.topic_id = topic_id
+
+    def admit(self, envelope: Envelope, scope: TopicId | None = None) -> bool:
+        """Return whether an envelope is authentic and its author may write."""
+        return verify_envelope(envelope, scope or self.topic_id)
+
+    def seal(
+        self,
+        secret: SecretKey,
+        payload: bytes,
+        random_bits: Callable[[int], int],
+        *,
+        ts_ms: int,
+        session: int,
+        seq: int,
+        flags: int = 0,
+        scope: TopicId | None = None,
+    ) -> bytes:
+        """Return our envelope for ``payload``."""
+        payload, flags = self._hide(secret, payload, flags, random_bits)
+        return seal(
+            secret, scope or self.topic_id, payload, ts_ms=ts_ms, session=session, seq=seq, flags=flags
+        )
+
+    def open(self, envelope: Envelope) -> bytes | None:
+        """Return the plaintext of an admitted envelope, or None if we cannot read it."""
+        return envelope.payload
+
+    def _hide(
+        self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
+    ) -> tuple[bytes, int]:
+        return payload, flags
+
+
+class SharedKeyAccess(TopicAccess):
+    """The access of a private topic's member or keeper."""
+
+    overhead_bytes = SEALED_BYTES
+
+    def __init__(self, keys: TopicKeys) -> None:
+        super().__init__(keys.topic_id)
+        self.name = "keeper" if keys.is_keeper else "private"
+        self._keys = keys
+
+    def admit(self, envelope: Envelope, scope: TopicId | None = None) -> bool:
+        """Also require the certificate that only holders of the key can make."""
+        return is_by_member(envelope, self.topic_id) and super().admit(envelope, scope)
+
+    def open(self, envelope: Envelope) -> bytes | None:
+        """Decrypt the payload."""
+        return self._keys.open(envelope)
+
+    def _hide(
+        self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
+    ) -> tuple[bytes, int]:
+        nonce = random_bits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
+        return self._keys.seal(secret.endpoint_id, payload, nonce), flags | FLAG_SEALED
+
+
+def access_to(topic_id: TopicId, keys: TopicKeys | None) -> TopicAccess:
+    """Return the access that ``keys`` give; None stands for a public topic."""
+    return SharedKeyAccess(keys) if keys else TopicAccess(topic_id)
