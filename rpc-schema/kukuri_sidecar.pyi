@@ -3,7 +3,7 @@ from typing import Any, Literal, Protocol, TypeAlias, overload
 
 from typing_extensions import Required, TypedDict, Unpack
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -557,13 +557,13 @@ class HistoryMessage(TypedDict, total=False):
     """Unix time in milliseconds at which the author signed it, by the author's clock."""
 
 class HistoryParams(TypedDict, total=False):
-    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most."""
-    hours: int
-    """Maximum age of a message, by its author's time."""
-    max_messages: int
-    """Maximum number of messages."""
-    max_bytes: int
-    """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private."""
+    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
+    hours: int | None
+    """Maximum age of a message, by its author's time. Default: 24."""
+    max_messages: int | None
+    """Maximum number of messages. Default: 1,000."""
+    max_bytes: int | None
+    """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB."""
 
 class IdentityDuplicateEvent(EventHeader, total=False):
     """Two running processes use the same endpoint id, usually because a profile folder was copied. Each process receives only some of the messages. Stop one process, or give it a new profile folder. This event repeats at most once every 5 minutes."""
@@ -806,6 +806,8 @@ class NeighborUpEvent(EventHeader, total=False):
     """Endpoint id of the neighbour."""
     reason: None
     """Always null."""
+    role: Literal["keeper", "member", "unknown"]
+    """`member`: it has the topic's key, or the topic is public. `keeper`: it cannot read or write. `unknown`: either, as it runs an older version. Trust only `member` with a secret."""
 
 class NetConfig(TypedDict, total=False):
     """Network sockets and addresses."""
@@ -1012,6 +1014,8 @@ class PeerMessageEvent(EventHeader, total=False):
     """Id of the message, chosen by the sender."""
     payload_b64: Required[str]
     """The message, in standard base64 with padding."""
+    roles: dict[str, Literal["keeper", "member", "unknown"]]
+    """What the sender has proved to be in this node's private topics, by topic id; see `topic.neighbor_up`. A topic in which the two have never been connected is missing."""
 
 class PeerSendParams(TypedDict, total=False):
     """Params of `peer.send`."""
@@ -1085,8 +1089,8 @@ class PkarrConfig(TypedDict, total=False):
 
 class PresenceParams(TypedDict, total=False):
     """What the other members of a topic see of this node."""
-    state: dict[str, Any]
-    """Any object of up to 256 bytes as JSON, for instance with a `name`."""
+    state: dict[str, Any] | None
+    """Any object of up to 256 bytes as JSON, for instance with a `name`. null: keep the state, which is empty at first."""
 
 class PrivacyDescribeResult(TypedDict, total=False):
     """What this node discloses about itself, to whom and for how long."""
@@ -1399,6 +1403,8 @@ class TopicInfo(TypedDict, total=False):
     """Error kind of the last failure to reach a member; null after a success."""
     access: Required[Literal["keeper", "private", "public"]]
     """`public`: whoever knows the id may enter. `private`: only who has the key. `keeper`: private, and this node stores and forwards messages but cannot read or write them."""
+    roles: Required[dict[str, Literal["keeper", "member", "unknown"]]]
+    """The role of each neighbour by its id, see `topic.neighbor_up`."""
 
 class TopicInvalidEvent(EventHeader, total=False):
     """Messages of a topic were rejected. This event is sent for the first rejection, for every 100th rejection, and for the first rejection with reason `too_large`."""
@@ -1431,7 +1437,7 @@ class TopicInviteResult(TypedDict, total=False):
 class TopicJoinParams(TypedDict, total=False):
     """Params of `topic.join`. Give `topic`, `topic_id`, `invitation` or `key_hex`."""
     topic: str | None
-    """Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: case, spaces and Unicode normalisation all matter."""
+    """Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: case, spaces and Unicode normalisation all matter. An invitation in its place is joined as one."""
     derive: Literal["blake3", "folded", "kukuri_hint", "sha512"]
     """How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of 'hint/' and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does. `folded`, for names that people type: BLAKE3 of the name with case, width, spacing and variants of signs such as the tilde folded."""
     topic_id: str | None
@@ -1451,15 +1457,17 @@ class TopicJoinParams(TypedDict, total=False):
     author_per_s: int | None
     """Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic."""
     history: HistoryParams | None
-    """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
+    """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic."""
     presence: PresenceParams | None
-    """Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
+    """Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
     key_hex: str | None
     """Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label."""
     invitation: str | None
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
+    access: Literal["keeper", "private", "public"] | None
+    """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: any."""
 
 class TopicJoinResult(TypedDict, total=False):
     """Result of `topic.join`. A `topic.state` event follows when the first neighbour is found."""
@@ -1474,11 +1482,17 @@ class TopicJoinResult(TypedDict, total=False):
     created: Required[bool]
     """true: the topic is new. false: it was joined or paused before."""
     note: Required[str | None]
-    """A warning in English if the name begins or ends with a space, is not NFC or holds invisible characters. The name is used unchanged. Always null with `derive` `folded`."""
+    """Warnings in English: the name has outer spaces or invisible characters or is not NFC (it is used unchanged), a private topic has the name of this public one, the key is not random, or `remember` could not be saved."""
     name: Required[str | None]
     """The topic's name, also from an invitation; null: it has none."""
     access: Required[Literal["keeper", "private", "public"]]
     """`public`: whoever knows the id may enter. `private`: only who has the key. `keeper`: private, and this node stores and forwards messages but cannot read or write them."""
+    remembered: Required[bool]
+    """true: the topic is in the profile, and is joined again after a restart."""
+    history: Required[HistoryParams | None]
+    """The limits in use; null: no history."""
+    presence: Required[PresenceParams | None]
+    """The state in use; null: no presence."""
 
 class TopicLeaveParams(TypedDict, total=False):
     """Params of `topic.leave`."""
@@ -1593,6 +1607,12 @@ class TopicPublishResult(TypedDict, total=False):
     """`accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour."""
     neighbors: Required[int]
     """Number of neighbours that the message was handed to."""
+    author_session: Required[int | None]
+    """As the members see it in `topic.message`; null: it is not signed."""
+    author_seq: Required[int | None]
+    """Likewise, the message's number in that session."""
+    author_time_ms: Required[int | None]
+    """Likewise, the signed Unix time in milliseconds."""
 
 class TopicPublishedEvent(EventHeader, total=False):
     """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set."""

@@ -50,6 +50,7 @@ CONTRACT = {
     "mode_mismatch": 1302,
     "no_neighbors": 1303,
     "duplicate_message": 1304,
+    "access_mismatch": 1305,
     "limit_reached": 1400,
     "rate_limited": 1401,
     "unknown_blob": 1500,

@@ -83,7 +83,7 @@ KEPT_FULL = """
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
-    node.blobs.store.MAX_PARTIALS
+    node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES
 """
 """Limits of caches and saved data, which are normally full."""
 

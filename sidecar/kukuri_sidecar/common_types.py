@@ -146,6 +146,7 @@ CheckId = Literal[
     "udp.inbound",
 ]
 ProviderKind = Literal["resolve", "publish", "rendezvous", "admission"]
+Role = Literal["member", "keeper", "unknown"]
 NeighborDownReason = Literal["evicted", "left", "evicted_us", "connection_lost", "local"]
 LogLevel = Literal["debug", "info", "warning", "error"]
 

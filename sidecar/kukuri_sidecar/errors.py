@@ -323,6 +323,15 @@ class DuplicateMessage(SidecarError):
     kind, code = "duplicate_message", 1304
 
 
+class AccessMismatch(SidecarError):
+    """The topic's `access` is not the expected one, or it is private and the call has no key.
+
+    Nothing was joined. Pass the password, key or invitation of a private topic.
+    """
+
+    kind, code = "access_mismatch", 1305
+
+
 # --- Error codes 14xx: rate and resource limits --------------------------------------------------------
 
 

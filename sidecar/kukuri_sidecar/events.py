@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Annotated, Any, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, field
 
 from kukuri_sidecar.common_types import (
     Address,
@@ -21,6 +21,7 @@ from kukuri_sidecar.common_types import (
     Path,
     PeerState,
     ProviderKind,
+    Role,
     Sink,
     TopicIdHex,
     TopicState,
@@ -147,6 +148,13 @@ class PeerMessageEvent(Event, tag="peer.message"):
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The sender, authenticated by the connection.")]
     message_id: Annotated[str, Meta(description="Id of the message, chosen by the sender.")]
     payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
+    roles: Annotated[
+        dict[str, Role],
+        Meta(
+            description="What the sender has proved to be in this node's private topics, by topic id; see "
+            "`topic.neighbor_up`. A topic in which the two have never been connected is missing."
+        ),
+    ] = field(default_factory=dict)
 
 
 class IdentityDuplicateEvent(Event, tag="identity.duplicate"):
@@ -340,6 +348,13 @@ class NeighborUpEvent(Event, tag="topic.neighbor_up"):
     topic_id: TopicIdHex
     endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the neighbour.")]
     reason: Annotated[None, Meta(description="Always null.")] = None
+    role: Annotated[
+        Role,
+        Meta(
+            description="`member`: it has the topic's key, or the topic is public. `keeper`: it cannot read "
+            "or write. `unknown`: either, as it runs an older version. Trust only `member` with a secret."
+        ),
+    ] = "member"
 
 
 class NeighborDownEvent(Event, tag="topic.neighbor_down"):

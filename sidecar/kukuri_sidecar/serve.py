@@ -217,14 +217,14 @@ async def _keep(
 
     from kukuri_sidecar.errors import SidecarError
     from kukuri_sidecar.node.servers.keeper import keep, overridden
+    from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS
     from kukuri_sidecar.rpc.exit_codes import EXIT_CODES
     from kukuri_sidecar.rpc.lifetime import EXIT_INTERNAL_ERROR
-    from kukuri_sidecar.rpc.methods.history import HistoryParams
     from kukuri_sidecar.rpc.node_task import NodeTask
 
     crash, has_ended = "the node ended by itself", asyncio.Event()
     end.on_end(partial(_wake, asyncio.get_running_loop(), has_ended))
-    nodes, defaults = NodeTask(partial(end.end, crash)), HistoryParams().limits()
+    nodes, defaults = NodeTask(partial(end.end, crash)), DEFAULT_LIMITS
     given = {field: getattr(arguments, field) for field in defaults.__struct_fields__}
     overrides = {field: value for field, value in given.items() if value is not None}
     code = 0

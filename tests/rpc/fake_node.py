@@ -51,12 +51,11 @@ class Topics:
         self.joined[request.topic_id] = request
         self.emit(TopicStateEvent(request.topic_id.hex(), "joined", 1, None, None))
         self.emit(NeighborUpEvent(request.topic_id.hex(), PEER_ID.hex()))
-        settings = SimpleNamespace(
-            topic_id=request.topic_id, mode=request.mode or "auto", name=request.name, access="public"
-        )
-        return SimpleNamespace(
-            settings=settings, state=TopicState.JOINED, max_payload_bytes=4057, created=created
-        )
+        from kukuri_sidecar.node.topics.settings import TopicSettings
+        from kukuri_sidecar.node.topics.topics import Joined
+
+        settings = TopicSettings(request.topic_id, request.name, request.mode or "auto", 4096)
+        return Joined(settings, TopicState.JOINED, 4057, created, None, False)
 
     async def leave(self, topic_id: TopicId, *, forget: bool = True) -> TopicState:
         if self.joined.pop(topic_id, None) is None:
@@ -70,7 +69,7 @@ class Topics:
     def publish(self, topic_id: TopicId, payload: bytes, **options: Any) -> Any:
         if topic_id not in self.joined:
             raise errors.UnknownTopic("this topic is not joined")
-        return SimpleNamespace(message_id=message_id(payload), state="accepted", neighbors=1)
+        return SimpleNamespace(message_id=message_id(payload), state="accepted", neighbors=1, envelope=None)
 
     def list(self, topic_ids: Sequence[TopicId] | None) -> list[Any]:
         return [
@@ -93,6 +92,7 @@ class Topics:
                 invalid=0,
                 last_error=None,
                 access="public",
+                roles=("member",),
             )
             for topic_id, request in self.joined.items()
             if topic_ids is None or topic_id in topic_ids
@@ -174,6 +174,7 @@ class Node:
         self.opened = SimpleNamespace(identity="ephemeral", locked=(), warnings=(), restored_topics=0)
         self.topics = self.history = Topics(emit)
         self.history.warnings = []
+        self.autosave = None
         self.peers = Peers()
         self.direct = SimpleNamespace()
         self.discovery = Discovery(emit)

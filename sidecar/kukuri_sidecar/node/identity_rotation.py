@@ -73,6 +73,7 @@ def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
         secret=secret,
         opened=replace(ours.opened, identity="ephemeral" if ours.profile is None else "created"),
         topics=remembered,
+        saved_topics=list(node.autosave.topics.entries.values()) if node.autosave else (),
         transient_topics=frozenset(topic.topic_id for topic in remembered) - kept,
         wanted=peers.wanted_by_host,
         kept=tuple(peers.kept),

@@ -80,10 +80,11 @@ class Node:
         self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
-        self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous)
+        self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
         self.history = add(History(context, peers, topics, state.profile))
         add(topics)
         self.direct = add(DirectMessages(context, peers))
+        self.direct.roles_of = topics.roles_of
         self.blobs = add(Blobs(context, peers, topics, state.profile))
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from kukuri_sidecar.node.config.layers import Layer
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.memory import DhtMemory
 from kukuri_sidecar.node.discovery.freshness import Freshness
+from kukuri_sidecar.node.history.files import trace_files
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.persistence.startup_state import Opened, StartupState
@@ -18,6 +20,8 @@ from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
 from kukuri_sidecar.node.storage.location import open_default
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.node.topics.traces import Traces
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +62,9 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     secret, origin = identity.choose(options.secret_key_seed, profile)
     files = Memory(profile) if profile else None
     memory = files if config.persist_peers else None
-    topics = memory.topics() if memory else []
+    saved_topics = files.topics() if files else []
+    topics = saved_topics if memory else []
+    traces = _traces(profile, files, saved_topics) if profile and files else Traces()
     peers = memory.peers(wall_ms()) if memory else []
     records = memory.records() if memory else []
     opinions = memory.opinions() if memory else []
@@ -70,7 +76,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     warnings += profile.exposure() if profile else []
     most = config.limits.topics
     if len(topics) > most:
-        warnings.append(f"{len(topics) - most} remembered topics are forgotten: limits.topics is {most}")
+        warnings.append(f"{len(topics) - most} remembered topics are not joined: limits.topics is {most}")
         topics = topics[:most]
     book, freshness = AddressBook(), Freshness(wall_ms)
     for peer in peers:
@@ -93,5 +99,16 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         bans=bans,
         dht=saved,
         topics=topics,
+        saved_topics=saved_topics,
+        traces=traces,
         kept=tuple(peer.id for peer in peers if peer.is_kept),
     )
+
+
+def _traces(profile: Profile, files: Memory, topics: Sequence[RememberedTopic]) -> Traces:
+    """Return the saved traces, and those of what released sidecars have stored without leaving any."""
+    traces = Traces(files.traces())
+    for topic in topics:
+        traces.note(topic.id, topic.name, topic.history or None, is_private=bool(topic.private))
+    trace_files(profile, traces, wall_ms())
+    return traces

@@ -54,6 +54,10 @@ class TopicId(_Id):
     __slots__ = ()
     _codec = "topic_id"
 
+    def short(self) -> str:
+        """Return two hex digits: a longer part would let a reader of the log test guesses of a password."""
+        return self.hex()[:2]
+
 
 class MessageId(_Id):
     """BLAKE3-256 of a gossip message's content (iroh-gossip v0.101.0 src/proto/plumtree.rs:35)."""

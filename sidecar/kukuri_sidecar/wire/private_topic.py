@@ -16,6 +16,7 @@ KEY_BYTES = 32
 NONCE_BYTES = 24
 SEALED_BYTES = SIGNATURE_BYTES + NONCE_BYTES + 16  # Certificate, nonce and tag add this to a payload.
 PROOF_PREFIX = b"\x01\x03\x00\xe1SP"  # An empty IHave, which other programs ignore, and our magic.
+ROLE_PREFIX = b"\x01\x03\x00\xe1SR"
 CACHED_CERTIFICATES = 1_024
 _CONTEXT = b"kukuri-sidecar/private/1/"
 
@@ -48,11 +49,21 @@ class TopicKeys:
         """Return the payload of ``author``'s envelope. Never use a ``nonce`` twice."""
         if self.is_keeper:
             raise LocalProtocolError("a keeper cannot write")
+        return self._certificate(author) + nonce + encrypt(self._read, nonce, payload, self.topic_id + author)
+
+    def role(self, own_id: EndpointId) -> bytes:
+        """Return the frame that shows whether we are a member or a keeper."""
+        return ROLE_PREFIX if self.is_keeper else ROLE_PREFIX + self._certificate(own_id)
+
+    def is_members_role(self, body: bytes, sender: EndpointId) -> bool:
+        """Return whether a ``role`` frame proves that its sender has the topic's key."""
+        certificate = body[len(ROLE_PREFIX) :][:SIGNATURE_BYTES]
+        return len(certificate) == SIGNATURE_BYTES and _is_certified(self.topic_id, sender, certificate)
+
+    def _certificate(self, author: EndpointId) -> bytes:
         if author not in self._certificates:
             self._certificates = {author: self._write.sign(_CONTEXT + b"author" + author)}
-        return (
-            self._certificates[author] + nonce + encrypt(self._read, nonce, payload, self.topic_id + author)
-        )
+        return self._certificates[author]
 
     def open(self, envelope: Envelope) -> bytes | None:
         """Return the plaintext; None for a keeper, and if the author has not used the topic's key."""

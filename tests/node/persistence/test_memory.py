@@ -436,9 +436,8 @@ class Kept:
     """The current state of a node, as a Keeper saves it."""
 
     def __init__(self, profile: Profile) -> None:
-        self.topics: list[RememberedTopic] = []
         self.peers: list[RememberedPeer] = []
-        self.keeper = Keeper(Memory(profile), lambda: self.topics, lambda: self.peers)
+        self.keeper = Keeper(Memory(profile), lambda: self.peers)
 
 
 @pytest.fixture
@@ -452,12 +451,6 @@ class TestKeeper:
         return "asyncio"  # it writes in a thread
 
     @pytest.mark.anyio
-    async def test_it_saves_both(self, profile: Profile, kept: Kept) -> None:
-        kept.topics, kept.peers = [topic(1)], [peer(1)]
-        await kept.keeper.save()
-        assert load(profile) == ([topic(1)], [peer(1)], [])
-
-    @pytest.mark.anyio
     async def test_it_saves_now_and_then(
         self, profile: Profile, kept: Kept, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -467,9 +460,9 @@ class TestKeeper:
         async def nap(seconds: float) -> None:
             naps.append(seconds)
             if len(naps) == 1:
-                kept.topics = [topic(1)]
+                kept.peers = [peer(1)]
             elif len(naps) == 2:
-                kept.topics = [topic(2)]
+                kept.peers = [peer(2)]
             else:
                 saved.set()
                 await anyio.sleep_forever()
@@ -481,19 +474,18 @@ class TestKeeper:
                 await saved.wait()
             tasks.cancel_scope.cancel()
         assert naps == [SAVE_INTERVAL_S] * 3
-        assert load(profile)[0] == [topic(2)]
+        assert load(profile)[1] == [peer(2)]
 
     @pytest.mark.anyio
-    @pytest.mark.parametrize("name", FILES)
+    @pytest.mark.parametrize(("name", "other"), [(PEERS_FILE, "bans.json"), ("bans.json", PEERS_FILE)])
     async def test_a_disk_that_refuses_one_file_is_logged_and_the_other_is_saved(
-        self, profile: Profile, kept: Kept, caplog: pytest.LogCaptureFixture, name: str
+        self, profile: Profile, kept: Kept, caplog: pytest.LogCaptureFixture, name: str, other: str
     ) -> None:
         (profile.path / name).mkdir()
-        kept.topics, kept.peers = [topic(1)], [peer(1)]
+        kept.peers = [peer(1)]
         with caplog.at_level(logging.WARNING):
             await kept.keeper.save()
         assert name in caplog.text
-        other = FILES[FILES.index(name) - 1]
         assert (profile.path / other).is_file()
 
 

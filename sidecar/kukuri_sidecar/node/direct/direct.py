@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
+from kukuri_sidecar.common_types import Role
 from kukuri_sidecar.events import HandOver
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
@@ -18,7 +19,7 @@ from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.proto.direct.limits import MAX_IDLE_INBOXES, MAX_QUEUED, MAX_QUEUED_BYTES
 from kukuri_sidecar.wire.gossip_messages import SkippedFrame
-from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.direct.messenger import Messenger
@@ -34,6 +35,7 @@ class DirectMessages(Service, StreamHandler):
     _tasks: TaskGroup
 
     def __init__(self, context: NodeContext, peers: PeerPool) -> None:
+        self.roles_of: Callable[[EndpointId], dict[str, Role]] = lambda _peer: {}
         self.hand_over: HandOver = lambda _event, _done: False
         self._context = context
         self._peers = peers
@@ -52,6 +54,7 @@ class DirectMessages(Service, StreamHandler):
                 # The lambdas bind late, because ``hand_over`` and ``_tasks`` may not be set yet.
                 lambda event, done: self.hand_over(event, done),
                 lambda task: self._tasks.start_soon(task),
+                lambda peer: self.roles_of(peer),
             )
         return self._messenger
 

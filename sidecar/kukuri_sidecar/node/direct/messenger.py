@@ -9,7 +9,7 @@ from kukuri_sidecar.events import HandOver
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.direct.pending import PendingMessage, too_large
-from kukuri_sidecar.node.direct.receiver import DirectReceiver
+from kukuri_sidecar.node.direct.receiver import DirectReceiver, RolesOf
 from kukuri_sidecar.node.direct.sender import DirectSender
 from kukuri_sidecar.node.direct.stream import max_payload_bytes
 from kukuri_sidecar.node.peers.link import Link
@@ -31,11 +31,12 @@ class Messenger:
         peers: PeerPool,
         hand_over: HandOver,
         start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object],
+        roles_of: RolesOf,
     ) -> None:
         self.context = context
         self.peers = peers
         self.start_task = start_task
-        self.receiver = DirectReceiver(context, peers, hand_over)
+        self.receiver = DirectReceiver(context, peers, hand_over, roles_of)
         self.senders: dict[EndpointId, DirectSender] = {}
         self.configure(context.config)
 

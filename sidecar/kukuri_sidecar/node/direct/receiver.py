@@ -6,8 +6,10 @@ which earlier messages were delivered.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 
+from kukuri_sidecar.common_types import Role
 from kukuri_sidecar.events import HandOver, PeerMessageEvent
 from kukuri_sidecar.node.direct.stream import max_payload_bytes, write
 from kukuri_sidecar.node.peers.link import Link
@@ -17,15 +19,18 @@ from kukuri_sidecar.proto.direct.inboxes import PeerInbox, PeerInboxes
 from kukuri_sidecar.wire.direct import DirectMessage, DirectReceipt, DirectStatus, DirectWelcome
 from kukuri_sidecar.wire.ids import EndpointId
 
+RolesOf = Callable[[EndpointId], dict[str, Role]]
+
 
 class DirectReceiver:
     """Receives direct messages. Each response goes out on the connection that carried the request."""
 
-    def __init__(self, context: NodeContext, peers: PeerPool, hand_over: HandOver) -> None:
+    def __init__(self, context: NodeContext, peers: PeerPool, hand_over: HandOver, roles_of: RolesOf) -> None:
         self.inboxes: PeerInboxes[Link] = PeerInboxes(context.rng)
         self._context = context
         self._peers = peers
         self._hand_over = hand_over
+        self._roles_of = roles_of
 
     def welcome(self, link: Link, number: int) -> None:
         """Accept the peer's handshake for direct messages, unless our protocol extensions are disabled."""
@@ -57,7 +62,9 @@ class DirectReceiver:
             message, _ = inbox.queue[0]
             objection = inbox.objection(message)
             if objection is None and not self._peers.reputation.refuses(peer):
-                event = PeerMessageEvent(peer.hex(), message.message_id, message.payload)
+                event = PeerMessageEvent(
+                    peer.hex(), message.message_id, message.payload, self._roles_of(peer)
+                )
                 if self._hand_over(event, partial(self._handed_over, peer, inbox)):
                     return
             self._settle(inbox, objection or DirectStatus.NOT_LISTENING)

@@ -9,13 +9,22 @@ import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from itertools import islice
+from pathlib import Path
 from typing import TypeVar
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_damage import check_pages, is_damage, readable_rows, result_code
 from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
+from kukuri_sidecar.proto.history.limits import (
+    DEFAULT_LIMITS,
+    LONGEST_HOURS,
+    MAX_BYTES,
+    MAX_MESSAGES,
+    HistoryLimits,
+)
 from kukuri_sidecar.wire.hashes import content_hash
+from kukuri_sidecar.wire.history import time_of
 
 # We wait only briefly for a lock, because the other topics and the shutdown wait behind us.
 LOCK_WAIT_S = 0.05
@@ -138,6 +147,27 @@ class HistoryDatabase:
         )
         _log.warning("%s", self.warning)
         self._is_damaged = True
+
+
+def limits_to_hold(path: Path, wall_ms: int) -> HistoryLimits | None:
+    """Guess the limits of a file from its content, rather too high than too low; None if it is unreadable."""
+    columns = "count(*), sum(length(envelope)), min(position), max(position)"
+    query = f"SELECT {columns} FROM messages WHERE length(envelope)"  # noqa: S608
+    try:
+        with closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True, timeout=LOCK_WAIT_S)) as database:
+            count, size, oldest, newest = database.execute(query).fetchone()
+        # A node that stays alone can hold messages of twice its window.
+        hours = count and (time_of(newest) - time_of(oldest)) // 3_600_000 // 2
+    except (*_ERRORS, TypeError):
+        return None
+    least = DEFAULT_LIMITS
+    if not count or (count <= least.max_messages and size <= least.max_bytes and hours < least.hours):
+        return least
+    return HistoryLimits(
+        min(LONGEST_HOURS, max(least.hours, 2 * (wall_ms - time_of(oldest)) // 3_600_000)),
+        min(MAX_MESSAGES, max(least.max_messages, 2 * count)),
+        min(MAX_BYTES, max(least.max_bytes, 2 * size)),
+    )
 
 
 def _batches(items: Iterable[_T]) -> Iterator[list[_T]]:

@@ -12,6 +12,7 @@ from anyio.abc import TaskStatus
 
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import DecodeError, ModeMismatch
+from kukuri_sidecar.node.history.files import all_names, file_name
 from kukuri_sidecar.node.history.inbox import HistoryInbox
 from kukuri_sidecar.node.history.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
 from kukuri_sidecar.node.peers.link import Link
@@ -107,11 +108,10 @@ class History(Service, StreamHandler):
             self._savers.pop(topic.topic_id, None)
         # Delete the file even if history is off now, because an earlier run may have created it.
         if self._profile and topic.settings.mode is Mode.SIGNED:
-            name = _file_name(topic.topic_id, topic.keys is not None)
+            name = file_name(topic.topic_id, topic.keys is not None)
             async with self._lock:
                 self._profile.report(name, None)
-                # The wildcard also matches SQLite's journal, the spare file and any backups.
-                await anyio.to_thread.run_sync(self._profile.remove, f"{name}*")
+                await anyio.to_thread.run_sync(self._profile.remove, *all_names(name))
 
     def archive(self, topic_id: TopicId) -> Archive:
         """Return the messages of a joined or paused topic. Raises UnknownTopic or ModeMismatch."""
@@ -177,7 +177,7 @@ class History(Service, StreamHandler):
         if self._profile:
             from kukuri_sidecar.node.history.saver import Saver
 
-            saver = Saver(self._profile, _file_name(topic_id, is_private), archive, self._context.wall_ms)
+            saver = Saver(self._profile, file_name(topic_id, is_private), archive, self._context.wall_ms)
             is_due = saver.load(now)
         if topic_id in self._inherited:
             archive.merge(self._inherited.pop(topic_id).rows, now, self._context.wall_ms())
@@ -275,8 +275,3 @@ class HistoryPart(Part):
         """Take a neighbour's offer."""
         if self._history and isinstance(message, Capability) and Capability.HISTORY in message:
             self._history.receive(peer, None)
-
-
-def _file_name(topic_id: TopicId, is_private: bool) -> str:
-    # A public topic with the same id must neither serve nor add to a private topic's messages.
-    return f"history-{topic_id.hex()}{'.private' if is_private else ''}.sqlite"

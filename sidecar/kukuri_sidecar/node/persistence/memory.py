@@ -21,6 +21,7 @@ from kukuri_sidecar.node.storage.entries import Entries, Entry
 from kukuri_sidecar.node.storage.state_files import VERSION, HexId, StateFiles
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.node.topics.traces import Trace
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, MAX_RATED, Ban, Fault
 from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.ids import EndpointId
@@ -29,6 +30,7 @@ from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 TOPICS_FILE = "topics.json"
 # Older versions would take a private topic in ``TOPICS_FILE`` for a public one.
 PRIVATE_TOPICS_FILE = "private-topics.json"
+TRACES_FILE = "topic-traces.json"
 PEERS_FILE = "peers.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
@@ -186,6 +188,11 @@ class _PrivateTopicsFile(Struct):
     topics: Entries[_PrivateTopic]
 
 
+class _TracesFile(Struct):
+    version: Literal[1]
+    traces: Entries[Trace]
+
+
 class _PeersFile(Struct):
     version: Literal[1]
     peers: Entries[RememberedPeer]
@@ -209,7 +216,7 @@ class _RecordsFile(Struct):
 class Memory(StateFiles):
     """Loads and saves the node's state files, such as its topics, known peers and bans."""
 
-    _has_private_file = False
+    _has_private_file = _has_traces_file = False
 
     def topics(self) -> list[RememberedTopic]:
         """Return the remembered topics."""
@@ -218,6 +225,12 @@ class Memory(StateFiles):
         self._has_private_file = private_file is not None
         topics = [*(file.topics if file else ()), *(private_file.topics if private_file else ())]
         return list({topic.topic_id: topic for topic in topics}.values())[:MAX_TOPICS]
+
+    def traces(self) -> list[Trace]:
+        """Return the traces of topics."""
+        file = self.load(TRACES_FILE, _TracesFile)
+        self._has_traces_file = file is not None
+        return file.traces if file else []
 
     def peers(self, now_ms: int) -> list[RememberedPeer]:
         """Return the saved peers that were seen within the last 30 days."""
@@ -249,10 +262,21 @@ class Memory(StateFiles):
                 private.append(_PrivateTopic(*astuple(topic)))
             else:
                 public.append(topic)
-        self.save(TOPICS_FILE, _TopicsFile(VERSION, public))
         if private or self._has_private_file:
             self._has_private_file = True
             self.save(PRIVATE_TOPICS_FILE, _PrivateTopicsFile(VERSION, private))
+        self.save(TOPICS_FILE, _TopicsFile(VERSION, public))
+
+    def scrub_topics(self, secrets: Sequence[str]) -> None:
+        """Remove these secrets from the backups of damaged topic files. Raises StorageError."""
+        for name in (PRIVATE_TOPICS_FILE, TOPICS_FILE):
+            self.scrub(name, secrets)
+
+    def save_traces(self, traces: Sequence[Trace]) -> None:
+        """Replace the traces of topics. Raises StorageError."""
+        if traces or self._has_traces_file:
+            self._has_traces_file = True
+            self.save(TRACES_FILE, _TracesFile(VERSION, list(traces)))
 
     def save_peers(self, peers: Iterable[RememberedPeer]) -> None:
         """Save the newest MAX_PEERS of ``peers``, which must be ordered oldest first. Raises StorageError."""
@@ -275,21 +299,19 @@ class Memory(StateFiles):
 
 
 class Keeper:
-    """Periodically saves the node's state to disk while ``is_on`` is true. Failed writes are logged."""
+    """Periodically saves what the node knows of peers while ``is_on`` is true. Failed writes are logged."""
 
     is_on = True
 
     def __init__(
         self,
         memory: Memory,
-        topics: Callable[[], Sequence[RememberedTopic]],
         peers: Callable[[], Sequence[RememberedPeer]],
         records: Callable[[], Sequence[RememberedRecord]] = tuple,
         opinions: Callable[[], Sequence[RememberedOpinion]] = tuple,
         bans: Callable[[], Sequence[RememberedBan]] = tuple,
     ) -> None:
         self._memory = memory
-        self._topics = topics
         self._peers = peers
         self._records = records
         self._opinions = opinions
@@ -310,10 +332,9 @@ class Keeper:
 
     async def _save(self) -> None:
         # Copy the state here on the event loop, so that it cannot change while the worker thread writes it.
-        topics, peers, records = self._topics(), self._peers(), self._records()
+        peers, records = self._peers(), self._records()
         opinions, bans = self._opinions(), self._bans()
         for write in (
-            lambda: self._memory.save_topics(topics),
             lambda: self._memory.save_peers(peers),
             lambda: self._memory.save_records(records),
             lambda: self._memory.save_opinions(opinions),

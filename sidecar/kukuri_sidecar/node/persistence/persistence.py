@@ -20,6 +20,7 @@ from kukuri_sidecar.node.persistence.memory import (
     resume_bans,
     seen_records,
 )
+from kukuri_sidecar.node.persistence.saved_topics import SavedTopics, Saving
 from kukuri_sidecar.node.persistence.startup_state import StartupState
 from kukuri_sidecar.node.service import NodeContext, Service
 from kukuri_sidecar.node.topics.topics import Topics
@@ -60,10 +61,11 @@ class Autosave(Service):
         dht: Dht,
     ) -> None:
         self._dht = dht
-        self._has_started = False
+        self.topics = SavedTopics(files, topics, state.saved_topics)
+        # As the first part it erases last, when a deleted history has made room on a full disk.
+        topics.parts.insert(0, partial(Saving, files=self.topics))
         self.keeper = Keeper(
             files,
-            topics.remembered,
             partial(met_peers, state.book, peers),
             partial(seen_records, state.freshness),
             partial(held_opinions, peers.opinions),
@@ -77,19 +79,22 @@ class Autosave(Service):
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self.keeper.run)
             tasks.start_soon(self.dht_memory.run, self._dht.saved)
-            self._has_started = True
+            tasks.start_soon(self.topics.run)
+            self.topics.is_running = True
             task_status.started()
 
     async def stop(self, deadline: float) -> None:
         """Save a final time, before shutdown makes the node leave its topics."""
         # Skip saving if start-up failed: a partly restored topic list would overwrite the complete one.
-        if self._has_started:
+        if self.topics.is_running:
+            await self.topics.try_write()
+            self.topics.is_running = False
             await self.keeper.save()
             self.keeper.is_on = False
         await self.dht_memory.save(self._dht.saved)
 
     def configure(self, config: Config) -> None:
         """Apply the options that control whether known peers and the DHT routing table are saved."""
-        self.keeper.is_on = config.persist_peers
+        self.keeper.is_on = self.topics.is_on = config.persist_peers
         self.dht_memory.is_on = config.dht.persist_table
         self.dht_memory.moved(config.dht.bootstrap_nodes)

@@ -14,6 +14,7 @@ from kukuri_sidecar.node.persistence.memory import Memory, RememberedBan
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.node.topics.traces import Traces
 from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
@@ -45,6 +46,8 @@ class StartupState(Struct, frozen=True, kw_only=True):
     bans: Sequence[RememberedBan]
     dht: Mapping[bool, SavedNode]  # the saved DHT state per address family; the key is True for IPv6
     topics: Sequence[RememberedTopic]
+    saved_topics: Sequence[RememberedTopic]  # all entries of the files, also those that are not restored
+    traces: Traces
     # Ids of the topics to join for this run only. They appear in ``topics`` but are not saved to disk.
     transient_topics: frozenset[str] = frozenset()
     wanted: tuple[EndpointId, ...] = ()  # peers that the application asked to connect to in this run

@@ -12,7 +12,7 @@ from kukuri_sidecar.errors import DecodeError, InvalidConfig, SidecarError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.invitation import Invitation, decode_invitation
+from kukuri_sidecar.node.topics.invitation import Invitation, decode_invitation, is_invitation
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
@@ -51,6 +51,8 @@ def invited(label: str, pasted: str) -> KeptTopic:
 
 def named(name: str) -> KeptTopic:
     """Return the public topic of this name. Raises InvalidConfig."""
+    if is_invitation(name):
+        return invited("--topic", name)
     try:
         topic_id = derive_topic_id(name, "blake3")
     except DecodeError as exc:

@@ -11,6 +11,9 @@ from __future__ import annotations
 
 import codecs
 import logging
+import re
+from collections.abc import Iterable
+from itertools import product
 from typing import Annotated, Literal, TypeAlias, TypeVar
 
 import msgspec
@@ -18,12 +21,14 @@ from msgspec import Meta, Struct
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.entries import without_unreadable
-from kukuri_sidecar.node.storage.profile import Profile, backup_path
+from kukuri_sidecar.node.storage.profile import Profile, backup_names, backup_path
 from kukuri_sidecar.node.storage.trouble import trouble_of
 from kukuri_sidecar.node.storage.unknown_fields import strangers, with_unknown_fields
 
 VERSION: Literal[1] = 1  # the format version of all state files; other versions are not read
 HexId: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
+
+SCRUBBED_CHARS = 12  # A secret is sought in pieces, because the damage may have hit it.
 
 _log = logging.getLogger(__name__)
 _FileT = TypeVar("_FileT", bound=Struct)
@@ -103,6 +108,25 @@ class StateFiles:
             self._damaged.remove(name)
         self._profile.write(name, data)
         self._written[name] = data
+
+    def scrub(self, name: str, secrets: Iterable[str]) -> None:
+        """Overwrite these texts in the backups of a file, and keep the rest. Raises StorageError."""
+        pieces = [
+            secret[max(0, min(start, len(secret) - SCRUBBED_CHARS)) :][:SCRUBBED_CHARS]
+            for secret in secrets
+            for start in range(0, len(secret), SCRUBBED_CHARS)
+        ]
+        for backup in backup_names(name):
+            if not (
+                pieces and (self._profile.path / backup).is_file() and (data := self._profile.read(backup))
+            ):
+                continue
+            clean = bytearray(data)
+            for piece, encoding in product(pieces, ("utf-8", "utf-16-le", "utf-16-be")):
+                for found in re.finditer(re.escape(piece.encode(encoding)), data):
+                    clean[found.start() : found.end()] = ("-" * len(piece)).encode(encoding)
+            if clean != data:
+                self._profile.write(backup, bytes(clean))
 
     def _restart(self, name: str) -> None:
         kept = self._profile.set_aside(name)

@@ -8,20 +8,27 @@ from __future__ import annotations
 from collections.abc import Sequence
 from weakref import WeakSet
 
+from kukuri_sidecar.common_types import Role
 from kukuri_sidecar.node.peers.link import Frame, Link
 from kukuri_sidecar.node.peers.links import Links
 from kukuri_sidecar.node.topics.waiting_frames import WaitingFrames
 from kukuri_sidecar.wire.ids import EndpointId
-from kukuri_sidecar.wire.private_topic import PROOF_PREFIX, TopicKeys, is_answer
+from kukuri_sidecar.wire.private_topic import PROOF_PREFIX, ROLE_PREFIX, TopicKeys, is_answer
+
+MAX_ROLES = 256  # A topic remembers the roles of this many peers; the oldest proof goes first.
 
 
 class Gate:
-    """Exchanges the proofs of one private topic."""
+    """Exchanges the proofs of one private topic, and notes in ``roles`` who has proved what."""
 
-    def __init__(self, keys: TopicKeys, own_id: EndpointId, links: Links) -> None:
+    def __init__(
+        self, keys: TopicKeys, roles: dict[EndpointId, Role], own_id: EndpointId, links: Links
+    ) -> None:
         self.proven: WeakSet[Link] = WeakSet()
         self.waiting = WaitingFrames()
         self._keys = keys
+        self._roles = roles
+        self._unheard: WeakSet[Link] = WeakSet()  # One role is checked per proof, as that takes time.
         self._own_id = own_id
         self._links = links
 
@@ -45,11 +52,29 @@ class Gate:
         """Check the proofs among received frames, and return the other frames that follow a valid one."""
         admitted = []
         for body in bodies:
-            if not body.startswith(PROOF_PREFIX):
-                if link in self.proven:
-                    admitted.append(body)
-            elif self._keys.is_proof(body, link.connection.binding, link.peer):
-                self.proven.add(link)
-                if not is_answer(body):
-                    self.prove(link, is_answer=True)
+            if body.startswith(PROOF_PREFIX):
+                if self._keys.is_proof(body, link.connection.binding, link.peer):
+                    self._welcome(link, body)
+            elif link not in self.proven:
+                continue
+            elif not body.startswith(ROLE_PREFIX):
+                admitted.append(body)
+            elif link in self._unheard:
+                self._unheard.discard(link)
+                self._note(link.peer, "member" if self._keys.is_members_role(body, link.peer) else "keeper")
         return admitted
+
+    def _welcome(self, link: Link, proof: bytes) -> None:
+        self.proven.add(link)
+        self._unheard.add(link)
+        self._note(link.peer, self._roles.get(link.peer, "unknown"))
+        if not is_answer(proof):
+            self.prove(link, is_answer=True)
+        if link is self._links.get(link.peer):
+            link.write(self._keys.topic_id, self._keys.role(self._own_id))
+
+    def _note(self, peer: EndpointId, role: Role) -> None:
+        self._roles.pop(peer, None)
+        self._roles[peer] = role
+        if len(self._roles) > MAX_ROLES:
+            del self._roles[next(iter(self._roles))]

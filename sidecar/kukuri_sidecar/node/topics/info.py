@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable
 
 from msgspec import Struct
 
-from kukuri_sidecar.common_types import Access
+from kukuri_sidecar.common_types import Access, Role
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
@@ -35,6 +35,7 @@ class TopicStatus(Struct, frozen=True):
     invalid: int
     last_error: str | None
     access: Access
+    roles: tuple[Role, ...]  # of the neighbours
 
 
 def describe(
@@ -71,4 +72,5 @@ def describe(
         invalid=topic.invalid,
         last_error=topic.last_error,
         access=settings.access,
+        roles=tuple(map(topic.role_of, supervisor.neighbors)),
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from typing import Annotated, Literal
 
 import msgspec
@@ -22,6 +23,11 @@ from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
 PREFIX = "kukuritopic"
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
+# Every invitation has the first; that of a member or a keeper has one of the others too, behind the prefix.
+_MARKS = (
+    f"{PREFIX}tqa",
+    *(encode_base32(b"\x9c\x01" + msgspec.msgpack.encode(one))[:14] for one in ("private", "keeper")),
+)
 
 
 class Invitation(Struct, frozen=True, array_like=True):
@@ -105,6 +111,12 @@ def decode_invitation(pasted: str) -> Invitation:
     if not is_sound:
         raise DecodeError("invitation", 0, "not in a format that this version reads: update the application")
     return invitation
+
+
+def is_invitation(text: str) -> bool:
+    """Return whether a text is an invitation, perhaps a damaged one, and so must not become a name."""
+    plain = re.sub("[^a-z2-7]", "", clean_id(text).lower())
+    return any(mark in plain for mark in _MARKS)
 
 
 def _checksum(body: bytes) -> bytes:

@@ -7,6 +7,7 @@ import msgspec
 from kukuri_sidecar.errors import DecodeError, ModeMismatch
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import MEMBERS, Invitation, encode_invitation, member_of
@@ -20,7 +21,7 @@ from kukuri_sidecar.wire.ticket import encode_ticket
 ADDRESSES_PER_MEMBER = 2
 
 
-def invite(topic: Topic, own_ticket: str, book: AddressBook, *, for_keeper: bool) -> str:
+def invite(topic: Topic, own_ticket: str, peers: PeerPool, *, for_keeper: bool) -> str:
     """Return an invitation. Raises ModeMismatch if a keeper is to invite a member."""
     settings, keys, limits, plan = (
         topic.settings,
@@ -32,7 +33,13 @@ def invite(topic: Topic, own_ticket: str, book: AddressBook, *, for_keeper: bool
         raise ModeMismatch("a keeper has no key to pass on: it can invite only another keeper")
     # Peers that the host named come first, because a keeper among them is the most likely to be there.
     named = [peer for peer in topic.bootstrap if peer in topic.join.neighbors]
-    others = list(dict.fromkeys([*named, *topic.join.neighbors, *topic.bootstrap]))
+    others = [
+        peer
+        for peer in dict.fromkeys([*named, *topic.join.neighbors, *topic.bootstrap, *reversed(topic.roles)])
+        if (keys is None or peer in topic.roles)
+        and peer != peers.own_id
+        and not peers.reputation.refuses(peer)
+    ]
     return encode_invitation(
         Invitation(
             version=1,
@@ -52,7 +59,7 @@ def invite(topic: Topic, own_ticket: str, book: AddressBook, *, for_keeper: bool
             rendezvous_secret=plan.secret if plan else None,
             members=[
                 member_of(own_ticket),
-                *(member_of(_ticket(one, book)) for one in others[: MEMBERS - 1]),
+                *(member_of(_ticket(one, peers.book)) for one in others[: MEMBERS - 1]),
             ],
         )
     )

@@ -21,6 +21,7 @@ from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.service import Fill
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.common_topics import CommonTopics
+from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import Part, Topic
@@ -63,7 +64,8 @@ class Joining(Part):
         known, topic.join = topic.join.candidates, JoinSupervisor(self._peers.own_id, self._context.rng)
         topic.join.add(known, anyio.current_time())
         topic.last_error = self._shown = None
-        self._swarm.streams.open(topic.topic_id, settings.max_message_bytes, settings.keys)
+        gate = Gate(topic.keys, topic.roles, self._peers.own_id, self._peers.links) if topic.keys else None
+        self._swarm.streams.open(topic.topic_id, settings.max_message_bytes, gate)
         self._swarm.handle(JoinTopic(topic.topic_id, (), settings.max_message_bytes))
 
     def seek(self, named: Sequence[PeerHint], *, is_new: bool, is_new_plan: bool) -> None:
@@ -97,7 +99,7 @@ class Joining(Part):
         topic = self.topic
         topic.join.neighbor_up(peer)
         topic.last_error = None
-        self._context.emit(NeighborUpEvent(topic.topic_id.hex(), peer.hex()))
+        self._context.emit(NeighborUpEvent(topic.topic_id.hex(), peer.hex(), role=topic.role_of(peer)))
         self._show(anyio.current_time(), None)
         self._context.timer_queue.cancel(self)
 
@@ -186,7 +188,7 @@ class Joining(Part):
         current = (topic.join.state, len(topic.join.neighbors))
         if current != self._shown:
             self._shown = current
-            _log.info("%s is %s with %d neighbours", topic.topic_id.short(), *current)
+            _log.info("topic %s is %s with %d neighbours", topic.topic_id.short(), *current)
             next_ms = self._finders.instants.date_ms(topic.join.next_attempt, now)
             event = TopicStateEvent(topic.topic_id.hex(), current[0].value, current[1], next_ms, reason)
             self._context.emit(event)

@@ -109,14 +109,14 @@ class Presence(Part):
         if change.state is None:
             state, what = self.members.pop(change.member), "timed_out" if change.is_timeout else "left"
         else:
-            state = self.members[change.member] = _parsed(change.state)
+            state = self.members[change.member] = state_of(change.state)
             what = "joined" if before is None else "changed"
             if state == before:
                 return
         self._context.emit(TopicMemberEvent(self.topic.topic_id.hex(), change.member.hex(), what, state))
 
 
-def _parsed(state: bytes) -> State:
+def state_of(state: bytes) -> State:
     """Return a member's state; an empty one if it is no object, or nests deeper than hosts can read."""
     try:
         return msgspec.json.decode(state, type=State) if state.count(b"{") + state.count(b"[") <= 64 else {}

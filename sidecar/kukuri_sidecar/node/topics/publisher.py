@@ -62,6 +62,7 @@ class Published(Struct, frozen=True):
     message_id: MessageId
     state: Literal["accepted", "queued"]
     neighbors: int
+    envelope: Envelope | None  # None unless the message is signed by now.
 
 
 class Publisher:
@@ -116,7 +117,7 @@ class Publisher:
         if message.confirm:
             self._receipts.open(topic.topic_id, name, envelope.ts_ms if envelope else None)
         self._broadcast(topic, name, content, envelope, message.series, now)
-        return Published(name, "accepted", takers)
+        return Published(name, "accepted", takers, envelope)
 
     def send_queue(self, topic: Topic, now: float) -> float:
         """Send what was queued while the topic had no neighbour; return when the rest can follow, or 0."""
@@ -173,8 +174,8 @@ class Publisher:
                 self._seal(topic, content, message.series),
                 min(expires_at, now + MAX_WAIT_S),
             )
-        name = message_id(content)
-        if recorder and (envelope := parse_envelope(content)):
+        name, envelope = message_id(content), parse_envelope(content) if is_signed else None
+        if recorder and envelope:
             recorder.record(content, envelope)
             recorder.announce()
             # Whole minutes let a long queue expire in a few steps.
@@ -185,7 +186,7 @@ class Publisher:
         if not is_signed and message.series is not Series.NEIGHBORS:
             topic.queued_until = {other: at for other, at in topic.queued_until.items() if now < at}
             topic.queued_until[name] = max(expires_at, topic.queued_until.get(name, now))
-        return Published(name, "queued", 0)
+        return Published(name, "queued", 0, envelope)
 
     def _send_queued(self, topic: Topic, message: QueuedMessage, now: float) -> None:
         name, content, envelope = message.message_id, message.content, None

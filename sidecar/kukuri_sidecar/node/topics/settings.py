@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from msgspec import Struct
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from kukuri_sidecar.common_types import Access
-from kukuri_sidecar.errors import ModeMismatch
+from kukuri_sidecar.errors import AccessMismatch, ModeMismatch
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.traces import Trace
 from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, HistoryLimits
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import TopicId
@@ -59,33 +60,39 @@ class JoinRequest(Struct, frozen=True):
     allow_unsigned: bool | None = None
     author_per_s: int | None = None
     keys: TopicKeys | None = None  # These make a new topic private. A topic that has keys keeps them.
-    presence: bytes | None = None
+    presence: bytes | None = None  # Empty keeps our state, or starts with an empty one.
     history: Mapping[str, int] | None = None  # Those fields of ``HistoryLimits`` that the host has named.
     invited: TopicSettings | None = None
+    access: Access | None = None  # What the host expects.
 
 
-_OPTIONS = (
-    "mode",
-    "max_message_bytes",
-    "remember",
-    "rendezvous",
-    "allow_unsigned",
-    "author_per_s",
-    "presence",
-)
+_OPTIONS = ("mode", "max_message_bytes", "remember", "rendezvous", "allow_unsigned", "author_per_s")
 
 
 def settle(
-    request: JoinRequest, before: TopicSettings | None, config: Config, *, is_running: bool = False
+    request: JoinRequest,
+    before: TopicSettings | None,
+    trace: Trace | None,
+    config: Config,
+    *,
+    is_running: bool,
 ) -> TopicSettings:
-    """Return the settings after a join. Raises ModeMismatch.
+    """Return the settings after a join. Raises AccessMismatch or ModeMismatch.
 
     ``before`` are those of the joined or paused topic; ``is_running`` says that it is not paused.
     """
     base = before or request.invited or _defaults(request, config)
-    changes = {name: value for name in _OPTIONS if (value := getattr(request, name)) is not None}
-    history = base.history if request.history is None else replace(DEFAULT_LIMITS, **request.history)
-    after = replace(base, name=base.name or request.name, history=history, **changes)
+    if before is None and base.keys is None and trace and trace.is_private:
+        raise AccessMismatch("this topic is private: pass its password, key or invitation", access="private")
+    if request.access not in (None, base.access):
+        raise AccessMismatch(f"the access would be {base.access}, not {request.access}", access=base.access)
+    after = replace(
+        base,
+        name=base.name or request.name,
+        history=_history(request.history, base.history, trace.history if trace else None),
+        presence=base.presence if request.presence is None else request.presence or base.presence or b"{}",
+        **{name: value for name in _OPTIONS if (value := getattr(request, name)) is not None},
+    )
     if request.keys and (base.keys is None or base.keys.is_keeper > request.keys.is_keeper):
         raise ModeMismatch(f"the topic is joined with access {base.access}: leave it first")
     _check(after)
@@ -94,6 +101,16 @@ def settle(
     if is_running and after.max_message_bytes != base.max_message_bytes:
         raise ModeMismatch(f"the topic is joined with {base.max_message_bytes} bytes per message")
     return after
+
+
+def _history(
+    named: Mapping[str, int] | None, present: HistoryLimits | None, stored: HistoryLimits | None
+) -> HistoryLimits | None:
+    """Return the new limits. Only a field that the host names can go down, as that deletes messages."""
+    if named is None and present is None:
+        return None
+    floors = (astuple(one) for one in (present, stored, None if named is None else DEFAULT_LIMITS) if one)
+    return replace(HistoryLimits(*map(max, zip(*floors, strict=True))), **named or {})
 
 
 def _defaults(request: JoinRequest, config: Config) -> TopicSettings:

@@ -19,7 +19,6 @@ from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body, dec
 from kukuri_sidecar.wire.delivery import PREFIX, DeliveryMessage, decode_delivery, encode_delivery
 from kukuri_sidecar.wire.gossip_messages import decode_with_trailer, frame
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.private_topic import TopicKeys
 
 # A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
 # bans a peer that stays above 1,100 frames.
@@ -79,11 +78,11 @@ class TopicStreams:
 
     # --- topics ----------------------------------------------------------------------------------------
 
-    def open(self, topic_id: TopicId, max_message_bytes: int, keys: TopicKeys | None) -> None:
-        """Exchange a topic's frames; with ``keys``, only with peers that have them too."""
+    def open(self, topic_id: TopicId, max_message_bytes: int, gate: Gate | None) -> None:
+        """Exchange a topic's frames; with a ``gate``, only with the peers that it admits."""
         self._max_bytes[topic_id] = max_message_bytes
-        if keys:
-            self._gates[topic_id] = Gate(keys, self._peers.own_id, self._links)
+        if gate:
+            self._gates[topic_id] = gate
 
     def close(self, topic_id: TopicId) -> None:
         """Ignore a topic's frames from now on."""

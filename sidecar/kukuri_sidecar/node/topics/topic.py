@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from contextlib import AsyncExitStack
 from typing import TypeVar, cast
 
 from msgspec import Struct
 
-from kukuri_sidecar.common_types import NeighborDownReason
+from kukuri_sidecar.common_types import NeighborDownReason, Role
 from kukuri_sidecar.node.service import Fill, NodeContext
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.join import JoinSupervisor
@@ -99,6 +100,8 @@ class Topic:
         self.join = JoinSupervisor(context.secret.endpoint_id, context.rng)
         self.queue = Queue(self.topic_id, context.timer_queue, context.emit)
         self.bootstrap: dict[EndpointId, None] = {}
+        self.roles: dict[EndpointId, Role] = {}  # Who has proved to know a private topic's secret.
+        self.unsaved: str | None = None  # Why the disk lacks the latest settings, and the remedy.
         self.last_error: str | None = None
         self.last_received_ms: int | None = None
         self.messages_in = self.messages_out = self.invalid = 0
@@ -117,6 +120,10 @@ class Topic:
     def keys(self) -> TopicKeys | None:
         """The keys of a private topic."""
         return self.settings.keys
+
+    def role_of(self, neighbor: EndpointId) -> Role:
+        """Return what a neighbour has proved to be."""
+        return self.roles.get(neighbor, "unknown") if self.keys else "member"
 
     def part(self, type_: type[_PartT]) -> _PartT:
         """Return the part of this class."""
@@ -137,6 +144,17 @@ class Topic:
         self.is_open = False
         for part in reversed(self.parts):
             part.close()
+
+    async def save(self) -> None:
+        """Wait until the disk has what the parts must not lose."""
+        for part in self.parts:
+            await part.save()
+
+    async def erase(self) -> None:
+        """Delete what the parts have stored. One that raises StorageError does not stop the others."""
+        async with AsyncExitStack() as stack:
+            for part in self.parts:
+                stack.push_async_callback(part.erase)
 
     def _adopt(self, settings: TopicSettings) -> None:
         self.settings = settings

@@ -11,8 +11,14 @@ import anyio
 from anyio.abc import TaskStatus
 from msgspec import Struct
 
-from kukuri_sidecar.common_types import NeighborDownReason
-from kukuri_sidecar.errors import LimitReached, ModeMismatch, RateLimited, SidecarError, UnknownTopic
+from kukuri_sidecar.common_types import NeighborDownReason, Role
+from kukuri_sidecar.errors import (
+    LimitReached,
+    ModeMismatch,
+    RateLimited,
+    SidecarError,
+    UnknownTopic,
+)
 from kukuri_sidecar.events import NeighborDownEvent, TopicStateEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
@@ -25,7 +31,7 @@ from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.common_topics import CommonTopics
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.delivery_driver import Surroundings
-from kukuri_sidecar.node.topics.envelopes import Series
+from kukuri_sidecar.node.topics.envelopes import Mode, Series
 from kukuri_sidecar.node.topics.info import TopicStatus, describe
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES
 from kukuri_sidecar.node.topics.joining import Finders, Joining
@@ -41,6 +47,7 @@ from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings, sett
 from kukuri_sidecar.node.topics.streams import Told, TopicStreams
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import Part, Topic, TopicTotals
+from kukuri_sidecar.node.topics.traces import MAX_TRACES, Traces
 from kukuri_sidecar.node.topics.turns import Turn, Turns
 from kukuri_sidecar.node.topics.verdicts import RecentVerdicts
 from kukuri_sidecar.proto.delivery.log import Log
@@ -54,7 +61,7 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
-from kukuri_sidecar.wire.private_topic import TopicKeys
+from kukuri_sidecar.wire.private_topic import KEY_BYTES, TopicKeys
 
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
 LEAVE_S = 0.2  # And this much before it for leaving the topics.
@@ -77,6 +84,8 @@ class Joined(Struct, frozen=True):
     state: TopicState
     max_payload_bytes: int
     created: bool
+    unsaved: str | None  # Why the disk lacks these settings.
+    is_namesake: bool  # The topic is public, and a private one has its name.
 
 
 class Topics(Service):
@@ -91,6 +100,7 @@ class Topics(Service):
         peers: PeerPool,
         own_data: Callable[[], bytes],
         rendezvous: Rendezvous | None = None,
+        traces: Traces | None = None,
     ) -> None:
         """``own_data`` returns our encoded addresses."""
         config, timer_queue = context.config, context.timer_queue
@@ -105,6 +115,7 @@ class Topics(Service):
         self._paused: dict[TopicId, Topic] = {}
         self._locks: WeakValueDictionary[TopicId, anyio.Lock] = WeakValueDictionary()
         self.counters = TopicTotals()
+        self.traces = Traces() if traces is None else traces
         self.streams = streams = TopicStreams(peers, config)
         core = GossipCore(
             peers.own_id, context.rng, content_hash, gossip_config(config), self._accept, streams.takes_copies
@@ -154,14 +165,16 @@ class Topics(Service):
         Raises the errors of ``settle``, and LimitReached if the join would exceed ``limits.topics``.
         """
         async with self._lock_of(request.topic_id):
-            known = self.find(request.topic_id)
-            is_running = request.topic_id in self._topics
-            settings = settle(request, known.settings if known else None, self._config, is_running=is_running)
+            known, trace = self.find(request.topic_id), self.traces.of(request.topic_id)
+            before, is_running = known.settings if known else None, request.topic_id in self._topics
+            settings = settle(request, before, trace, self._config, is_running=is_running)
             topic = await self._load(known, settings)
             self._open(topic, settings, request.bootstrap, is_new_plan=request.rendezvous is not None)
-            for part in topic.parts:
-                await part.save()
-            return Joined(settings, topic.join.state, topic.max_payload_bytes, created=known is None)
+            await topic.save()
+            is_namesake = not settings.keys and bool(settings.name and self.traces.has_private(settings.name))
+            return Joined(
+                settings, topic.join.state, topic.max_payload_bytes, known is None, topic.unsaved, is_namesake
+            )
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration, and immediately send Joins to any new bootstrap peers.
@@ -187,20 +200,23 @@ class Topics(Service):
     async def leave(self, topic_id: TopicId, *, forget: bool = True) -> TopicState:
         """Leave a topic; ``forget`` deletes it, otherwise it is kept as paused.
 
-        Raises UnknownTopic when it is neither joined nor paused, and StorageError if it stays on the disk.
+        ``forget`` also erases what an earlier run has left of a topic that is not joined now. Raises
+        UnknownTopic, and StorageError if something stays on the disk.
         """
         async with self._lock_of(topic_id):
-            topic = self.require(topic_id)
+            topic = self.find(topic_id) or (forget and self._traced(topic_id)) or self.require(topic_id)
             state, topic.is_left = TopicState.LEFT if forget else TopicState.PAUSED, forget
             if topic.is_open:
                 self._close(topic, state)
-            elif forget:
+            elif forget and topic_id in self._paused:
                 del self._paused[topic_id]
                 self._context.emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
-            if not forget:
+            if forget:
+                self.traces.forget(topic_id, is_private=topic.keys is not None)
+                await topic.erase()
+            else:
                 self._paused[topic_id] = topic
-            for part in reversed(topic.parts):
-                await (part.erase() if forget else part.save())
+                await topic.save()
             return state
 
     def publish(
@@ -259,6 +275,11 @@ class Topics(Service):
         topic = self.find(topic_id)
         return topic.keys if topic else None
 
+    def roles_of(self, peer: EndpointId) -> dict[str, Role]:
+        """Return what a peer has proved to be in our private topics, by topic id in hex."""
+        topics = self._topics.values()
+        return {topic.topic_id.hex(): topic.roles[peer] for topic in topics if peer in topic.roles}
+
     def observable(self) -> Sequence[str]:
         """Say what private topics do not hide and what presence shows, if we use them."""
         topics = self._topics.values()
@@ -314,6 +335,7 @@ class Topics(Service):
                 fullest |= {name: max(one, fullest.get(name, one)) for name, one in part.fill().items()}
         return {
             "topics": (len(self._topics) + len(self._paused), self._config.limits.topics),
+            "topic_traces": (len(self.traces), MAX_TRACES),
             **fullest,
             **self._turns.fill(),
             **self._receipts.fill(),
@@ -417,6 +439,14 @@ class Topics(Service):
         self._require_room(topic)  # Other topics may have been joined meanwhile.
         return topic
 
+    def _traced(self, topic_id: TopicId) -> Topic | None:
+        """Return a stand-in for a topic that has only left a trace, so that its parts can erase it."""
+        if (trace := self.traces.of(topic_id)) is None:
+            return None
+        keys = TopicKeys(topic_id + bytes(KEY_BYTES)) if trace.is_private else None  # These open nothing.
+        settings = TopicSettings(topic_id, None, Mode.SIGNED, self._config.gossip.max_message_bytes, keys)
+        return Topic(settings, self._context, self.parts)
+
     def _require_room(self, topic: Topic) -> None:
         maximum = self._config.limits.topics
         others = len(self._topics) + len(self._paused) - (topic.topic_id in self._paused)
@@ -432,6 +462,9 @@ class Topics(Service):
         self.counters.joins += is_new
         self._paused.pop(topic.topic_id, None)
         self._topics[topic.topic_id] = topic
+        self.traces.note(
+            topic.topic_id, settings.name, settings.history, is_private=settings.keys is not None
+        )
         topic.open(settings)
         topic.part(Joining).seek(named, is_new=is_new, is_new_plan=is_new_plan)
 

@@ -89,6 +89,7 @@ def contract() -> dict[str, Method]:
         node,
         peers,
         providers,
+        topic_join,
         topic_list,
         topics,
     )
@@ -110,7 +111,7 @@ def contract() -> dict[str, Method]:
         peers.peer_set,
         peers.peer_list,
         direct.peer_send,
-        topics.topic_join,
+        topic_join.topic_join,
         topics.topic_leave,
         topics.topic_publish,
         topic_list.topic_list,

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Annotated
 
 from msgspec import Meta
+from msgspec.structs import asdict
 
 from kukuri_sidecar.common_types import EndpointIdHex, MessageIdHex, Params, Result, TopicIdText
 from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
-from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_MESSAGES, HistoryLimits
+from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_MESSAGES
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
@@ -22,27 +23,29 @@ CURSOR_BYTES = 46
 class HistoryParams(Params):
     """How much of a topic's history this node keeps and fetches.
 
-    A full history deletes the oldest message of the author that takes most.
+    A full history deletes the oldest message of the author that takes most. A limit that is left out is the
+    highest of its default, the invitation's and the one with which the stored messages were kept.
     """
 
     hours: Annotated[
-        int, Meta(ge=1, le=LONGEST_HOURS, description="Maximum age of a message, by its author's time.")
-    ] = 24
-    max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES, description="Maximum number of messages.")] = (
-        1000
-    )
+        Annotated[int, Meta(ge=1, le=LONGEST_HOURS)] | None,
+        Meta(description="Maximum age of a message, by its author's time. Default: 24."),
+    ] = None
+    max_messages: Annotated[
+        Annotated[int, Meta(ge=1, le=MAX_MESSAGES)] | None,
+        Meta(description="Maximum number of messages. Default: 1,000."),
+    ] = None
     max_bytes: Annotated[
-        int,
+        Annotated[int, Meta(ge=1, le=MAX_BYTES)] | None,
         Meta(
-            ge=1,
-            le=MAX_BYTES,
-            description="Maximum size of all messages: their payloads and 115 bytes each, or 219 if private.",
+            description="Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. "
+            "Default: 4 MiB."
         ),
-    ] = 4 << 20
+    ] = None
 
-    def limits(self) -> HistoryLimits:
-        """Convert these RPC params to the node's ``HistoryLimits``."""
-        return HistoryLimits(self.hours, self.max_messages, self.max_bytes)
+    def named(self) -> dict[str, int]:
+        """Return the limits that are not left out."""
+        return {name: value for name, value in asdict(self).items() if value is not None}
 
 
 class TopicHistoryParams(Params):

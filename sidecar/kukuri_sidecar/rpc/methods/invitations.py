@@ -58,10 +58,10 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult:
     node = call.server.node
     topic = node.topics.require(read_topic_id(params.topic_id, "topic_id"))
     ticket = node.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(node.endpoint_id, (), ()))
-    return TopicInviteResult(invite(topic, ticket, node.peers.book, for_keeper=params.role == "keeper"))
+    return TopicInviteResult(invite(topic, ticket, node.peers, for_keeper=params.role == "keeper"))
 
 
-def read_invitation(text: str, config: Config) -> JoinRequest:
+def read_invitation(text: str, config: Config, path: str) -> JoinRequest:
     """Return how an invitation joins its topic. Raises InvalidParams."""
     from kukuri_sidecar.node.topics.invitation import decode_invitation
     from kukuri_sidecar.node.topics.inviting import accept
@@ -69,7 +69,9 @@ def read_invitation(text: str, config: Config) -> JoinRequest:
     try:
         return accept(decode_invitation(text), config)
     except DecodeError as exc:
-        raise invalid("invitation", exc.reason) from None
+        raise invalid(
+            path, exc.reason if path == "invitation" else f"this is an invitation, but {exc.reason}"
+        ) from None
 
 
 def read_key(text: str) -> TopicKeys:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, field
+from msgspec import Meta
 
 from kukuri_sidecar.common_types import PAGE_LIMIT, Cursor, EndpointIdHex, Limit, Params, Result, TopicIdText
 from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
@@ -18,15 +18,18 @@ class PresenceParams(Params):
     """What the other members of a topic see of this node."""
 
     state: Annotated[
-        dict[str, Any],  # the values are arbitrary JSON
-        Meta(description="Any object of up to 256 bytes as JSON, for instance with a `name`."),
-    ] = field(default_factory=dict)
+        dict[str, Any] | None,  # the values are arbitrary JSON
+        Meta(
+            description="Any object of up to 256 bytes as JSON, for instance with a `name`. null: keep the "
+            "state, which is empty at first."
+        ),
+    ] = None
 
     def encoded(self) -> bytes:
-        """Return the state as it is sent. Raises InvalidParams."""
+        """Return the state as it is sent, or nothing if it is to stay. Raises InvalidParams."""
         from kukuri_sidecar.proto.presence import MAX_STATE_BYTES
 
-        state = msgspec.json.encode(self.state)
+        state = b"" if self.state is None else msgspec.json.encode(self.state)
         if len(state) > MAX_STATE_BYTES:
             reason = f"{len(state)} bytes as JSON, at most {MAX_STATE_BYTES}: send larger data as messages"
             raise invalid("presence.state", reason)

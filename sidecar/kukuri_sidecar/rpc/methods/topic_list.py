@@ -15,6 +15,7 @@ from kukuri_sidecar.common_types import (
     Mode,
     Params,
     Result,
+    Role,
     TopicIdHex,
     TopicIdText,
     TopicPath,
@@ -118,6 +119,9 @@ class TopicInfo(Result):
             "`keeper`: private, and this node stores and forwards messages but cannot read or write them."
         ),
     ]
+    roles: Annotated[
+        dict[str, Role], Meta(description="The role of each neighbour by its id, see `topic.neighbor_up`.")
+    ]
 
 
 class TopicListResult(Result):
@@ -160,4 +164,5 @@ def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
         lagged=lagged,
         last_error=topic.last_error,
         access=topic.access,
+        roles={peer.hex(): role for peer, role in zip(topic.neighbors, topic.roles, strict=True)},
     )

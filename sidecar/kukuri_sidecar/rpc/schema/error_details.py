@@ -38,6 +38,7 @@ DETAILS: dict[str, dict[str, Json]] = {
     "message_too_large": {"size": _NUMBER, "limit": _NUMBER},
     "no_neighbors": {"state": _TEXT, "next_attempt_at_ms": _NUMBER_OR_NULL},
     "duplicate_message": {"message_id": _TEXT},
+    "access_mismatch": {"access": _TEXT},
     "limit_reached": {"limit": _TEXT, "max": _NUMBER, "retry_at_ms?": _NUMBER_OR_NULL, "providers?": _KINDS},
     "rate_limited": {"retry_after_ms": _NUMBER},
     "unknown_blob": {"providers?": _KINDS},

@@ -1,0 +1,116 @@
+"""Keeps the files of remembered topics and of traces in step with joins and leaves."""
+
+from __future__ import annotations
+
+import logging
+from base64 import b64encode
+from collections.abc import Iterable
+
+import anyio
+from msgspec.structs import replace
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.persistence.memory import SAVE_INTERVAL_S, Memory
+from kukuri_sidecar.node.storage.trouble import trouble_of
+from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.node.topics.settings import TopicSettings
+from kukuri_sidecar.node.topics.topic import Part, Topic
+from kukuri_sidecar.node.topics.topics import Topics
+
+_log = logging.getLogger(__name__)
+
+
+class SavedTopics:
+    """Owns the entries of the topic files. One that was not restored stays until its topic is left."""
+
+    def __init__(self, memory: Memory, topics: Topics, entries: Iterable[RememberedTopic]) -> None:
+        self.is_on = True  # While False, entries are only removed.
+        self.is_running = False  # Before the start and after the stop, the node's topics are incomplete.
+        self.topics = topics
+        self.entries = {entry.topic_id: entry for entry in entries}
+        self._memory = memory
+        self._dropped: list[RememberedTopic] = []  # These may still be on the disk.
+        self._lock = anyio.Lock()
+
+    async def run(self) -> None:
+        """Save the changing lists of members, and retry what has failed, until cancelled."""
+        while True:
+            await anyio.sleep(SAVE_INTERVAL_S)
+            await self.try_write()
+
+    def drop(self, topic: Topic) -> bool:
+        """Remove a topic's entry with the next write; return whether it had one."""
+        entry = self.entries.get(topic.topic_id.hex())
+        if entry is None or bool(entry.private) != bool(topic.keys):
+            return False
+        self._dropped.append(self.entries.pop(entry.topic_id))
+        return True
+
+    async def try_write(self) -> StorageError | None:
+        """Write, and log and return a failure."""
+        try:
+            await self.write()
+        except StorageError as exc:
+            _log.warning("%s", exc.message)
+            return exc
+        return None
+
+    async def write(self) -> None:
+        """Write the files whose content has changed. Raises StorageError."""
+        async with self._lock:
+            if not self.is_running:
+                return
+            if self.is_on:
+                self.entries |= {entry.topic_id: entry for entry in self.topics.remembered()}
+            entries, traces, dropped = list(self.entries.values()), list(self.topics.traces), self._dropped[:]
+            if self.is_on or dropped:
+                await anyio.to_thread.run_sync(self._memory.save_topics, entries)
+            if dropped:
+                await anyio.to_thread.run_sync(self._memory.scrub_topics, _secrets(dropped))
+                del self._dropped[: len(dropped)]
+            await anyio.to_thread.run_sync(self._memory.save_traces, traces)
+
+
+class Saving(Part):
+    """Puts a topic's changes on the disk before the call that made them is answered."""
+
+    def __init__(self, topic: Topic, files: SavedTopics) -> None:
+        super().__init__(topic)
+        self._files = files
+        self._was_remembered = False
+        self._trace = files.topics.traces.of(topic.topic_id)
+
+    def apply(self, before: TopicSettings | None) -> None:
+        """Note that the topic has an entry, which ``remember: false`` must remove."""
+        self._was_remembered |= self.topic.settings.remember
+
+    async def save(self) -> None:
+        """Write the entry and the trace, and note in ``topic.unsaved`` why that has failed."""
+        topic, files = self.topic, self._files
+        is_remembered, trace = topic.settings.remember, files.topics.traces.of(topic.topic_id)
+        saved = files.entries.get(topic.topic_id.hex())
+        if is_remembered:
+            is_changed = saved is None or saved != replace(RememberedTopic.of(topic), members=saved.members)
+        else:
+            is_changed = self._was_remembered and files.drop(topic)
+        if is_changed or trace != self._trace or topic.unsaved:
+            error = await files.try_write()
+            self._trace, topic.unsaved = trace, trouble_of(error).value if error else None
+        if is_remembered and not files.is_on:
+            topic.unsaved = "persist_peers is off: turn it on in the configuration"
+
+    async def erase(self) -> None:
+        """Remove the entry with its secrets, and the trace."""
+        if self._files.drop(self.topic) or self._trace:
+            await self._files.write()
+
+
+def _secrets(entries: Iterable[RememberedTopic]) -> list[str]:
+    """Return the secrets as they stand in the files."""
+    secrets = []
+    for entry in entries:
+        if entry.private:
+            secrets.append(entry.private.secret_hex)
+        if entry.rendezvous and entry.rendezvous.secret_b64:
+            secrets.append(b64encode(entry.rendezvous.secret_b64).decode())
+    return secrets

@@ -1,0 +1,342 @@
+"""The method that joins a topic."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta, field
+from msgspec.structs import asdict, replace
+
+from kukuri_sidecar.common_types import (
+    MAX_PEER_TEXT_CHARS,
+    Access,
+    Derive,
+    Mode,
+    Params,
+    PeerText,
+    Result,
+    Scheme,
+    TopicIdHex,
+    TopicIdText,
+    TopicState,
+)
+from kukuri_sidecar.errors import (
+    AccessMismatch,
+    DecodeError,
+    InvalidPeer,
+    ModeMismatch,
+)
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.history import HistoryParams
+from kukuri_sidecar.rpc.methods.invitations import read_invitation, read_key, read_password
+from kukuri_sidecar.rpc.methods.members import PresenceParams
+from kukuri_sidecar.rpc.methods.values import (
+    invalid,
+    literal,
+    read_peer,
+    read_topic_id,
+)
+from kukuri_sidecar.rpc.registry import rpc
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.config.fields import Config
+    from kukuri_sidecar.node.rendezvous.search import Plan
+    from kukuri_sidecar.node.topics.settings import JoinRequest
+    from kukuri_sidecar.node.topics.topics import Joined
+    from kukuri_sidecar.wire.ids import TopicId
+
+MAX_NAME_CHARS = 256
+
+
+class RendezvousParams(Params):
+    """Options for finding a topic's members without a bootstrap peer."""
+
+    schemes: Annotated[
+        Annotated[list[Scheme], Meta(max_length=3)] | None,
+        Meta(
+            description="`announce`: members publish their IP addresses in the Mainline DHT, and their "
+            "endpoint ids while `publish.dht` publishes a relay for them. `tracker`: "
+            "members publish their endpoint ids there, compatible with the Rust crate "
+            "distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. "
+            "[]: no search. null: the schemes of `rendezvous.schemes` in the configuration."
+        ),
+    ] = None
+    secret_b64: Annotated[
+        Annotated[bytes, Meta(min_length=1, max_length=256)] | None,
+        Meta(
+            description="Find only members that use the same secret, in standard base64. This hides a "
+            "topic but does not lock it; `password` does. null: everybody who knows the topic."
+        ),
+    ] = None
+
+
+class TopicJoinParams(Params):
+    """Params of `topic.join`. Give `topic`, `topic_id`, `invitation` or `key_hex`."""
+
+    topic: Annotated[
+        Annotated[str, Meta(min_length=1, max_length=MAX_PEER_TEXT_CHARS)] | None,
+        Meta(
+            description="Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in "
+            "the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: "
+            "case, spaces and Unicode normalisation all matter. An invitation in its place is joined as one."
+        ),
+    ] = None
+    derive: Annotated[
+        Derive,
+        Meta(
+            description="How the topic id is computed from the name; all members must use the same. "
+            '`blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of "hint/" and the name. `sha512`: first '
+            "32 bytes of SHA-512, as distributed-topic-tracker does. `folded`, for names that people type: "
+            "BLAKE3 of the name with case, width, spacing and variants of signs such as the tilde folded."
+        ),
+    ] = "blake3"
+    topic_id: Annotated[TopicIdText | None, Meta(description="The topic id itself, instead of a name.")] = (
+        None
+    )
+    bootstrap: Annotated[
+        Annotated[list[PeerText], Meta(max_length=64)],
+        Meta(
+            description="Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. "
+            "Not needed if `rendezvous` can find members."
+        ),
+    ] = field(default_factory=list)
+    mode: Annotated[
+        Mode | None,
+        Meta(
+            description="`raw`: messages are plain bytes. `auto`: send plain bytes, but sign a repeated "
+            "payload and verify signed messages of others. `signed`, the best choice between sidecars: sign "
+            "every message, and accept only validly signed ones. null: "
+            "`gossip.mode` of the configuration. Cannot change while the topic is joined."
+        ),
+    ] = None
+    max_message_bytes: Annotated[
+        Annotated[int, Meta(ge=512, le=1_048_576)] | None,
+        Meta(
+            description="Maximum size of a message on the wire; all members must use the same value. null: "
+            "`gossip.max_message_bytes` of the configuration. Cannot change while the topic is joined."
+        ),
+    ] = None
+    remember: Annotated[
+        bool | None,
+        Meta(
+            description="true: join the topic again after a restart, with the same `rendezvous`. null: keep "
+            "the setting, which is false for a new topic."
+        ),
+    ] = None
+    rendezvous: Annotated[
+        RendezvousParams | None,
+        Meta(
+            description="How to search for members. null: keep the setting, which for a new topic is the "
+            "configured one. A new value replaces the old one as a whole."
+        ),
+    ] = None
+    allow_unsigned: Annotated[
+        bool | None,
+        Meta(
+            description="true: in mode `signed`, also deliver and forward unsigned messages, with `verified` "
+            "false. null: keep the setting, which is false for a new topic."
+        ),
+    ] = None
+    author_per_s: Annotated[
+        Annotated[int, Meta(ge=0, le=100_000)] | None,
+        Meta(
+            description="Signed messages per second that one author, this node included, may publish in the "
+            "topic; give all members the same value. A faster author is heard at about this rate, with gaps. "
+            "0: only `limits` apply. null: keep the setting, which is 0 for a new topic."
+        ),
+    ] = None
+    history: Annotated[
+        HistoryParams | None,
+        Meta(
+            description="Keep the topic's messages, fetch missed ones from neighbours, and give them to "
+            "neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep "
+            "the setting, which is off for a new topic."
+        ),
+    ] = None
+    presence: Annotated[
+        PresenceParams | None,
+        Meta(
+            description="Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: "
+            "keep the setting, which is off for a new topic."
+        ),
+    ] = None
+    password: Annotated[
+        Annotated[str, Meta(min_length=1, max_length=1024)] | None,
+        Meta(
+            description="Join the private topic that `topic` and this password determine; another password "
+            "is another topic. Case and spaces matter, Unicode normalisation does not."
+        ),
+    ] = None
+    key_hex: Annotated[
+        Annotated[str, Meta(max_length=256)] | None,
+        Meta(
+            description="Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is "
+            "then only a label."
+        ),
+    ] = None
+    invitation: Annotated[
+        Annotated[str, Meta(max_length=MAX_PEER_TEXT_CHARS)] | None,
+        Meta(
+            description="A result of `topic.invite`. It supplies the topic, members to dial and, for a new "
+            "topic, the options that the call leaves out. Pasted text is cleaned."
+        ),
+    ] = None
+    access: Annotated[
+        Access | None,
+        Meta(
+            description="The `access` that the result must have; otherwise nothing is joined or changed, and "
+            "the error is `access_mismatch`. Pass it whenever you join again. null: any."
+        ),
+    ] = None
+
+
+class TopicJoinResult(Result):
+    """Result of `topic.join`. A `topic.state` event follows when the first neighbour is found."""
+
+    topic_id: Annotated[TopicIdHex, Meta(description="Id of the topic, for all other calls.")]
+    state: Annotated[TopicState, Meta(description="State at this moment, see `topic.list`.")]
+    mode: Annotated[Mode, Meta(description="The mode in use.")]
+    max_payload_bytes: Annotated[
+        int, Meta(description="Maximum size of a payload for `topic.publish`, in bytes.")
+    ]
+    created: Annotated[
+        bool, Meta(description="true: the topic is new. false: it was joined or paused before.")
+    ]
+    note: Annotated[
+        str | None,
+        Meta(
+            description="Warnings in English: the name has outer spaces or invisible characters or is not "
+            "NFC (it is used unchanged), a private topic has the name of this public one, the key is not "
+            "random, or `remember` could not be saved."
+        ),
+    ]
+    name: Annotated[
+        str | None, Meta(description="The topic's name, also from an invitation; null: it has none.")
+    ]
+    access: Annotated[
+        Access,
+        Meta(
+            description="`public`: whoever knows the id may enter. `private`: only who has the key. "
+            "`keeper`: private, and this node stores and forwards messages but cannot read or write them."
+        ),
+    ]
+    remembered: Annotated[
+        bool, Meta(description="true: the topic is in the profile, and is joined again after a restart.")
+    ]
+    history: Annotated[HistoryParams | None, Meta(description="The limits in use; null: no history.")]
+    presence: Annotated[PresenceParams | None, Meta(description="The state in use; null: no presence.")]
+
+
+@rpc("topic.join", errors=(InvalidPeer, ModeMismatch, AccessMismatch))
+async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
+    """Join a topic, or update the options of a joined topic.
+
+    The call waits for the disk but not for the network. The node searches for members in the background and
+    reports progress through `topic.state` events.
+
+    If the topic is already joined, the call adds `bootstrap` peers and can change the other options
+    without interrupting the topic. To change `mode` or `max_message_bytes`, leave the topic first.
+
+    If you paused the topic with `topic.leave`, the call resumes it with its previous options, except those
+    that you pass.
+
+    With `password` or `key_hex` the topic is private: only who has the key gets in or can read. Its mode is
+    `signed`. Keep the key or pass `remember`: after a restart, its id alone fails with `access_mismatch`.
+    """
+    from kukuri_sidecar.node.topics.envelopes import Mode
+    from kukuri_sidecar.node.topics.presence import state_of
+
+    node = call.server.node
+    base = await _which_topic(params, node.context.config)
+    options = {
+        "bootstrap": base.bootstrap + tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap)),
+        "mode": params.mode and Mode(params.mode),
+        "max_message_bytes": params.max_message_bytes,
+        "remember": params.remember,
+        "rendezvous": params.rendezvous and _plan(params.rendezvous, node.context.config),
+        "allow_unsigned": params.allow_unsigned,
+        "author_per_s": params.author_per_s,
+        "presence": params.presence and params.presence.encoded(),
+        "history": params.history and params.history.named(),
+        "access": params.access,
+    }
+    joined = await node.topics.join(
+        replace(base, **{name: one for name, one in options.items() if one is not None})
+    )
+    settings = joined.settings
+    unsaved = joined.unsaved if node.autosave else "this node has no profile"
+    is_typed = params.topic and params.derive != "folded" and base.invited is None
+    return TopicJoinResult(
+        topic_id=settings.topic_id.hex(),
+        state=literal(joined.state),
+        mode=literal(settings.mode),
+        max_payload_bytes=joined.max_payload_bytes,
+        created=joined.created,
+        note=_note(joined, params.topic if is_typed else None, unsaved),
+        name=settings.name,
+        access=settings.access,
+        remembered=settings.remember and not unsaved,
+        history=HistoryParams(**asdict(settings.history)) if settings.history else None,
+        presence=PresenceParams(state_of(settings.presence)) if settings.presence else None,
+    )
+
+
+def _note(joined: Joined, typed_name: str | None, unsaved: str | None) -> str | None:
+    from kukuri_sidecar.wire.topic_names import name_note
+
+    keys, notes = joined.settings.keys, [name_note(typed_name) if typed_name else None]
+    if joined.is_namesake:
+        notes.append("this topic is public, but a private one has the same name: was its password left out?")
+    # 32 random bytes have so few different values less than once in 10^15 times.
+    if keys and not keys.is_keeper and len(set(keys.secret)) <= 12:
+        notes.append("the key is not random, so strangers can guess it: use 32 random bytes")
+    if joined.settings.remember and unsaved:
+        notes.append(f"the topic is not remembered, as {unsaved}")
+    return "; ".join(filter(None, notes)) or None
+
+
+async def _which_topic(params: TopicJoinParams, config: Config) -> JoinRequest:
+    """Return a request without options for the topic that the params name."""
+    from kukuri_sidecar.node.topics.envelopes import Mode
+    from kukuri_sidecar.node.topics.invitation import is_invitation
+    from kukuri_sidecar.node.topics.settings import JoinRequest
+
+    path = "topic" if params.invitation is None and is_invitation(params.topic or "") else "invitation"
+    if (invitation := getattr(params, path)) is not None:
+        others = [name for name in ("topic", "topic_id", "password", "key_hex") if name != path]
+        if any(getattr(params, name) is not None for name in others):
+            raise invalid(path, f"an invitation determines the topic: leave out {', '.join(others)}")
+        return read_invitation(invitation, config, path)
+    if len(params.topic or "") > MAX_NAME_CHARS:
+        raise invalid("topic", f"at most {MAX_NAME_CHARS} bytes of UTF-8 expected")
+    if params.key_hex is not None:
+        if params.topic_id is not None or params.password is not None:
+            raise invalid("key_hex", "the key determines the topic: leave out topic_id and password")
+        keys = read_key(params.key_hex)
+    elif (params.topic is None) == (params.topic_id is None):
+        raise invalid("topic", "exactly one of topic and topic_id is expected")
+    elif params.topic is None:
+        if params.password is not None:
+            raise invalid("password", "a password needs the topic's name, not its id")
+        return JoinRequest(read_topic_id(params.topic_id or "", "topic_id"), None, (), None, None)
+    elif params.password is None:
+        return JoinRequest(_derive(params.topic, params.derive), params.topic, (), None, None)
+    else:
+        keys = await read_password(params.password, _derive(params.topic, params.derive))
+    return JoinRequest(keys.topic_id, params.topic, (), Mode.SIGNED, None, keys=keys)
+
+
+def _plan(params: RendezvousParams, config: Config) -> Plan:
+    from kukuri_sidecar.node.rendezvous.search import Plan
+
+    schemes = config.rendezvous.schemes if params.schemes is None else params.schemes
+    return Plan(tuple(schemes), params.secret_b64)
+
+
+def _derive(name: str, derive: Derive) -> TopicId:
+    from kukuri_sidecar.wire.hashes import derive_topic_id
+
+    try:
+        return derive_topic_id(name, derive)
+    except DecodeError as exc:
+        raise invalid("topic", exc.reason) from None
