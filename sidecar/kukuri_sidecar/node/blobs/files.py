@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
+from blake3 import blake3
+
 from kukuri_sidecar.errors import DiskFull, FileError, FileExists, SourceChanged
 from kukuri_sidecar.node.storage.profile import with_retries
 from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, Node, pair_offset, tree_of
@@ -36,6 +38,15 @@ def typed_errors(operation: str) -> Iterator[None]:
 def stamp_of(status: os.stat_result) -> Stamp:
     """Return the stamp of a file."""
     return status.st_size, status.st_mtime_ns
+
+
+def hash_of(path: Path) -> bytes:
+    """Return the BLAKE3 hash of a file."""
+    hasher = blake3()
+    with path.open("rb") as file:
+        while data := file.read(1 << 20):
+            hasher.update(data)
+    return hasher.digest()
 
 
 def put_in_place(finished: Path, target: Path, *, overwrite: bool) -> None:

@@ -13,6 +13,7 @@ from blake3 import blake3
 from kukuri_sidecar.node.blobs.files import Source, Stamp, put_in_place, stamp_of
 from kukuri_sidecar.node.blobs.hashing import first_false, hash_up_to
 from kukuri_sidecar.node.blobs.store import PARTIAL_SUFFIX, TREE_SUFFIX
+from kukuri_sidecar.node.storage.profile import FILE_MODE
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.chaining_values import PAIR_BYTES
 from kukuri_sidecar.wire.ids import BlobHash
@@ -30,15 +31,15 @@ def partial_path(target: Path, blob_hash: BlobHash, audience: str) -> Path:
 class Partial:
     """Grows by whole groups. Its data is unverified until ``verify`` has returned None."""
 
-    def __init__(self, path: Path, blob_hash: BlobHash, size: int) -> None:
+    def __init__(self, path: Path, blob_hash: BlobHash, size: int, *, is_in_store: bool) -> None:
         """Open or create the files. This blocks."""
         self.path, self.tree_path = path, Path(f"{path}{TREE_SUFFIX}")
         self.size = size
         self._hash = blob_hash
         self._hasher = blake3()
-        self._data = _open(path)
+        self._data = _open(path, FILE_MODE if is_in_store else 0o666)  # The host's file follows the umask.
         try:
-            self._tree = _open(self.tree_path)
+            self._tree = _open(self.tree_path, FILE_MODE)
         except OSError:
             self._data.close()
             raise
@@ -97,8 +98,6 @@ class Partial:
         return stamp_of(target.stat())
 
 
-def _open(path: Path) -> BinaryIO:
+def _open(path: Path, mode: int) -> BinaryIO:
     """Open without a buffer, so that a full disk shows at the write and not at the close."""
-    return open(
-        path, "r+b", 0, opener=lambda name, flags: os.open(name, flags | os.O_CREAT | _NO_LINK, 0o666)
-    )
+    return open(path, "r+b", 0, opener=lambda name, flags: os.open(name, flags | os.O_CREAT | _NO_LINK, mode))

@@ -16,12 +16,13 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from kukuri_sidecar.errors import DecodeError, LimitReached
+from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.node.blobs.constants import MAX_BLOBS
 from kukuri_sidecar.node.blobs.files import Source, Stamp, stamp_of
-from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, with_retries
-from kukuri_sidecar.wire.bao import tree_bytes
-from kukuri_sidecar.wire.ids import BlobHash
+from kukuri_sidecar.node.blobs.ownership import BLOB_NAME, PARTIAL_NAME, SCRATCH_NAME, fits_its_name, is_plain
+from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, FILE_MODE, backup_path, with_retries
+from kukuri_sidecar.wire.bao import GROUP_BYTES, tree_bytes
+from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 EVERYBODY = "public"  # An audience is this, or the id of a private topic in hex.
 PARTIAL_KEPT_S = 86_400.0
@@ -76,25 +77,42 @@ class Store:
         if self.is_loaded:
             return
         files = sorted(self._folder.iterdir()) if self._folder and self._folder.exists() else []
-        names = {file.name for file in files}
         for file in files:
             try:
-                if file.name == _PARTIALS:
-                    self.unfinished = msgspec.json.decode(file.read_bytes(), type=dict[str, Unfinished])
-                elif file.suffix == ".json":
-                    self.held[BlobHash.from_hex(file.stem)] = msgspec.json.decode(
-                        file.read_bytes(), type=Held
-                    )
-                elif PARTIAL_SUFFIX not in file.suffixes and f"{file.stem}.json" not in names:
-                    file.unlink()
-            except (OSError, msgspec.DecodeError, DecodeError) as exc:
+                if file.name == _PARTIALS and file.is_file():
+                    self.unfinished = _read_partials(file)
+                elif file.suffix == ".json" and BLOB_NAME.fullmatch(file.name) and file.is_file():
+                    self.held[BlobHash.from_hex(file.stem)] = _read_held(file)
+            except (OSError, msgspec.DecodeError) as exc:
                 _log.warning("a file of the blob store is ignored: %s", type(exc).__name__)
+        names = {file.name for file in files}
+        for file in files:
+            with suppress(OSError):  # Some file systems have no modes, and the next load tries again.
+                if not (is_plain(file) and self._is_ours(file)):
+                    continue
+                has_record = file.suffix == ".json" or f"{file.stem}.json" in names
+                if has_record or PARTIAL_NAME.fullmatch(file.name):
+                    if file.stat().st_mode & 0o077:
+                        file.chmod(FILE_MODE)
+                else:
+                    file.unlink()
         self.is_loaded = True
 
     def close(self) -> None:
-        """Delete a temporary store."""
+        """Delete a temporary store, except for files that the host has put there."""
         if self._is_temporary and self._folder:
-            shutil.rmtree(self._folder, ignore_errors=True)
+            with suppress(OSError):
+                for file in sorted(self._folder.iterdir()):
+                    with suppress(OSError):
+                        if self._is_ours(file):
+                            file.unlink()
+                self._folder.rmdir()
+
+    def is_private(self, topic_id: TopicId) -> bool:
+        """Return whether a blob or a partial file belongs to a private topic with this id."""
+        audience = topic_id.hex()
+        is_held = any(audience in one.audiences for one in list(self.held.values()))
+        return is_held or any(one.audience == audience for one in list(self.unfinished.values()))
 
     def file(self, name: str) -> Path:
         """Return a path in the store, whose folder then exists."""
@@ -105,8 +123,19 @@ class Store:
         return self._folder / name
 
     def scratch(self) -> Path:
-        """Return a new path in the store, for a file that is renamed or deleted later."""
-        return self.file(f"{os.urandom(8).hex()}.new")
+        """Return a new, empty file in the store, which is renamed or deleted later."""
+        path = self.file(f"{os.urandom(8).hex()}.new")
+        path.touch(FILE_MODE, exist_ok=False)
+        return path
+
+    def make_way(self, name: str) -> Path:
+        """Return a path in the store that may be replaced. A damaged or foreign file there is moved aside."""
+        file = self.file(name)
+        if os.path.lexists(file) and not self._is_ours(file):
+            backup = backup_path(file)
+            with_retries(lambda: file.rename(backup))
+            _log.warning("a damaged or foreign file in the blob store is kept as *%s", backup.suffix)
+        return file
 
     def path_of(self, blob_hash: BlobHash, held: Held) -> Path:
         """Return the file that has the data."""
@@ -151,9 +180,14 @@ class Store:
         if tree:
             stored = self.scratch()
             shutil.move(tree, stored)
+            with suppress(OSError):  # An older sidecar may have begun the download.
+                stored.chmod(FILE_MODE)
             self._replace(stored, blob_hash.hex() + TREE_SUFFIX)
         if before and before.path is None and self.intact(blob_hash):
             path = None
+        elif before and before.path is None and path and path != self.path_of(blob_hash, before):
+            with suppress(OSError):  # The damaged copy would stay for good, as no record names it any more.
+                self.path_of(blob_hash, before).unlink()
         audiences = tuple(dict.fromkeys((*(before.audiences if before else ()), audience)))
         held = Held(*stamp, str(path) if path else None, audiences)
         self.write(f"{blob_hash.hex()}.json", msgspec.json.encode(held))
@@ -165,12 +199,15 @@ class Store:
         partials = [path for path, one in self.unfinished.items() if one.hash == blob_hash.hex()]
         for path in partials:
             self.forget_partial(path)
-        if self.held.pop(blob_hash, None) is None:
+        if (held := self.held.pop(blob_hash, None)) is None:
             return bool(partials)
         with_retries(lambda: self.file(f"{blob_hash.hex()}.json").unlink(missing_ok=True))
-        for suffix in (TREE_SUFFIX, ".data"):
+        for suffix in _stored_suffixes(held):
             with suppress(OSError):  # Windows keeps a file that is being served; the next load deletes it.
                 self.file(blob_hash.hex() + suffix).unlink()
+        with suppress(OSError):
+            if (tree := self.file(blob_hash.hex() + TREE_SUFFIX)).exists() and self._is_ours(tree):
+                tree.unlink()
         return True
 
     def note_partial(self, path: Path, record: Unfinished) -> None:
@@ -213,4 +250,38 @@ class Store:
 
                 with suppress(OSError):  # Some file systems have no access lists.
                     close_to_others(scratch)
-        with_retries(lambda: scratch.replace(self.file(name)))
+        target = self.make_way(name)
+        with_retries(lambda: scratch.replace(target))
+
+    def _is_ours(self, file: Path) -> bool:
+        """Return whether the store has made a file. Its name is not enough: a record or its content tells."""
+        name = file.name
+        if SCRATCH_NAME.fullmatch(name) or PARTIAL_NAME.fullmatch(name):
+            return is_plain(file)
+        if name == _PARTIALS:
+            try:
+                return file.is_file() and _read_partials(file) is not None
+            except msgspec.DecodeError:
+                return False
+        if not BLOB_NAME.fullmatch(name):
+            return False
+        held = self.held.get(BlobHash.from_hex(file.stem))
+        if file.suffix == ".json":
+            return held is not None
+        if held and file.suffix in _stored_suffixes(held):
+            return True
+        is_the_hosts = held is not None and file.suffix == ".data"
+        return not is_the_hosts and is_plain(file) and fits_its_name(file)
+
+
+def _stored_suffixes(held: Held) -> list[str]:
+    """Return the files that a record proves to be ours. A blob of one group need not have a tree."""
+    return [*([] if held.path else [".data"]), *([TREE_SUFFIX] if held.size > GROUP_BYTES else [])]
+
+
+def _read_held(file: Path) -> Held:
+    return msgspec.json.decode(file.read_bytes(), type=Held)
+
+
+def _read_partials(file: Path) -> dict[str, Unfinished]:
+    return msgspec.json.decode(file.read_bytes(), type=dict[str, Unfinished])

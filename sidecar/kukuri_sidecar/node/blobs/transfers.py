@@ -13,7 +13,6 @@ from typing import TypeVar
 import anyio
 from anyio import to_thread
 from anyio.abc import TaskGroup
-from blake3 import blake3
 from msgspec import Struct
 
 from kukuri_sidecar.common_types import MAX_BLOB_BYTES
@@ -27,7 +26,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.node.blobs.download import Download, Windows
-from kukuri_sidecar.node.blobs.files import Source, put_in_place, refuse_existing, typed_errors
+from kukuri_sidecar.node.blobs.files import Source, hash_of, put_in_place, refuse_existing, typed_errors
 from kukuri_sidecar.node.blobs.hashing import hash_up_to, write_tree
 from kukuri_sidecar.node.blobs.partial import Partial, partial_path
 from kukuri_sidecar.node.blobs.progress import Progress, RequestId
@@ -111,12 +110,12 @@ class Transfers:
         self, content: Path | bytes, topic_id: TopicId | None, request_id: RequestId
     ) -> tuple[BlobHash, int]:
         """Serve a file where it lies, or bytes from the store; return hash and size."""
-        audience, _ = self._audience(topic_id)
+        audience, _ = await self._audience(topic_id)
         return await self._apart(partial(self._add, content, audience, request_id))
 
     async def get(self, wanted: Wanted) -> Got:
         """Fetch a blob, and serve it from then on."""
-        return await self._apart(partial(self._get, wanted, *self._audience(wanted.topic_id)))
+        return await self._apart(partial(self._get, wanted, *await self._audience(wanted.topic_id)))
 
     async def remove(self, blob_hash: BlobHash) -> None:
         """Stop serving or fetching a blob. Raises UnknownBlob."""
@@ -173,7 +172,8 @@ class Transfers:
         async def open_partial(size: int) -> Partial:
             is_counted = str(path) in store.unfinished
             await self._require_room(blob_hash, size, has_data=not (wanted.target or is_counted))
-            opened = stack.enter_context(closing(await to_thread.run_sync(Partial, path, blob_hash, size)))
+            create = partial(Partial, path, blob_hash, size, is_in_store=not wanted.target)
+            opened = stack.enter_context(closing(await to_thread.run_sync(create)))
             record = Unfinished(blob_hash.hex(), size, str(target) if wanted.target else None, audience)
             await self._in_store(store.note_partial, path, record)
             await opened.go_on_at(opened.written)
@@ -189,7 +189,11 @@ class Transfers:
             done = await download.run(open_partial)
             with anyio.CancelScope(shield=True):
                 overwrite = wanted.overwrite or not wanted.target
+                if not wanted.target:
+                    await self._in_store(store.make_way, stored.name)
                 stamp = await to_thread.run_sync(lambda: done.finish(target, overwrite=overwrite))
+                if audience == EVERYBODY and (before := store.held.get(blob_hash)):
+                    audience = before.audiences[0]  # Only `blob.add` makes a private blob public.
                 await self._in_store(store.keep, blob_hash, stamp, wanted.target, audience, done.tree_path)
                 await self._in_store(store.forget_partial, str(path))
         return Got(target, done.size, download.received_bytes)
@@ -202,7 +206,7 @@ class Transfers:
         ours = self.store.path_of(wanted.hash, held)
         target = wanted.target or ours
         if target == ours:
-            return Got(target, held.size, 0) if _hash_of(ours) == wanted.hash else None
+            return Got(target, held.size, 0) if hash_of(ours) == wanted.hash else None
         if not wanted.overwrite:
             refuse_existing(target)
         copy = partial_path(target, wanted.hash, "copy")
@@ -210,21 +214,27 @@ class Transfers:
             copy.unlink(missing_ok=True)
             with ours.open("rb") as source, copy.open("xb") as file:
                 shutil.copyfileobj(source, file)
-            if _hash_of(copy) != wanted.hash:
+            if hash_of(copy) != wanted.hash:
                 return None
             put_in_place(copy, target, overwrite=wanted.overwrite)
         finally:
             copy.unlink(missing_ok=True)
         return Got(target, held.size, 0)
 
-    def _audience(self, topic_id: TopicId | None) -> tuple[str, TopicKeys | None]:
+    async def _audience(self, topic_id: TopicId | None) -> tuple[str, TopicKeys | None]:
         if topic_id is None:
             return EVERYBODY, None
+        store = await self.loaded()
         topic = self._topics.find(topic_id)
         if topic is None:
             raise UnknownTopic("this topic is not joined")
         if topic.keys and topic.keys.is_keeper:
             raise ModeMismatch("a keeper can neither read nor write files: join with a member's invitation")
+        if not topic.keys and store.is_private(topic_id):
+            raise ModeMismatch(
+                "this node has files of a private topic with this id, but has joined it without the key: "
+                "leave it, and join with its password, key or invitation"
+            )
         return topic_id.hex() if topic.keys else EVERYBODY, topic.keys
 
     def _providers(self, wanted: Wanted) -> list[EndpointId]:
@@ -287,11 +297,3 @@ class Transfers:
         if not results:
             raise errors[0] if errors else ShuttingDown("the node is stopping")
         return results[0]
-
-
-def _hash_of(path: Path) -> bytes:
-    hasher = blake3()
-    with path.open("rb") as file:
-        while data := file.read(1 << 20):
-            hasher.update(data)
-    return hasher.digest()
