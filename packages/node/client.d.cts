@@ -66,6 +66,9 @@ export declare class SidecarExit extends Error {
   readonly stderrTail: string;
 }
 
+/** The call came after `close()`, or was still open then. Nothing has crashed. */
+export declare class SidecarClosed extends SidecarExit {}
+
 /** `types` narrows the type of the events. */
 type Filter<Type extends string> = Omit<EventsSubscribeParams, "types"> & { types?: readonly Type[] | null };
 

@@ -25,4 +25,27 @@ class SidecarExit extends Error {
   }
 }
 
-module.exports = { RpcError, SidecarExit };
+/** The call came after `close()`, or was still open then. Nothing has crashed. */
+class SidecarClosed extends SidecarExit {
+  constructor(code = null, signal = null, stderrTail = "") {
+    super("this sidecar was closed", code, signal, "");
+    Object.assign(this, { name: "SidecarClosed", stderrTail });
+  }
+}
+
+const MAX_FRAME_BYTES = 1 << 20;
+const MESSAGE = { field: "payload_b64", limit: 786_048, kind: "message_too_large", code: 1301, advice: "offer it with `share` or `blob.add`" };
+const BLOB = { field: "data_b64", limit: 750 * 1024, kind: "blob_too_large", code: 1501, advice: "write it to a file and pass its path" };
+const CARRIES = { "topic.publish": MESSAGE, "peer.send": MESSAGE, "blob.add": BLOB };
+
+/** The sidecar cannot read a request above its frame limit, so only the client can say what was too large. */
+function explained(error, method, params) {
+  if (error.data?.kind !== "parse_error" || error.data.details?.offset !== MAX_FRAME_BYTES) return error;
+  const { field, limit, kind, code, advice } = CARRIES[method] ?? {};
+  const size = typeof params?.[field] === "string" ? Buffer.byteLength(params[field], "base64") : 0;
+  if (size > limit) return { code, message: `${size} bytes are too many: ${advice}`, data: { kind, details: { size, limit } } };
+  const reason = "the request exceeds 1 MiB: split it, or offer the data with `blob.add`";
+  return { code: -32602, message: reason, data: { kind: "invalid_params", details: { path: "", reason } } };
+}
+
+module.exports = { explained, RpcError, SidecarClosed, SidecarExit };

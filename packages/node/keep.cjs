@@ -3,6 +3,7 @@
  * Calls wait for the next process; subscriptions go on with its events.
  */
 const { Feed } = require("./feed.cjs");
+const { CALL_OPTIONS, knownOptions } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
 const { timeoutOf } = require("./timeouts.cjs");
 
@@ -47,7 +48,8 @@ class KeptSidecar {
   }
 
   /** As Sidecar.call; the time-out includes waiting for a process. */
-  async call(method, params = {}, { timeoutMs = timeoutOf(method), signal } = {}) {
+  async call(method, params = {}, options = {}) {
+    const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
     const late = AbortSignal.timeout(timeoutMs);
     const given = signal ? AbortSignal.any([signal, late]) : late;
     // Subscribing at an older sidecar takes two requests, and this call's events must not fall between them.
@@ -73,7 +75,8 @@ class KeptSidecar {
   }
 
   /** Events of this process and every later one. Before `start()`, none is missed. */
-  subscribe(params = {}, { highWaterMark = 4096 } = {}) {
+  subscribe(params = {}, options = {}) {
+    const { highWaterMark = 4096 } = knownOptions("subscribe", options, ["highWaterMark"]);
     const continued = [...this.#feeds].find((feed) => feed.owns(params.subscription));
     const feed = continued ?? new Feed(this.#feeds);
     const events = feed.read(params, highWaterMark);

@@ -1,14 +1,18 @@
 /** Starts a sidecar for rooms. The rooms themselves are ES modules, because pages of Tauri load the same files. */
-const { SidecarExit } = require("./errors.cjs");
+const { SidecarClosed, SidecarExit } = require("./errors.cjs");
 const { tidyName } = require("./names.cjs");
+const { KEEP_OPTIONS, knownOptions } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
 const { Sidecar } = require("./sidecar.cjs");
 
+const OPTIONS = ["app", "network", "dataDir", "ephemeral", "config", ...KEEP_OPTIONS];
 const KEY_BYTES = 32;
 const EVENTS_AHEAD = 256; // few, because each may be a large message
 
 const Kukuri = {
-  async open({ app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, ...options } = {}) {
+  async open(given = {}) {
+    const known = knownOptions("Kukuri.open", given, OPTIONS);
+    const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
     const { Rooms, TYPES } = await import("./rooms.mjs");
     const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config) };
@@ -16,8 +20,10 @@ const Kukuri = {
     // The key stays in this process, so that a restarted sidecar is the same member.
     if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
     let id, rooms;
+    let starts = 0;
     const prepare = async (sidecar) => {
       id = (await sidecar.call("initialize", params)).endpoint_id;
+      starts++;
       void rooms?.restarted(id); // Its calls wait until this function has returned.
     };
     const kept = Sidecar.keep(prepare, options);
@@ -28,6 +34,8 @@ const Kukuri = {
       tidyName,
       call: (...args) => kept.call(...args),
       close: () => kept.close(),
+      closedError: () => new SidecarClosed(0),
+      run: () => kept.call("ping").then(() => starts),
       absolute: (path) => runtime.path.resolve(path),
       isDeath: (error) => error instanceof SidecarExit || error.name === "TimeoutError",
     };

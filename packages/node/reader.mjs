@@ -1,7 +1,6 @@
 /** One loop over a room's messages. It passes each message once, however often the sidecar reports it. */
 export const MAX_UNREAD_BYTES = 8 << 20;
 export const MAX_SESSIONS = 10_000;
-const MAX_OWN_IDS = 100_000;
 
 /** What a message costs in memory, so that small ones count too. */
 export const costOf = (message) => message.size + 1024;
@@ -11,7 +10,6 @@ export class Reader {
   #bytes = 0;
   #held = null; // messages that wait until the past has been read
   #sessions = new Map(); // author and session → ascending ranges of the numbers seen
-  #ownIds = new Set();
   #end = null;
   #waiting = [];
   #onReturn;
@@ -80,24 +78,15 @@ export class Reader {
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
 
-  #isNew({ id, own, author, session, seq }) {
-    if (own) {
-      // `topic.publish` tells the id of a message, but not its number.
-      if (this.#ownIds.has(id)) return false;
-      forgetOldest(this.#ownIds.add(id), MAX_OWN_IDS);
-      return true;
-    }
+  #isNew({ author, session, seq }) {
     if (seq === null) return true;
     const key = `${author} ${session}`;
     const ranges = this.#sessions.get(key) ?? [];
     this.#sessions.delete(key);
-    forgetOldest(this.#sessions.set(key, ranges), MAX_SESSIONS);
+    this.#sessions.set(key, ranges);
+    if (this.#sessions.size > MAX_SESSIONS) this.#sessions.delete(this.#sessions.keys().next().value);
     return add(ranges, seq);
   }
-}
-
-function forgetOldest(collection, most) {
-  if (collection.size > most) collection.delete(collection.keys().next().value);
 }
 
 /** Adds a number to ascending [first, last] ranges. Returns false if they held it. */

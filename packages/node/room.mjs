@@ -1,6 +1,7 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
 import { bytesOf, decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { costOf, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
+import { checkOptions } from "./warnings.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin"];
 /** A neighbour's history comes newest first, so it is collected for this long after each message and then sorted. */
@@ -16,11 +17,13 @@ export class Room {
   #burst = null;
   #sending = Promise.resolve();
   #isOver = false;
+  #maxPayloadBytes;
 
   /** `node` is what `Rooms` lends to each of its rooms. */
-  constructor(node, { topic_id, name, access }) {
+  constructor(node, { topic_id, name, access, max_payload_bytes }) {
     this.#node = node;
-    Object.assign(this, { id: topic_id, name, access, me: {} });
+    this.#maxPayloadBytes = max_payload_bytes;
+    Object.assign(this, { id: topic_id, name, access, me: {}, note: null });
     node.attach({
       hear: (event) => this.#hear(event),
       list: (members) => this.#list(members),
@@ -45,7 +48,9 @@ export class Room {
     await this.#node.update({ presence: { state: me } });
   }
 
-  async send(data, { keep = true } = {}) {
+  async send(data, options = {}) {
+    checkOptions("send", options, ["keep"]);
+    const { keep = true } = options;
     const payload = encode(data);
     // One at a time keeps the order through a restart, and through Tauri, which runs commands side by side.
     const sent = this.#sending.then(() => this.#publish(payload, keep));
@@ -58,16 +63,20 @@ export class Room {
     const confirm = keep && this.#listeners.get("delivery").size > 0;
     try {
       const params = { payload_b64: toBase64(payload), confirm, ...how };
-      const { message_id: id, state } = await this.#node.inTopic("topic.publish", params);
-      this.#deliver(this.#message({ message_id: id, author: this.#node.id(), author_time_ms: Date.now() }, payload));
-      return { id, state };
+      const sent = await this.#node.inTopic("topic.publish", params);
+      this.#deliver(this.#message({ ts_ms: Date.now(), ...sent, author: this.#node.id() }, payload));
+      return { id: sent.message_id, state: sent.state };
     } catch (error) {
       if (!keep && error.kind === "no_neighbors") return { id: null, state: "alone" };
+      // A request that is too large to be read is refused with the limit of all topics.
+      if (error.kind === "message_too_large") error.details.limit = Math.min(error.details.limit, this.#maxPayloadBytes);
       throw error;
     }
   }
 
-  messages({ past = false } = {}) {
+  messages(options = {}) {
+    checkOptions("messages", options, ["past"]);
+    const { past = false } = options;
     const reader = new Reader(past, () => this.#readers.delete(reader));
     this.#readers.add(reader);
     const early = this.#early;
@@ -79,7 +88,9 @@ export class Room {
     return reader;
   }
 
-  async share(source, { name, fields } = {}) {
+  async share(source, options = {}) {
+    checkOptions("share", options, ["name", "fields"]);
+    const { name, fields } = options;
     const bytes = bytesOf(source);
     const content = bytes ? { data_b64: toBase64(bytes) } : { path: this.#node.absolute(source) };
     const { hash, size, ticket } = await this.#node.inTopic("blob.add", content);
@@ -88,7 +99,9 @@ export class Room {
     return file;
   }
 
-  async fetch(file, { path, overwrite, onProgress, signal } = {}) {
+  async fetch(file, options = {}) {
+    checkOptions("fetch", options, ["path", "overwrite", "onProgress", "signal"]);
+    const { path, overwrite, onProgress, signal } = options;
     if (typeof file?.ticket !== "string" || !Number.isSafeInteger(file.size)) {
       throw new TypeError("not a file: pass `message.data.file`, or the result of `share`");
     }
@@ -97,7 +110,7 @@ export class Room {
     const hear = (event) => isRunning && event.task === "get" && event.hash === file.hash && onProgress?.(event);
     const stop = this.#node.onProgress(hear);
     try {
-      const got = await this.#node.inTopic("blob.get", params, { signal });
+      const got = await this.#node.inTopic("blob.get", params, signal && { signal });
       onProgress?.({ bytes: got.size, size: got.size }); // The answer can overtake the last event.
       return { path: got.path, bytes: got.data_b64 === null ? null : fromBase64(got.data_b64) };
     } finally {

@@ -8,8 +8,9 @@ export interface JoinOptions {
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
   key?: string;
-  /** Keep messages, and exchange them with members who were away. `true`: 24 hours, 1,000 messages, 4 MiB. */
+  /** Keep messages, and exchange them with members who were away. `true` never lowers the room's limits. */
   history?: boolean | HistoryParams;
+  /** Left out, it stays as it was. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
   remember?: boolean;
@@ -35,11 +36,11 @@ export interface RoomMessage<Data = any> {
   /** The author's endpoint id, proven by a signature. */
   author: string;
   own: boolean;
-  /** Unix time in milliseconds, by the author's clock. */
+  /** Unix time in milliseconds, by the author's clock; the same for all members. */
   time: number;
   /** It was sent while this node was away, and has now come from a member's history. */
   late: boolean;
-  /** `author_session` and `author_seq`; null for a message that this node has just sent. */
+  /** `author_session` and `author_seq`; null only for an unsigned message. */
   session: number | null;
   seq: number | null;
   /** The neighbour that passed it on, and how many did before; null for a stored message. */
@@ -82,6 +83,8 @@ export interface Room<Data = any> {
   readonly name: string | null;
   readonly access: "public" | "private" | "keeper";
   readonly me: MemberState;
+  /** What the sidecar has warned of at the last join, in English. */
+  readonly note: string | null;
   /** Everybody who is here, this node first. */
   readonly members: RoomMember[];
   /** Returns a function that removes the listener. */
@@ -107,7 +110,7 @@ export interface Room<Data = any> {
 export interface Rooms {
   /** This node's endpoint id. */
   readonly id: string;
-  /** Joins by name or by invitation. Joining a room again returns the same object, with the new `me`. */
+  /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */
   join<Data = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data>>;
   /** Returns the rooms that were joined with `remember`, in this run or an earlier one. */
   remembered<Data = any>(options?: Pick<JoinOptions, "history" | "me" | "params">): Promise<Room<Data>[]>;

@@ -1,17 +1,25 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
+import { Joins } from "./joins.mjs";
 import { Room } from "./room.mjs";
+import { checkOptions, warn } from "./warnings.mjs";
 
 export const TYPES = ["topic.message", "topic.member", "topic.published", "topic.gap", "blob.progress"];
 const MESSAGE_BYTES = 256 * 1024;
 const OPTIONS = ["password", "key", "history", "me", "remember", "peers", "params"];
+const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 export class Rooms {
   #host;
-  #joined = new Map(); // topic id → { room, params, inside }
+  #joined = new Map(); // topic id → { room, joins, notes, inside, rejoin }
   #progress = new Set();
   #turn = Promise.resolve();
+  #isClosed = false;
+  #run; // the process that is known to have every room
 
-  /** `host` has `call`, `close`, `events`, `tidyName`, `absolute` and `isDeath`, each in the way of its platform. */
+  /**
+   * `host` has `call`, `close`, `events`, `tidyName`, `absolute`, `isDeath`, `closedError` and `run`, each in the way
+   * of its platform. `run` waits for a process, and returns what tells it from the others.
+   */
   constructor(host, id) {
     this.#host = host;
     this.id = id;
@@ -25,19 +33,22 @@ export class Rooms {
   }
 
   async remembered(options = {}) {
+    checkOptions("remembered", options, ["history", "me", "params"]);
     const { params, history, me } = options;
     return await this.#inTurn(async () => {
+      this.#requireOpen();
       const rooms = [];
       for (const { topic_id, mode, state, access, remember } of await this.#all("topic.list", {}, "topics")) {
         if (!remember || mode !== "signed" || state === "paused") continue;
         const known = this.#joined.get(topic_id)?.room;
-        rooms.push(known ?? (await this.#enter({ topic_id, ...settings({ history, me }), ...params }, access)));
+        rooms.push(known ?? (await this.#enter({ topic_id, ...settings({ history, me }), ...params, access })));
       }
       return rooms;
     });
   }
 
   async close() {
+    this.#isClosed = true;
     this.#endAll();
     await this.#host.close();
   }
@@ -68,19 +79,64 @@ export class Rooms {
     }
   }
 
-  async #enter(params, access) {
-    // Once the sidecar has lost a private topic, its id alone would join a public one.
-    if (params.topic_id && (await this.call("topic.list", { topic_ids: [params.topic_id] })).topics[0]?.access !== access) {
-      throw new Error("the sidecar no longer remembers this room: join it again");
-    }
+  #requireOpen() {
+    if (this.#isClosed) throw this.#host.closedError();
+  }
+
+  async #enter(params) {
+    this.#requireOpen();
+    await this.#restore();
     const [joined, used] = await this.#join(params);
+    this.#requireOpen();
     const entry = this.#joined.get(joined.topic_id) ?? this.#add(joined);
-    // `history` and `remember` outlast a second join that leaves them out.
-    entry.params = params.topic_id ? { ...entry.params, ...used } : { ...optionsOf(entry.params), ...used };
-    entry.room.access = joined.access;
-    const members = used.presence ? await this.#all("topic.members", { topic_id: joined.topic_id }, "members") : [];
-    entry.inside.list({ me: used.presence?.state ?? {}, members });
+    if (joined.access !== entry.room.access) {
+      // The sidecar had just lost the room. A pause keeps the history, which a keeper shares with a member.
+      await this.call("topic.leave", { topic_id: joined.topic_id, forget: joined.access === "public" });
+      throw new Error(`this room has access ${entry.room.access}: leave it first`);
+    }
+    entry.room.note = null;
+    entry.joins.add(used, joined);
+    await this.#update(entry, joined);
     return entry.room;
+  }
+
+  /** A join that has waited for a new process must not get there before the rooms, as it may name one without its key. */
+  async #restore() {
+    const run = await this.#host.run();
+    for (const entry of run === this.#run ? [] : this.#joined.values()) {
+      await this.#enterAgain(entry).catch((error) => {
+        if (this.#host.isDeath(error)) throw error; // `#recover` reports any other to the room.
+      });
+    }
+    this.#run = run;
+  }
+
+  async #enterAgain(entry, changes) {
+    let last;
+    for (const params of entry.joins.repeats(changes)) {
+      try {
+        last = { params, joined: await this.#ask(params) };
+        this.#note(entry, last.joined.note);
+      } catch (error) {
+        if (error.kind !== "access_mismatch") throw error; // Another of the joins may hold the key.
+      }
+    }
+    if (last?.joined.access !== entry.room.access) throw new Error("the sidecar no longer remembers this room: join it again");
+    entry.joins.add(last.params, last.joined);
+    await this.#update(entry, last.joined);
+  }
+
+  async #update(entry, { topic_id, presence, note }) {
+    this.#note(entry, note);
+    const members = presence ? await this.#all("topic.members", { topic_id }, "members") : [];
+    entry.inside.list({ me: presence?.state ?? {}, members });
+  }
+
+  #note({ room, notes }, note) {
+    if (!note) return;
+    room.note = note;
+    if (!notes.has(note)) warn(note);
+    notes.add(note);
   }
 
   /** Falls back from the defaults of rooms where they cannot apply: a keeper, or a topic joined with another size. */
@@ -89,20 +145,35 @@ export class Rooms {
     const { presence, ...unseen } = params;
     for (const attempt of [{ ...size, ...params }, params, unseen]) {
       try {
-        return [await this.call("topic.join", attempt), attempt];
+        return [await this.#ask(attempt), attempt];
       } catch (error) {
         if (error.kind !== "mode_mismatch" || attempt === unseen) throw error;
       }
     }
   }
 
+  /** Calls `topic.join`, also at an older sidecar, which neither takes `access` nor returns the settings. */
+  async #ask(params) {
+    const joined = await this.call("topic.join", params).catch((error) => {
+      if (error.kind !== "invalid_params" || error.details.path !== "access" || !/unknown/i.test(error.details.reason)) throw error;
+      return this.call("topic.join", { ...params, access: undefined });
+    });
+    if ("presence" in joined) return joined;
+    return { ...joined, presence: params.presence && { state: {}, ...params.presence }, note: joined.note ?? OLDER };
+  }
+
   #add(joined) {
     const { topic_id } = joined;
-    const entry = { params: {} };
+    const entry = { joins: new Joins(), notes: new Set() };
+    const requireJoined = () => {
+      if (entry.error) throw entry.error;
+      this.#requireOpen();
+      if (this.#joined.get(topic_id) !== entry) throw new Error("this room was left");
+    };
     const rejoin = (changes) =>
       this.#inTurn(() => {
-        if (this.#joined.get(topic_id) !== entry) throw new Error("this room was left");
-        return this.#enter({ ...entry.params, ...changes }, entry.room.access);
+        requireJoined();
+        return this.#enterAgain(entry, changes);
       });
     entry.rejoin = rejoin;
     entry.room = new Room(
@@ -113,6 +184,7 @@ export class Rooms {
         attach: (inside) => (entry.inside = inside),
         update: rejoin,
         inTopic: async (method, params, options) => {
+          requireJoined(); // By now the id may name another room, even a public one.
           try {
             return await this.call(method, { topic_id, ...params }, options);
           } catch (error) {
@@ -127,8 +199,10 @@ export class Rooms {
         },
         leave: () =>
           this.#inTurn(async () => {
+            if (this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
             if (this.#joined.get(topic_id) !== entry) return;
             this.#joined.delete(topic_id);
+            entry.error = new Error("this room was left");
             entry.inside.end();
             await this.call("topic.leave", { topic_id }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
@@ -149,6 +223,7 @@ export class Rooms {
       } catch (error) {
         if (this.#host.isDeath(error) || this.#joined.get(topic_id) !== entry) return;
         this.#joined.delete(topic_id);
+        entry.error = error;
         entry.inside.end(error);
       }
     };
@@ -187,11 +262,9 @@ function joinParams(which, options, tidyName) {
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));
 }
 
-function settings({ history, me = {} }) {
-  return { mode: "signed", presence: { state: me }, ...(history && { history: history === true ? {} : history }) };
+function settings({ history, me }) {
+  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...(history && { history: history === true ? {} : history }) };
 }
-
-const optionsOf = ({ history, remember }) => ({ ...(history && { history }), ...(remember && { remember }) });
 
 /** True for a damaged invitation too, whose key must not become the name of a public room. */
 function isInvitation(text) {

@@ -1,7 +1,8 @@
-const { RpcError, SidecarExit } = require("./errors.cjs");
+const { explained, RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
 const { findSidecar } = require("./find.cjs");
 const { KeptSidecar } = require("./keep.cjs");
 const { LineSplitter } = require("./lines.cjs");
+const { CALL_OPTIONS, KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
 const { provide } = require("./provide.cjs");
 const runtime = require("./runtime.cjs");
 const { Subscription } = require("./subscription.cjs");
@@ -32,11 +33,13 @@ class Sidecar {
    * A sidecar that is started again when it dies. `prepare(sidecar)` makes each new process ready: `initialize`, and
    * what the last one knew and the profile does not. Subscribe, then `await start()`.
    */
-  static keep(prepare, { onDown, firstPauseMs, ...options } = {}) {
+  static keep(prepare, given = {}) {
+    const { onDown, firstPauseMs, ...options } = knownOptions("Sidecar.keep", given, KEEP_OPTIONS);
     return new KeptSidecar(() => new Sidecar(options), prepare, { onDown, firstPauseMs });
   }
 
-  constructor({ command, binary, args = [], env, onLog, onProtocolError } = {}) {
+  constructor(given = {}) {
+    const { command, binary, args = [], env, onLog, onProtocolError } = knownOptions("Sidecar.spawn", given, SPAWN_OPTIONS);
     const [program, ...rest] = command ?? [findSidecar(binary, env ?? process.env), ...args];
     // Its own process group, so that the last step of close() reaches whatever it started.
     const options = {
@@ -73,12 +76,15 @@ class Sidecar {
   }
 
   /** Call a method. Rejects with RpcError, SidecarExit, a TimeoutError, or the signal's reason. */
-  async call(method, params = {}, { timeoutMs = timeoutOf(method), signal } = {}) {
+  async call(method, params = {}, options = {}) {
+    const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
     return await this.#request(method, params, timeoutMs, signal);
   }
 
   /** Subscribe to events; iterate the result. It may be called before `initialize`, so that no event is missed. */
-  async subscribe(params = {}, { highWaterMark = 4096, timeoutMs = 30_000, signal, passedTo } = {}) {
+  async subscribe(params = {}, { passedTo, ...options } = {}) {
+    const names = ["highWaterMark", ...CALL_OPTIONS];
+    const { highWaterMark = 4096, timeoutMs = 30_000, signal } = knownOptions("subscribe", options, names);
     const subscription = new Subscription(null, highWaterMark, () => this.#unsubscribe(subscription));
     const reader = passedTo ?? subscription; // a Feed passes the events on, and only its reader frees credit
     // Registered while the answer is read: the first events may stand in the same chunk.
@@ -122,7 +128,8 @@ class Sidecar {
    * Let this program take part in discovery: `handlers` answer `resolve`, `publish` and `rendezvous`, those that are
    * there. Takes one subscription. After `initialize`; `stop()` of the result ends it.
    */
-  provide(name, handlers, { onError } = {}) {
+  provide(name, handlers, options = {}) {
+    const { onError } = knownOptions("provide", options, ["onError"]);
     return provide(this, name, handlers, onError);
   }
 
@@ -209,7 +216,7 @@ class Sidecar {
     const call = this.#pending.get(message?.id);
     if (!call) return; // given up by time-out or signal
     if (message.error) {
-      call.reject(new RpcError(call.method, message.error));
+      call.reject(new RpcError(call.method, explained(message.error, call.method, call.params)));
     } else {
       this.#trackFilter(call, message.result);
       call.onResult?.(message.result);
@@ -220,7 +227,8 @@ class Sidecar {
   #watch(program, resolve) {
     const done = (what, code = null, signal = null) => {
       if (this.#failure) return;
-      this.#failure = new SidecarExit(what, code, signal, this.#stderr);
+      const isClosed = this.#closing && this.#child.pid !== undefined;
+      this.#failure = isClosed ? new SidecarClosed(code, signal, this.#stderr) : new SidecarExit(what, code, signal, this.#stderr);
       resolve({ code, signal }); // first: who calls again when a call rejects gets the next process of `keep`
       for (const { reject } of this.#pending.values()) reject(this.#failure);
       for (const subscription of this.#subscriptions.values())

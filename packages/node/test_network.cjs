@@ -1,5 +1,6 @@
 const { findSidecar } = require("./find.cjs");
 const { LineSplitter } = require("./lines.cjs");
+const { knownOptions } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
 
 /** A DHT on 127.0.0.1, and a configuration with which sidecars meet in it and reach nothing else. */
@@ -7,7 +8,8 @@ class TestNetwork {
   #child;
   #exited;
 
-  static async start({ command, binary, env = process.env } = {}) {
+  static async start(options = {}) {
+    const { command, binary, env = process.env } = knownOptions("TestNetwork.start", options, ["command", "binary", "env"]);
     const [program, ...args] = command ?? [findSidecar(binary, env)];
     const network = new TestNetwork();
     const child = runtime.spawn(program, [...args, "serve", "dht"], { env, windowsHide: true });

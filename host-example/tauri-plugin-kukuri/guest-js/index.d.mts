@@ -23,7 +23,7 @@ export interface CallOptions {
   timeoutMs?: number;
 }
 
-export type PluginErrorKind = "not_allowed" | "sidecar_ended" | "sidecar_missing" | "timeout";
+export type PluginErrorKind = "closed" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "timeout";
 
 export declare class KukuriError extends Error {
   readonly kind: ErrorKind | PluginErrorKind;
@@ -35,7 +35,7 @@ export declare class KukuriError extends Error {
   ): this is { details: Kind extends keyof ErrorDetails ? ErrorDetails[Kind] : {} };
 }
 
-/** The rooms of this page. `close` ends their loops; the sidecar stays in the topics and belongs to the plugin. */
+/** The rooms of this page. `close` ends their loops and calls; the sidecar stays in the topics and belongs to the plugin. */
 export interface Kukuri extends Rooms {
   call: typeof call;
 }

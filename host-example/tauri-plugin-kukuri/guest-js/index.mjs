@@ -9,6 +9,7 @@ import { invoke } from "@tauri-apps/api/core";
 
 import { tidyName } from "./names.mjs";
 import { Rooms, TYPES } from "./rooms.mjs";
+import { checkOptions } from "./warnings.mjs";
 
 export { tidyName };
 
@@ -27,14 +28,34 @@ export class KukuriError extends Error {
   }
 }
 
+const MAX_FRAME_BYTES = 1 << 20;
+const MESSAGE = { field: "payload_b64", limit: 786_048, kind: "message_too_large", advice: "offer it with `share` or `blob.add`" };
+const BLOB = { field: "data_b64", limit: 750 * 1024, kind: "blob_too_large", advice: "write it to a file and pass its path" };
+const CARRIES = { "topic.publish": MESSAGE, "peer.send": MESSAGE, "blob.add": BLOB };
+
+/** The sidecar cannot read a request above its frame limit, so only the client can say what was too large. */
+function explained(error, { method, params } = {}) {
+  if (error?.kind !== "parse_error" || error.details?.offset !== MAX_FRAME_BYTES) return error;
+  const { field, limit, kind, advice } = CARRIES[method] ?? {};
+  const size = typeof params?.[field] === "string" ? Math.floor(0.75 * params[field].replace(/==?$/, "").length) : 0;
+  if (size > limit) return { kind, message: `${size} bytes are too many: ${advice}`, details: { size, limit } };
+  const reason = "the request exceeds 1 MiB: split it, or offer the data with `blob.add`";
+  return { kind: "invalid_params", message: reason, details: { path: "", reason } };
+}
+
 const ask = (command, args) =>
   invoke(`plugin:kukuri|${command}`, args).catch((error) => {
-    throw new KukuriError(args?.method ?? command, error);
+    throw new KukuriError(args?.method ?? command, explained(error, args));
   });
 
-export const call = (method, params = {}, { timeoutMs } = {}) => ask("call", { method, params, timeoutMs });
+export function call(method, params = {}, options = {}) {
+  checkOptions("call", options, ["timeoutMs"]);
+  return ask("call", { method, params, timeoutMs: options.timeoutMs });
+}
 
-export async function subscribe(filter = {}, { name = "main", after } = {}) {
+export async function subscribe(filter = {}, options = {}) {
+  checkOptions("subscribe", options, ["name", "after"]);
+  const { name = "main", after } = options;
   const position = after && { run: after.run, seq: after.seq };
   const feed = await ask("subscribe", { name, filter, after: position });
   return read(feed);
@@ -64,7 +85,8 @@ export const start = () => ask("start");
 let opened = null; // A page has one feed for rooms, so all callers share one node.
 
 export const Kukuri = {
-  open() {
+  open(options) {
+    checkOptions("Kukuri.open", options, []);
     opened ??= openRooms().catch((error) => {
       opened = null;
       throw error;
@@ -85,6 +107,8 @@ async function openRooms() {
       call,
       tidyName,
       events: withoutReplay(read(feed), since),
+      closedError: () => new KukuriError("rooms", { kind: "closed", message: "this node was closed: call Kukuri.open again" }),
+      run: () => ownId().then(async () => (await ask("state", { known: null })).run),
       absolute: (path) => path,
       isDeath: (error) => error.kind === "sidecar_ended" || error.kind === "timeout",
       close: async () => {

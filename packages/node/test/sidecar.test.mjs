@@ -60,8 +60,8 @@ test("initialize binds what it was told and gives a ticket", async (t) => {
 
 test("half an emoji or an oversize request fails only its own call", async (t) => {
   const sidecar = start(t);
-  for (const topic of ["🎂".slice(0, 1), "x".repeat(1 << 20)]) {
-    const refused = assert.rejects(sidecar.call("topic.join", { topic }), kind("parse_error"));
+  for (const [topic, expected] of [["🎂".slice(0, 1), "parse_error"], ["x".repeat(1 << 20), "invalid_params"]]) {
+    const refused = assert.rejects(sidecar.call("topic.join", { topic }), kind(expected));
     await Promise.all([refused, sidecar.call("ping")]);
   }
 });

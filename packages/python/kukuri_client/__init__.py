@@ -10,7 +10,7 @@
 """
 
 from kukuri_client.client import Sidecar
-from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
 from kukuri_client.feed import MAX_WAITING_EVENTS
 from kukuri_client.find import find_sidecar
 from kukuri_client.keep import KeptSidecar
@@ -37,6 +37,7 @@ __all__ = [
     "RpcError",
     "Sent",
     "Sidecar",
+    "SidecarClosed",
     "SidecarExit",
     "Subscription",
     "TestNetwork",

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from kukuri_client.schema import ErrorKind
+
+MAX_FRAME_BYTES = 1 << 20
+_MESSAGE = ("payload_b64", 786_048, "message_too_large", 1301, "offer it with `share` or `blob.add`")
+_BLOB = ("data_b64", 750 * 1024, "blob_too_large", 1501, "write it to a file and pass its path")
+_CARRIES = {"topic.publish": _MESSAGE, "peer.send": _MESSAGE, "blob.add": _BLOB}
 
 
 class RpcError(Exception):
@@ -26,3 +32,26 @@ class SidecarExit(Exception):
     def __init__(self, code: int) -> None:
         super().__init__(f"kukuri-sidecar ended with code {code}; its stderr says why")
         self.code = code
+
+
+class SidecarClosed(SidecarExit):
+    """The call came after ``close``, or was still open then. Nothing has crashed."""
+
+    def __init__(self, code: int) -> None:
+        super().__init__(code)
+        self.args = ("this sidecar was closed",)
+
+
+def explained(error: dict[str, Any], method: str, params: Mapping[str, Any]) -> dict[str, Any]:
+    """Say what was too large in a request above the frame limit, which the sidecar cannot read."""
+    data = error.get("data") or {}
+    if data.get("kind") != "parse_error" or data.get("details") != {"offset": MAX_FRAME_BYTES}:
+        return error
+    if method in _CARRIES:
+        field, limit, kind, code, advice = _CARRIES[method]
+        if (size := len(str(params.get(field)).rstrip("=")) * 3 // 4) > limit:
+            data = {"kind": kind, "details": {"size": size, "limit": limit}}
+            return {"code": code, "message": f"{size} bytes are too many: {advice}", "data": data}
+    reason = "the request exceeds 1 MiB: split it, or offer the data with `blob.add`"
+    data = {"kind": "invalid_params", "details": {"path": "", "reason": reason}}
+    return {"code": -32602, "message": reason, "data": data}

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn
 
-from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained
 from kukuri_client.feed import Feed
 
 TIMEOUT_S = 30.0
@@ -104,7 +104,7 @@ class Session:
     def end(self, code: int) -> None:
         """Report the exit of the process to all requests and feeds."""
         with self._lock:
-            self.exit = self.exit or SidecarExit(code)
+            self.exit = self.exit or (SidecarClosed if self.is_closing else SidecarExit)(code)
             while self._requests:
                 self._requests.popitem()[1].finish(None, self.exit)
             for feed in self._feeds.values():
@@ -145,7 +145,8 @@ class Session:
         self._write(json.dumps({"jsonrpc": "2.0", **message}, default=_not_json).encode() + b"\n")
 
     def _answer(self, request: Request, response: Json) -> None:
-        error = RpcError(request.method, response["error"]) if response.get("error") else None
+        told = response.get("error")
+        error = RpcError(request.method, explained(told, request.method, request.params)) if told else None
         if error and request.feed and request.has_credit and error.details.get("path") == "credit":
             request.has_credit = False  # an older sidecar
             self.send(request)

@@ -20,6 +20,7 @@ from kukuri_client import (
     Message,
     RpcError,
     Sent,
+    SidecarClosed,
     SidecarExit,
     TestNetwork,
     find_sidecar,
@@ -34,4 +35,4 @@ from kukuri_client.aio.subscription import AsyncSubscription as Subscription
 
 __all__ = ["KeptSidecar", "Kukuri", "Messages", "Room", "Sidecar", "Subscription"]
 __all__ += ["Fetched", "Gap", "Member", "Message", "Sent", "TestNetwork"]
-__all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarExit", "find_sidecar", "tidy_name"]
+__all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "find_sidecar", "tidy_name"]

@@ -33,6 +33,11 @@ class RoomBase:
         return self._state.me
 
     @property
+    def note(self) -> str | None:
+        """What the sidecar has warned of at the last join, in English. The logger ``kukuri`` gets it once."""
+        return self._state.note
+
+    @property
     def members(self) -> list[Member]:
         """Everybody who is here, this node first."""
         return self._state.members

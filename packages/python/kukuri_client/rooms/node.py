@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
+from contextlib import suppress
 from typing import Any
 
 from kukuri_client.errors import RpcError, SidecarExit
@@ -18,6 +19,8 @@ from kukuri_client.session import Json
 TYPES = ["topic.message", "topic.member", "topic.published", "topic.gap", "blob.progress"]
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
+CLOSED = "this sidecar was closed"
+OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it"
 DROPPED_LOOP_S = 0.5  # Nothing wakes a waiter when a loop is garbage-collected, so it looks this often.
 
 LOG = logging.getLogger("kukuri")
@@ -34,6 +37,7 @@ class NodeState:
         self._untold: deque[Tell] = deque()
         self._recalls: deque[tuple[RoomState, Reader]] = deque()
         self._has_restarted, self._missed = False, 0
+        self._starts = self._restored = 0  # The second is the process that is known to have every room.
         self._is_closed = False
 
     def loops(self) -> list[Steps[None]]:
@@ -43,12 +47,13 @@ class NodeState:
     def started(self, endpoint_id: str) -> None:
         """Note that a process has been initialised."""
         self._has_restarted, self.id = bool(self.id), endpoint_id
+        self._starts += 1
 
     def close(self, error: Exception | None = None) -> None:
         """End every room's loops."""
         self._is_closed = True
         while self._rooms:
-            self._rooms.popitem()[1].end(error)
+            self._rooms.popitem()[1].end(CLOSED, error)
 
     def tell(self, listener: Listener, value: object) -> None:
         """Call a listener soon, outside the steps of the caller."""
@@ -63,33 +68,33 @@ class NodeState:
 
     def join(self, which: str, options: JoinOptions) -> Steps[RoomState]:
         """Join a room by its name or an invitation."""
-        return (yield from self._turn.take(self._enter(join_params(which, options), None)))
+        return (yield from self._turn.take(self._enter(join_params(which, options))))
 
     def remembered(self, options: JoinOptions) -> Steps[list[RoomState]]:
         """Return the rooms that were joined with ``remember``."""
+        for name in sorted(options.keys() - {"history", "me", "params"}):
+            LOG.warning("remembered has no option %r, and ignores it: use history, me, params", name)
         rooms = []
         for topic in (yield from _all("topic.list", {}, "topics")):
             if topic["remember"] and topic["mode"] == "signed" and topic["state"] != "paused":
-                enter = self._enter({"topic_id": topic["topic_id"], **settings(options)}, topic["access"])
+                enter = self._enter(
+                    {"topic_id": topic["topic_id"], **settings(options), "access": topic["access"]}
+                )
                 rooms.append(self._rooms.get(topic["topic_id"]) or (yield from self._turn.take(enter)))
         return rooms
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join a room again, with changed params."""
-
-        def work() -> Steps[None]:
-            if self._rooms.get(room.id) is not room:
-                raise RuntimeError("this room was left")
-            yield from self._enter({**room.params, **changes}, room.access)
-
-        yield from self._turn.take(work())
+        yield from self._turn.take(_enter_again(room, changes))
 
     def leave(self, room: RoomState) -> Steps[None]:
         """Leave a room for good."""
 
         def work() -> Steps[None]:
+            if room.why_over == CLOSED:
+                LOG.warning("leave does nothing after close: leave the room first")
             if self._rooms.get(room.id) is room:
-                self._rooms.pop(room.id).end()
+                self._rooms.pop(room.id).end("this room was left")
                 try:
                     yield Call("topic.leave", {"topic_id": room.id})
                 except RpcError as error:
@@ -99,21 +104,27 @@ class NodeState:
         yield from room.sending.pass_by()
         yield from self._turn.take(work())
 
-    def _enter(self, params: Json, access: str | None) -> Steps[RoomState]:
-        if "topic_id" in params:  # Once the sidecar has lost a private topic, its id would join a public one.
-            topics = (yield Call("topic.list", {"topic_ids": [params["topic_id"]]}))["topics"]
-            if [topic["access"] for topic in topics] != [access]:
-                raise RuntimeError("the sidecar no longer remembers this room: join it again")
+    def _enter(self, params: Json) -> Steps[RoomState]:
+        yield from self._restore()
         joined, used = yield from _join(params)
         room = self._rooms.setdefault(joined["topic_id"], RoomState(self, joined))
-        # `history` and `remember` outlast a second join that leaves them out.
-        kept: Json = {name: room.params[name] for name in ("history", "remember") if name in room.params}
-        room.params, room.access, members = {**kept, **used}, joined["access"], []
-        if "presence" in used:
-            room.me = used["presence"]["state"]
-            members = yield from _all("topic.members", {"topic_id": room.id}, "members")
-        room.set_members({member["endpoint_id"]: member["state"] for member in members})
+        if joined["access"] != room.access:
+            # The sidecar had just lost the room. A pause keeps the history, which keeper and member share.
+            yield Call("topic.leave", {"topic_id": room.id, "forget": joined["access"] == "public"})
+            raise RuntimeError(f"this room has access {room.access}: leave it first")
+        room.note = None
+        _note(room, joined["note"])
+        yield from _update(room, used, joined)
         return room
+
+    def _restore(self) -> Steps[None]:
+        """Bring the rooms to a new process before a join, which may name one of them without its key."""
+        yield Call("ping", {})
+        starts = self._starts
+        for room in list(self._rooms.values()) if starts != self._restored else ():
+            with suppress(RpcError, RuntimeError):  # `_recover` reports it to the room.
+                yield from _enter_again(room, {})
+        self._restored = starts
 
     def _pump(self) -> Steps[None]:
         try:
@@ -178,12 +189,47 @@ class NodeState:
             return  # The next process brings us here again.
         except (RpcError, RuntimeError) as error:
             if self._rooms.get(room.id) is room:
-                self._rooms.pop(room.id).end(error)
+                self._rooms.pop(room.id).end(
+                    f"this room was left, because it could not be joined again: {error}", error
+                )
             return
         if has_restarted:
             room.emit("rejoin", None)
         if missed:
             room.emit("gap", Gap(None, missed))
+
+
+def _enter_again(room: RoomState, changes: Json) -> Steps[None]:
+    room.require_joined()
+    last = None
+    for params in room.joins.repeats(changes):
+        try:
+            last = params, (yield from _ask(params))
+            _note(room, last[1]["note"])
+        except RpcError as error:
+            if error.kind != "access_mismatch":  # Another of the joins may hold the key.
+                raise
+    if last is None or last[1]["access"] != room.access:
+        raise RuntimeError("the sidecar no longer remembers this room: join it again")
+    yield from _update(room, *last)
+
+
+def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:
+    room.joins.add(params, joined)
+    members = []
+    if joined["presence"]:
+        room.me = joined["presence"]["state"]
+        members = yield from _all("topic.members", {"topic_id": room.id}, "members")
+    room.set_members({member["endpoint_id"]: member["state"] for member in members})
+
+
+def _note(room: RoomState, note: str | None) -> None:
+    """Log a note once. `warnings.warn` would raise in a program that runs with warnings as errors."""
+    if note:
+        room.note = note
+        if note not in room.notes:
+            room.notes.add(note)
+            LOG.warning("%s", note)
 
 
 def _recall(room: RoomState, reader: Reader) -> Steps[None]:
@@ -198,12 +244,27 @@ def _join(params: Json) -> Steps[tuple[Json, Json]]:
     size = {} if params.keys() & {"invitation", "topic_id"} else {"max_message_bytes": MESSAGE_BYTES}
     for attempt in ({**size, **params}, params):
         try:
-            return (yield Call("topic.join", attempt)), attempt
+            return (yield from _ask(attempt)), attempt
         except RpcError as error:
             if error.kind != "mode_mismatch":
                 raise
     unseen = {name: value for name, value in params.items() if name != "presence"}
-    return (yield Call("topic.join", unseen)), unseen
+    return (yield from _ask(unseen)), unseen
+
+
+def _ask(params: Json) -> Steps[Json]:
+    """Call ``topic.join``, also at an older sidecar, which neither takes ``access`` nor returns settings."""
+    joined: Json
+    try:
+        joined = yield Call("topic.join", params)
+    except RpcError as error:
+        if error.details.get("path") != "access" or "unknown" not in error.details["reason"].lower():
+            raise
+        joined = yield Call("topic.join", {name: params[name] for name in params if name != "access"})
+    if "presence" in joined:
+        return joined
+    presence = None if params.get("presence") is None else {"state": {}, **params["presence"]}
+    return {**joined, "presence": presence, "note": joined["note"] or OLDER}
 
 
 def _all(method: str, params: Json, field: str) -> Steps[list[Any]]:

@@ -68,7 +68,7 @@ def join_params(which: str, options: JoinOptions) -> Json:
 
 def settings(options: JoinOptions) -> Json:
     """Return the params that do not name the topic."""
-    params: Json = {"mode": "signed", "presence": {"state": dict(options.get("me", {}))}}
+    params: Json = {"mode": "signed", "presence": {"state": dict(options["me"])} if "me" in options else {}}
     history = options.get("history", False)
     if history is not False:
         params["history"] = {} if history is True else dict(history)

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import deque
-from typing import Any
 
 from kukuri_client.rooms.steps import Steps, Until
 from kukuri_client.rooms.values import Message
 
 MAX_UNREAD_BYTES = 8 << 20
 MAX_SESSIONS = 10_000
-MAX_OWN_IDS = 100_000
 
 
 def cost_of(message: Message) -> int:
@@ -30,7 +28,6 @@ class Reader:
         self._bytes = 0
         self._held: list[Message] | None = [] if past else None  # these wait until the past has been read
         self._sessions: dict[tuple[str, int | None], list[list[int]]] = {}  # ascending ranges of numbers
-        self._own_ids: dict[str, None] = {}
 
     @property
     def has_room(self) -> bool:
@@ -74,22 +71,13 @@ class Reader:
         return None
 
     def _is_new(self, message: Message) -> bool:
-        if message.own:  # `topic.publish` tells the id of a message, but not its number.
-            is_new = message.id not in self._own_ids
-            self._own_ids[message.id] = None
-            _forget_oldest(self._own_ids, MAX_OWN_IDS)
-            return is_new
         if message.seq is None:
             return True
         key = (message.author, message.session)
         ranges = self._sessions[key] = self._sessions.pop(key, [])
-        _forget_oldest(self._sessions, MAX_SESSIONS)
+        if len(self._sessions) > MAX_SESSIONS:
+            del self._sessions[next(iter(self._sessions))]
         return _add(ranges, message.seq)
-
-
-def _forget_oldest(table: dict[Any, Any], most: int) -> None:
-    if len(table) > most:
-        del table[next(iter(table))]
 
 
 def _add(ranges: list[list[int]], seq: int) -> bool:

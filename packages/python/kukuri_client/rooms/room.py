@@ -12,6 +12,7 @@ from typing import Any, Protocol, Union
 from weakref import WeakSet
 
 from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.reader import MAX_UNREAD_BYTES, Reader, cost_of
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.rooms.values import Fetched, Gap, Member, Message, Sent, decode, encode
@@ -45,7 +46,10 @@ class RoomState:
         self.id: str = joined["topic_id"]
         self.name: str | None = joined["name"]
         self.access: str = joined["access"]
-        self.params: Json = {}
+        self.joins = Joins()
+        self.note: str | None = None
+        self.notes: set[str] = set()  # those that were logged
+        self.why_over: str | None = None
         self.me: Json = {}
         self.members: list[Member] = []
         self.sending = Turn()
@@ -58,7 +62,7 @@ class RoomState:
         self._early_bytes = self._dropped = 0
         self._burst: list[Message] = []
         self._burst_bytes, self._burst_began_at = 0, 0.0
-        self._is_over = False
+        self._max_payload_bytes: int = joined["max_payload_bytes"]
 
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
         """Add a listener, and return a function that removes it."""
@@ -90,7 +94,7 @@ class RoomState:
         if self._dropped:
             self.emit("gap", Gap(None, self._dropped))
         self._early, self._dropped = None, 0
-        if self._is_over:
+        if self.why_over:
             reader.end()
         return reader
 
@@ -150,8 +154,14 @@ class RoomState:
         """Return an invitation."""
         return str((yield from self.call("topic.invite", role=role))["invitation"])
 
+    def require_joined(self) -> None:
+        """Raise RuntimeError once the room is over: by now its id may name another one, even a public one."""
+        if self.why_over:
+            raise RuntimeError(self.why_over)
+
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Call a method for this topic."""
+        self.require_joined()
         call = Call(method, {"topic_id": self.id, **params})
         try:
             return (yield call)
@@ -195,9 +205,9 @@ class RoomState:
         for message in burst:
             self._deliver(message)
 
-    def end(self, error: Exception | None = None) -> None:
-        """End the loops."""
-        self._is_over = True
+    def end(self, why: str, error: Exception | None = None) -> None:
+        """End the loops, and fail later calls with the text ``why``."""
+        self.why_over = why
         self.end_burst()
         for reader in self.readers:
             reader.end(error)
@@ -215,8 +225,10 @@ class RoomState:
         except RpcError as error:
             if not keep and error.kind == "no_neighbors":
                 return Sent(None, "alone")
+            if error.kind == "message_too_large":  # An unreadable request gets the limit of all topics.
+                error.details["limit"] = min(error.details["limit"], self._max_payload_bytes)
             raise
-        told = {**sent, "author": self._node.id, "author_time_ms": int(time.time() * 1000)}
+        told = {"ts_ms": int(time.time() * 1000), **sent, "author": self._node.id}
         self._deliver(self._message(told, payload))
         return Sent(sent["message_id"], sent["state"])
 
@@ -227,7 +239,7 @@ class RoomState:
             size=len(payload),
             author=told["author"],
             own=told["author"] == self._node.id,
-            time=told["author_time_ms"] or told.get("ts_ms", 0),
+            time=told.get("author_time_ms") or told.get("ts_ms", 0),
             late=told.get("late", False),
             session=told.get("author_session"),
             seq=told.get("author_seq"),

@@ -19,9 +19,9 @@ class Message:
     size: int  # of the payload, in bytes
     author: str  # the endpoint id, proven by a signature
     own: bool
-    time: int  # Unix time in milliseconds, by the author's clock
+    time: int  # Unix time in milliseconds, by the author's clock; the same for all members
     late: bool  # it was sent while this node was away, and has now come from a member's history
-    session: int | None  # None, like `seq`, for a message that this node has just sent
+    session: int | None  # None, like `seq`, only for an unsigned message
     seq: int | None
 
 

@@ -1,0 +1,37 @@
+/** What the joins of one room have asked for, so that a new sidecar can be given the same room. */
+export const MAX_WAYS = 8;
+export const MAX_PEERS = 64; // as many as `topic.join` takes
+const NAMING = ["topic", "derive", "topic_id", "password", "key_hex", "invitation"];
+
+export class Joins {
+  #ways = []; // each spelling of the room, oldest first
+  #options = {};
+
+  /** Takes the params of a join that has succeeded, and its result. */
+  add(params, joined) {
+    const given = Object.entries(params).filter(([, value]) => value != null);
+    const way = Object.fromEntries(given.filter(([name]) => NAMING.includes(name)));
+    const { history, bootstrap = [], ...options } = Object.fromEntries(given.filter(([name]) => !NAMING.includes(name)));
+    const before = this.#options;
+    this.#options = { ...before, ...options, access: joined.access, presence: joined.presence };
+    this.#options.bootstrap = [...new Set([...bootstrap, ...(before.bootstrap ?? [])])].slice(0, MAX_PEERS);
+    if (history) {
+      // Only limits that the host has named are repeated, as any other could lower a stored one.
+      const named = Object.entries({ ...before.history, ...history }).filter(([, limit]) => limit != null);
+      this.#options.history = Object.fromEntries(named.map(([name, limit]) => [name, joined.history?.[name] ?? limit]));
+    }
+    this.#addWay(way);
+  }
+
+  /** The params that repeat the joins in order: the first brings an invitation's settings, any may bring the key. */
+  repeats(changes) {
+    return this.#ways.map((way) => ({ ...way, ...this.#options, ...changes }));
+  }
+
+  #addWay(way) {
+    const ways = this.#ways;
+    if (!ways.some((one) => NAMING.every((name) => one[name] === way[name]))) ways.push(way);
+    const isSpare = (one, at) => at > 0 && !one.password && !one.key_hex;
+    if (ways.length > MAX_WAYS) ways.splice(Math.max(1, ways.findIndex(isSpare)), 1);
+  }
+}

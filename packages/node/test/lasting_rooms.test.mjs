@@ -1,0 +1,165 @@
+import assert from "node:assert/strict";
+import { cp, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { setImmediate as tick } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
+
+import { Kukuri, SidecarClosed, SidecarExit, TestNetwork } from "../client.mjs";
+import { Joins, MAX_PEERS, MAX_WAYS } from "../joins.mjs";
+import { command, env } from "../testing/real_sidecar.mjs";
+
+const LIMIT = { timeout: 120_000 };
+const key = "5a".repeat(32);
+const network = await TestNetwork.start({ command, env });
+const folder = await mkdtemp(join(tmpdir(), "rooms-"));
+after(() => Promise.all([network.close(), rm(folder, { recursive: true })]));
+
+async function open(t, options) {
+  const node = await Kukuri.open({ app: "rooms-test", network, command, env, firstPauseMs: 10, ...options });
+  t.after(() => node.close());
+  return node;
+}
+
+function warnings(t) {
+  const emit = t.mock.method(process, "emitWarning", () => {});
+  return () => emit.mock.calls.map((call) => call.arguments[0]);
+}
+
+function restart(node, room) {
+  process.kill(node.sidecar.pid, "SIGKILL");
+  return new Promise((resolve) => room.on("rejoin", resolve));
+}
+
+async function take(messages, count) {
+  const taken = [];
+  while (taken.length < count) taken.push((await messages.next()).value);
+  return taken;
+}
+
+const settings = (node, room) => node.call("topic.join", { topic_id: room.id, access: room.access });
+
+for (const hasProfile of [false, true]) {
+  test(`a room keeps its key and options ${hasProfile ? "with" : "without"} a profile`, LIMIT, async (t) => {
+    let onDown;
+    const dataDir = hasProfile ? join(folder, "options") : undefined;
+    const [inviter, node] = await Promise.all([open(t), open(t, { dataDir, onDown: () => onDown?.() })]);
+    const theirs = await inviter.join("staff", { key, history: { max_messages: 5000 }, params: { max_message_bytes: 9000 } });
+    const [member, keeper] = [await theirs.invite(), await theirs.invite("keeper")];
+    await theirs.leave();
+    const { topic_id } = await inviter.call("topic.join", { topic_id: theirs.id, mode: "signed" });
+    const { invitation: twin } = await inviter.call("topic.invite", { topic_id });
+
+    const room = await node.join(member, { me: { name: "Ada" }, history: { hours: 48 }, params: { author_per_s: 1 } });
+    for (const lesser of [keeper, twin]) assert.equal(await node.join(lesser, { history: true }), room);
+    const before = await settings(node, room);
+    assert.deepEqual([before.history.hours, before.history.max_messages, before.presence.state], [48, 5000, { name: "Ada" }]);
+
+    // This join waits for the next process, and must not get there before the key.
+    const isDown = new Promise((resolve) => (onDown = resolve));
+    const isBack = restart(node, room);
+    await isDown;
+    assert.equal(await node.join(twin), room);
+    await isBack;
+    assert.deepEqual({ ...(await settings(node, room)), state: null }, { ...before, state: null });
+    assert.deepEqual([room.access, room.me], ["private", { name: "Ada" }]);
+    const publish = () => node.call("topic.publish", { topic_id, payload_b64: "", if_isolated: "queue" });
+    await assert.rejects(Promise.all(Array.from({ length: 60 }, publish)), { kind: "rate_limited" });
+  });
+}
+
+test("`remembered` keeps the name and the limits, and a note is a warning once", LIMIT, async (t) => {
+  const dataDir = join(folder, "remembered");
+  const first = await open(t, { dataDir });
+  await first.join("diary", { key, remember: true, me: { name: "Ada" }, history: { max_messages: 5000 } });
+  await first.close();
+  const [node, told] = [await open(t, { dataDir }), warnings(t)];
+  const [room] = await node.remembered({ history: true });
+  const weak = await node.join("weak", { key: "0".repeat(64) });
+  await restart(node, weak);
+  assert.deepEqual([room.me, (await settings(node, room)).history.max_messages], [{ name: "Ada" }, 5000]);
+  assert.deepEqual([room.note, told()], [null, [weak.note]]);
+});
+
+test("members see the same time, session and number of a message", LIMIT, async (t) => {
+  const [one, two] = await Promise.all([open(t), open(t)]);
+  const ada = await one.join("order", { history: true });
+  const ben = await two.join(await ada.invite());
+  const loops = [ada.messages({ past: true }), ben.messages({ past: true })];
+  await Promise.all([1, 2, 3].flatMap((number) => [ada.send(number), ben.send(number)]));
+  const stamps = async (loop) => (await take(loop, 6)).map((m) => `${m.time} ${m.author} ${m.session} ${m.seq}`).sort();
+  assert.deepEqual(await stamps(loops[0]), await stamps(loops[1]));
+});
+
+/** What holds in Node and in a page alike. `isClosed` is the error after `close`. */
+async function checkMistakes(node, told, isClosed) {
+  const room = await node.join("mistakes", { key });
+  await room.send("x", { secret: true });
+  await room.send("x", { secret: true });
+  await room.fetch(await room.share(new Uint8Array(1), { label: 1 }), { to: 1 });
+  await room.messages({ old: 1 }).return();
+  await node.remembered({ password: 1 });
+  await node.call("ping", {}, { timeout: 1 });
+  assert.deepEqual(told().map((text) => text.match(/"(\w+)"/)[1]), ["profile", "secret", "label", "to", "old", "password", "timeout"]);
+
+  const size = 900 * 1024;
+  const limit = (await settings(node, room)).max_payload_bytes;
+  await assert.rejects(room.send(new Uint8Array(size)), { kind: "message_too_large", details: { size: size + 1, limit }, message: /share/ });
+  await assert.rejects(room.share(new Uint8Array(size)), { kind: "blob_too_large", details: { size, limit: 750 * 1024 }, message: /path/ });
+  await assert.rejects(room.setMe({ name: "x".repeat(1 << 20) }), { kind: "invalid_params" });
+
+  await room.leave();
+  const again = await node.join("mistakes", { key });
+  await assert.rejects(room.send("x"), /this room was left/);
+  await node.close();
+  const calls = [again.send("x"), again.share(new Uint8Array(1)), again.invite(), again.setMe({}), node.join("a"), node.remembered()];
+  await Promise.all(calls.map((call) => assert.rejects(call, isClosed)));
+}
+
+test("unknown options, large data and calls after the end are named", LIMIT, async (t) => {
+  const told = warnings(t);
+  const node = await open(t, { profile: 1 });
+  const isClosed = (error) => error instanceof SidecarClosed && error instanceof SidecarExit && /was closed$/.test(error.message);
+  await checkMistakes(node, told, isClosed);
+  await assert.rejects(node.call("ping"), isClosed);
+});
+
+test("so they are in a page of Tauri", LIMIT, async (t) => {
+  // Only the plugin's commands are stood in for: they pass calls on to a real sidecar.
+  const { sidecar } = await open(t);
+  globalThis.pluginCommands = {
+    call: ({ method, params }) => sidecar.call(method, params),
+    state: ({ known }) => (known ? new Promise(() => {}) : { phase: "running", run: 1 }),
+    subscribe: () => 1,
+    next: () => new Promise(() => {}),
+    unsubscribe: tick,
+  };
+  const [page, api] = [join(folder, "page"), join(folder, "node_modules/@tauri-apps/api")];
+  await cp(new URL("../../../host-example/tauri-plugin-kukuri/guest-js", import.meta.url), page, { recursive: true, dereference: true });
+  await mkdir(api, { recursive: true });
+  await writeFile(join(api, "package.json"), '{"exports": {"./core": "./core.mjs"}}');
+  const invoke = 'export const invoke = async (name, args) => pluginCommands[name.split("|")[1]](args);';
+  await writeFile(join(api, "core.mjs"), invoke);
+  // The page has to explain a request above the frame limit itself, as the plugin passes the sidecar's error on.
+  const call = pluginCommands.call;
+  pluginCommands.call = (args) =>
+    call(args).catch((error) => {
+      throw JSON.stringify(args).length > 1 << 20 ? { kind: "parse_error", details: { offset: 1 << 20 } } : error;
+    });
+  const told = warnings(t);
+  const guest = await import(pathToFileURL(join(page, "index.mjs")));
+  await checkMistakes(await guest.Kukuri.open({ profile: 1 }), told, { name: "KukuriError", kind: "closed" });
+});
+
+test("a room keeps so many spellings and peers, and never drops the first spelling or a key", () => {
+  for (const over of [-1, 0, 1]) {
+    const joins = new Joins();
+    const ways = [{ topic_id: "first" }, { key_hex: key }, ...Array.from({ length: MAX_WAYS - 2 + over }, (_, at) => ({ invitation: `${at}` }))];
+    for (const way of [...ways, ways.at(-1)]) joins.add(way, { access: "private" });
+    for (let at = 0; at < MAX_PEERS + over; at++) joins.add({ ...ways[0], bootstrap: [`${at}`] }, { access: "private" });
+    const repeats = joins.repeats();
+    assert.deepEqual([repeats.length, repeats[0].bootstrap.length], [MAX_WAYS, MAX_PEERS].map((most) => most + Math.min(0, over)));
+    assert.deepEqual([repeats[0].topic_id, repeats[1].key_hex, repeats.at(-1).invitation], ["first", key, ways.at(-1).invitation]);
+  }
+});

@@ -1,0 +1,18 @@
+/** Warnings of rooms, in Node and in a page. options.cjs is the same for the files that `require` loads. */
+export const MAX_WARNED = 256;
+const warned = new Set();
+
+export function warn(text) {
+  if (globalThis.process?.emitWarning) process.emitWarning(text, "KukuriWarning");
+  else console.warn(`kukuri: ${text}`);
+}
+
+/** Names each unknown option once. It does not throw, as programs that pass one have always run. */
+export function checkOptions(what, options, names) {
+  for (const name of typeof options === "object" ? Object.keys(options ?? {}) : []) {
+    const text = `${what} has no option "${name}", and ignores it${names.length ? `: use ${names.join(", ")}` : ""}`;
+    if (names.includes(name) || warned.has(text) || warned.size >= MAX_WARNED) continue;
+    warned.add(text);
+    warn(text);
+  }
+}
