@@ -153,13 +153,13 @@ export class Rooms {
   }
 
   /** Calls `topic.join`, also at an older sidecar, which neither takes `access` nor returns the settings. */
-  async #ask(params) {
-    const joined = await this.call("topic.join", params).catch((error) => {
+  async #ask(attempt) {
+    const joined = await this.call("topic.join", attempt).catch((error) => {
       if (error.kind !== "invalid_params" || error.details.path !== "access" || !/unknown/i.test(error.details.reason)) throw error;
-      return this.call("topic.join", { ...params, access: undefined });
+      return this.#ask({ ...attempt, access: undefined });
     });
     if ("presence" in joined) return joined;
-    return { ...joined, presence: params.presence && { state: {}, ...params.presence }, note: joined.note ?? OLDER };
+    return { ...joined, presence: attempt.presence && { state: {}, ...attempt.presence }, note: joined.note ?? OLDER };
   }
 
   #add(joined) {
