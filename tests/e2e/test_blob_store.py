@@ -112,8 +112,8 @@ async def test_no_default_makes_a_private_file_public(tmp_path):
         await host.call("topic.join", key_hex=KEY)
         await host.call("topic.leave", topic_id=topic)
         await host.join(topic)
-        await refused(host, "mode_mismatch", "blob.add", **secret, topic_id=topic)
-        await refused(host, "mode_mismatch", "blob.get", **blob, topic_id=topic)
+        await refused(host, "access_mismatch", "blob.add", **secret, topic_id=topic)
+        await refused(host, "access_mismatch", "blob.get", **blob, topic_id=topic)
         await host.call("blob.get", ticket=(await leaker.call("blob.add", **secret))["ticket"])
         (row,) = (await host.call("blob.list"))["blobs"]
         assert (row["public"], row["topic_ids"]) == (False, [topic])

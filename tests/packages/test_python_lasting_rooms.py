@@ -15,7 +15,7 @@ from peers.sidecar import DEADLINE_S, command
 
 pytestmark = pytest.mark.e2e
 
-KEY = "5a" * 32
+KEY = os.urandom(32).hex()
 LARGE = bytes(900 * 1024)
 
 

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { cp, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +12,7 @@ import { Joins, MAX_PEERS, MAX_WAYS } from "../joins.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
-const key = "5a".repeat(32);
+const key = randomBytes(32).toString("hex");
 const network = await TestNetwork.start({ command, env });
 const folder = await mkdtemp(join(tmpdir(), "rooms-"));
 after(() => Promise.all([network.close(), rm(folder, { recursive: true })]));

@@ -17,6 +17,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.common_types import MAX_BLOB_BYTES
 from kukuri_sidecar.errors import (
+    AccessMismatch,
     BlobTooLarge,
     ModeMismatch,
     ShuttingDown,
@@ -231,9 +232,10 @@ class Transfers:
         if topic.keys and topic.keys.is_keeper:
             raise ModeMismatch("a keeper can neither read nor write files: join with a member's invitation")
         if not topic.keys and store.is_private(topic_id):
-            raise ModeMismatch(
+            raise AccessMismatch(
                 "this node has files of a private topic with this id, but has joined it without the key: "
-                "leave it, and join with its password, key or invitation"
+                "leave it, and join with its password, key or invitation",
+                access="private",
             )
         return topic_id.hex() if topic.keys else EVERYBODY, topic.keys
 

@@ -23,6 +23,7 @@ from kukuri_sidecar.common_types import (
     TopicIdText,
 )
 from kukuri_sidecar.errors import (
+    AccessMismatch,
     BlobCorrupt,
     BlobTooLarge,
     DecodeError,
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
 
 MAX_INLINE_BYTES = 750 * 1024  # In base64, this fits into a frame of 1 MiB.
 MAX_PATH_CHARS = 4_096
-_STORING = (UnknownTopic, ModeMismatch, BlobTooLarge, SourceChanged, DiskFull, FileError)
+_STORING = (UnknownTopic, ModeMismatch, AccessMismatch, BlobTooLarge, SourceChanged, DiskFull, FileError)
 
 HashText = Annotated[
     str,
