@@ -1,4 +1,4 @@
-"""Creates the best available event loop for the platform."""
+"""Creates the event loop. Its clock counts the time that the machine sleeps, and so does every lifetime."""
 
 from __future__ import annotations
 
@@ -16,23 +16,31 @@ def make_runner() -> asyncio.Runner:
         # Tell anyio that we run on asyncio. Its auto-detection needs a current task, so it fails in
         # callbacks.
         sniffio.thread_local.name = "asyncio"
+    return asyncio.Runner(loop_factory=_Loop)
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    """A selector loop, also on Windows, whose default proactor loop needs a thread to watch UDP sockets.
+
+    The selector's timeout may stand still during sleep, so overdue timers fire with the next event or timer.
+    ``net.network_watch`` sets one every second.
+    """
+
     if sys.platform == "win32":
-        return asyncio.Runner(loop_factory=_WindowsLoop)
-    return asyncio.Runner()
-
-
-if sys.platform == "win32":
-
-    class _WindowsLoop(asyncio.SelectorEventLoop):
-        """Selector event loop for Windows; the default proactor loop needs a thread to watch UDP sockets.
-
-        This class uses ``perf_counter`` as its clock, because ``time.monotonic`` advances in steps of 16 ms
-        before Python 3.13.
-        """
 
         def __init__(self) -> None:
             super().__init__()
             self._clock_resolution = 1e-6
 
         def time(self) -> float:
-            return time.perf_counter()
+            return time.perf_counter()  # ``time.monotonic`` advances in steps of 16 ms before Python 3.13.
+
+    elif sys.platform == "darwin":
+
+        def time(self) -> float:
+            return time.clock_gettime(time.CLOCK_MONOTONIC_RAW)
+
+    elif sys.platform == "linux":
+
+        def time(self) -> float:
+            return time.clock_gettime(time.CLOCK_BOOTTIME)

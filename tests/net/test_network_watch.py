@@ -6,7 +6,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.net import network_watch
-from kukuri_sidecar.net.network_watch import SLEPT_S, TICK_S, DefaultRoutes, SystemChange, watch
+from kukuri_sidecar.net.network_watch import POLL_S, SLEPT_S, TICK_S, DefaultRoutes, SystemChange, watch
 
 pytestmark = pytest.mark.anyio
 
@@ -82,23 +82,24 @@ class Machine:
 @pytest.mark.parametrize(
     ("slept_s", "expected"),
     [
-        (SLEPT_S - 0.1, SystemChange.ADDRESSES),
-        (SLEPT_S, SystemChange.SLEPT),
-        (8 * 3600, SystemChange.SLEPT),
-        (-3600, SystemChange.ADDRESSES),  # the clock was set back
+        (SLEPT_S - 0.1, []),
+        (SLEPT_S, [SystemChange.SLEPT]),
+        (8 * 3600, [SystemChange.SLEPT]),
+        (0.1 - SLEPT_S, []),
+        (-3 * 86_400, [SystemChange.SLEPT]),  # the clock was set back
     ],
 )
-async def test_a_long_sleep_is_noticed(
-    monkeypatch: pytest.MonkeyPatch, slept_s: float, expected: SystemChange
+async def test_a_long_sleep_or_a_jump_of_the_clock_is_noticed(
+    monkeypatch: pytest.MonkeyPatch, slept_s: float, expected: list[SystemChange]
 ) -> None:
     machine = Machine(monkeypatch)
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(watch, machine.changes.append, machine.wall_ms)
-        await anyio.sleep(TICK_S + 1)
+        await anyio.sleep(POLL_S + TICK_S / 2)
         machine.slept_s += slept_s
-        await anyio.sleep(2 * TICK_S)
+        await anyio.sleep(POLL_S)
         tasks.cancel_scope.cancel()
-    assert machine.changes == [SystemChange.ADDRESSES, expected, SystemChange.ADDRESSES]
+    assert machine.changes == [SystemChange.ADDRESSES, *expected, SystemChange.ADDRESSES]
 
 
 async def test_another_router_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -106,8 +107,8 @@ async def test_another_router_is_noticed(monkeypatch: pytest.MonkeyPatch) -> Non
     machine = Machine(monkeypatch)
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(watch, machine.changes.append, machine.wall_ms)
-        await anyio.sleep(TICK_S + 1)
+        await anyio.sleep(POLL_S + 1)
         machine.gateway = ("192.168.0.254", "192.168.0.7")
-        await anyio.sleep(2 * TICK_S)
+        await anyio.sleep(2 * POLL_S)
         tasks.cancel_scope.cancel()
     assert machine.changes == [SystemChange.ADDRESSES, SystemChange.ROUTE, SystemChange.ADDRESSES]

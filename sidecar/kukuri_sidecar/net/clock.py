@@ -22,7 +22,7 @@ class Instants:
     """Converts monotonic times to Unix milliseconds.
 
     The offset between the clocks is cached, so that converting a time twice gives the same result. The offset
-    is refreshed when NTP or a suspend changes it by more than ``MAX_DRIFT_MS``.
+    is refreshed when setting the wall clock changes it by more than ``MAX_DRIFT_MS``.
     """
 
     def __init__(self, wall_ms: WallMs) -> None:

@@ -18,9 +18,8 @@ from kukuri_sidecar.net.gateway import find_gateway
 
 # A network change causes a burst of address and route events. We wait this long, then report them together.
 SETTLE_S = 0.25
-# We check at this interval whether the machine was suspended. Without rtnetlink, we also poll the addresses
-# and the gateway.
-TICK_S = 5.0
+TICK_S = 1.0  # We check at this interval whether the machine was suspended.
+POLL_S = 5.0  # Without rtnetlink, we poll the addresses and the gateway at this interval.
 SLEPT_S = 10.0  # a timer that fires this late means that the machine was suspended, not just busy
 
 # The rtnetlink groups that we subscribe to: RTMGRP_IPV4_IFADDR, _IPV4_ROUTE, _IPV6_IFADDR and _IPV6_ROUTE.
@@ -42,7 +41,7 @@ class SystemChange(StrEnum):
 
     ADDRESSES = "addresses"  # the local addresses may have changed; the callback must check whether they did
     ROUTE = "route"
-    SLEPT = "slept"
+    SLEPT = "slept"  # or the wall clock was set, which also outdates what we have announced
 
 
 async def watch(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> None:
@@ -52,27 +51,29 @@ async def watch(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> Non
         async with anyio.create_task_group() as tasks:
             if kernel:
                 tasks.start_soon(_listen, kernel, changed)
-            await _tick(changed, wall_ms, looks=kernel is None)
+            else:
+                tasks.start_soon(_poll, changed)
+            await _tick(changed, wall_ms)
     finally:
         if kernel:
             kernel.close()
 
 
-async def _tick(changed: Callable[[SystemChange], None], wall_ms: WallMs, *, looks: bool) -> None:
-    """Sleep in a loop, and report a system suspend if the wall clock jumps far ahead during a sleep.
-
-    If ``looks`` is true, also poll for network changes, as a substitute for rtnetlink.
-    """
-    before, gateway = wall_ms(), find_gateway() if looks else None
+async def _tick(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> None:
+    """Report whenever the wall clock jumps far, in either direction, between two ticks."""
     while True:
+        before = wall_ms()
         await anyio.sleep(TICK_S)
-        now = wall_ms()
-        if now - before >= 1000 * (TICK_S + SLEPT_S):
+        if abs(wall_ms() - before - 1000 * TICK_S) >= 1000 * SLEPT_S:
             changed(SystemChange.SLEPT)
-        elif looks:
-            last, gateway = gateway, find_gateway()
-            changed(SystemChange.ADDRESSES if gateway == last else SystemChange.ROUTE)
-        before = now
+
+
+async def _poll(changed: Callable[[SystemChange], None]) -> None:
+    gateway = find_gateway()
+    while True:
+        await anyio.sleep(POLL_S)
+        last, gateway = gateway, find_gateway()
+        changed(SystemChange.ADDRESSES if gateway == last else SystemChange.ROUTE)
 
 
 async def _listen(kernel: socket.socket, changed: Callable[[SystemChange], None]) -> None:

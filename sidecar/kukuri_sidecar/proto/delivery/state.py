@@ -150,7 +150,6 @@ class TopicState(Struct):
     per_s: int = 0
     neighbors: dict[EndpointId, Neighbor] = field(default_factory=dict)
     since: float = inf  # When we got our first neighbour.
-    since_ms: int = 0
     # This clock advances only while ticks run, so that a stall of our own process expires no timeout.
     running_s: float = 0.0
     waiting: dict[Session, Wait] = field(default_factory=dict)
@@ -160,10 +159,8 @@ class TopicState(Struct):
     changed: dict[Session, int] = field(default_factory=dict)
 
     def member_s(self, now: float) -> float:
-        """Return how long we have been a member, including the sleep that a monotonic clock leaves out."""
-        if self.since == inf:
-            return 0.0
-        return max(now - self.since, (self.driver.wall_ms() - self.since_ms) / 1000)
+        """Return how long we have been a member."""
+        return max(0.0, now - self.since)
 
     def age_ms(self, session: Session, envelope: Envelope) -> int:
         """Return a message's age by its author's clock."""

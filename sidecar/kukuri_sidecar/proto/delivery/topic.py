@@ -61,7 +61,7 @@ class TopicDelivery:
         """Start the exchange with a neighbour, or start it again because frames may have been lost."""
         topic = self.state
         if topic.since == inf:
-            topic.since, topic.since_ms = now, topic.driver.wall_ms()
+            topic.since = now
         topic.neighbors[peer] = Neighbor(peer, now)
         self._limits.clear()
         if topic.is_ordered:
