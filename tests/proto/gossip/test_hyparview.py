@@ -816,14 +816,32 @@ def test_pinned_neighbors_stay_and_one_slot_is_always_open() -> None:
     assert script.active[4] >= 100
 
 
-@pytest.mark.parametrize("count", [2, 3, 4])
-def test_a_peer_may_join_three_times_in_a_row(count: int) -> None:
-    script = Script(active=[1])
+@pytest.mark.parametrize("count", [2, 3, 4, 50])
+def test_a_free_slot_is_open_to_every_join_but_only_three_in_a_row_are_forwarded(count: int) -> None:
+    script, sent = Script(active=[1]), []
     for i in range(count):
-        script.got(9, Join(None), now=i * 1e-3)
+        sent += [send.message for send in of_type(script.got(9, Join(None), now=i * 1e-3), Send)]
+        assert 9 in script.active
         script.got(9, Disconnect(alive=False), now=i * 1e-3)
-    assert script.counters.joins == min(count, 3)
-    assert script.counters.joins_refused == count - min(count, 3)
+    assert len(of_type(sent, Neighbor)) == count
+    assert len(of_type(sent, ForwardJoin)) == min(count, 3)
+
+
+def test_a_neighbor_that_floods_joins_is_answered_once_a_second() -> None:
+    script = Script(active=[1])
+    sends = [send for i in range(250) for send in of_type(script.got(9, Join(None), now=i / 100), Send)]
+    assert len(of_type([send.message for send in sends], Neighbor)) == 3 + 2
+
+
+def test_a_join_above_the_rate_evicts_nobody_and_is_told_of_other_members() -> None:
+    script = Script(active=[1, 2, 3, 4])
+    for _ in range(3):
+        script.got(9, Join(None), now=0.0)
+        script.got(9, Disconnect(alive=False), now=0.0)
+    script.got(5, Join(None), now=0.0)
+    sent = of_type(script.got(9, Join(None), now=0.0), Send)
+    assert [type(send.message) for send in sent] == [ShuffleReply, Disconnect]
+    assert (script.active, script.counters.joins_refused) == ([1, 2, 3, 4, 5], 1)
     script.got(9, Join(None), now=10.1)
     assert 9 in script.active
 

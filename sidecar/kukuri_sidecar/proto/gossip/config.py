@@ -72,8 +72,8 @@ class MembershipConfig(Struct, frozen=True):
     max_passive_per_network: int = 2
     # Limit on passive peers learned from one sender, so that no single peer can fill the passive view.
     max_passive_per_source: int = 8
-    joins_per_peer_s: float = 0.1  # Each peer may send one Join per 10 s on average.
-    joins_burst: int = 3  # The burst lets a peer that crashes a few times in a row rejoin without delay.
+    joins_per_peer_s: float = 0.1  # A peer's Joins above this rate evict nobody and are not forwarded.
+    joins_burst: int = 3
     # High-priority Neighbor requests above this rate count as low priority, so they cannot evict a neighbor.
     high_requests_per_peer_s: float = 0.2
     high_requests_burst: int = 5

@@ -282,17 +282,20 @@ class HyParView:
             out.append(DropPeer(sender, self._topic_id))
 
     def _on_join(self, sender: EndpointId, data: bytes | None, now: float, out: list[GossipEffect]) -> bool:
-        if not self._joins.take(sender, now):
+        # A joining peer is accepted even if a random neighbor must be evicted (HyParView paper, p. 6). Above
+        # its rate limit it gets no more than a request of low priority: a free slot, and no ForwardJoin.
+        is_within_rate = self._joins.take(sender, now)
+        if not is_within_rate and sender in self.active and self._has_just_answered(sender, now):
             self._counters.joins_refused += 1
-            return True  # Ignore a Join above the rate limit; returning False would send a Disconnect.
-        # A joining peer is accepted even if a random neighbor must be evicted (HyParView paper, p. 6).
-        if not self._add_active(sender, Priority.HIGH, now, out):
+            return True
+        priority = Priority.HIGH if is_within_rate else Priority.LOW
+        if not self._add_active(sender, priority, now, out):
             self._counters.joins_refused += 1
             return False
         self._counters.joins += 1
         self._learn(sender, data, out)
-        self._answer(sender, Priority.HIGH, now, out)
-        others = tuple(peer for peer in self.active if peer != sender)
+        self._answer(sender, priority, now, out)
+        others = tuple(peer for peer in self.active if peer != sender) if is_within_rate else ()
         if others:
             # The received ``data`` may be oversized, so forward the stored copy, which passed the size check.
             data = self._peer_data.get(sender)
@@ -332,7 +335,7 @@ class HyParView:
         hold = self._holds.pop(sender, None)
         # We accept a peer by sending a Neighbor message, and the peer may send one back. That echo is not a
         # new request, so it gets no reply and must not evict a neighbor.
-        is_echo = request is None and now < self._answered.get(sender, -inf) + self._config.answer_interval_s
+        is_echo = request is None and self._has_just_answered(sender, now)
         if sender in self.active:
             self._learn(sender, message.data, out)
             if request is None and not is_echo:
@@ -602,6 +605,9 @@ class HyParView:
         if len(self._answered) > self._config.max_peer_buckets:
             del self._answered[next(iter(self._answered))]
         out.append(Send((peer,), self._topic_id, Neighbor(priority, self.own_data)))
+
+    def _has_just_answered(self, peer: EndpointId, now: float) -> bool:
+        return now < self._answered.get(peer, -inf) + self._config.answer_interval_s
 
     def _send_disconnect(
         self, peer: EndpointId, out: list[GossipEffect], *, alive: bool, first: PeerWithData | None = None
