@@ -71,3 +71,12 @@ def test_the_memory_survives_a_restart() -> None:
     after.restore(memory.newest().items())
     assert not after.admit(A, NOW_US - MAX_LAG_US - 1, "dht")
     assert after.admit(A, NOW_US - MAX_LAG_US, "dht")
+
+
+def test_what_was_remembered_under_a_fast_clock_does_not_hide_the_records_after_its_correction() -> None:
+    now_ms = NOW_MS + 3 * 86_400_000
+    memory = Freshness(lambda: now_ms)
+    assert memory.admit(A, now_ms * 1000, "dht")
+    now_ms = NOW_MS
+    assert memory.admit(A, NOW_US, "dht")
+    assert memory.newest() == {A: NOW_US}

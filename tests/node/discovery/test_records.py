@@ -94,15 +94,16 @@ def theirs(
     return sign_endpoint_data(THEIRS, EndpointData(addresses, relays), timestamp_us).to_item()
 
 
-async def test_the_record_is_never_absent_for_a_day_and_its_bytes_stay_the_same(world: World) -> None:
+async def test_the_record_is_never_absent_for_a_day_nor_taken_for_a_replay(world: World) -> None:
     """DHT nodes drop a record after two hours, so it must be republished in time."""
     await anyio.sleep(DEBOUNCE_MAX_S + LATENCY_S + 0.01)
     until = anyio.current_time() + 24 * HOUR_S
+    reader = Freshness(wall_ms)
     while anyio.current_time() < until:
         assert world.kept is not None
+        assert reader.admit(OURS.endpoint_id, now_us(), "pkarr")
+        assert reader.admit(OURS.endpoint_id, world.kept.seq, "dht")
         await anyio.sleep(60)
-    items = {item for _, item in world.dht.puts}
-    assert len(items) == 1, "nothing changed, so nothing is signed anew"
     gaps = [b - a for (a, _), (b, _) in zip(world.dht.puts, world.dht.puts[1:], strict=False)]
     assert 22 <= len(gaps) <= 27
     assert all(0.9 * INTERVAL_S <= gap - LATENCY_S <= 1.1 * INTERVAL_S for gap in gaps)

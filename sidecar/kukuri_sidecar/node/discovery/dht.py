@@ -39,6 +39,9 @@ from kukuri_sidecar.wire.pkarr import SignedPacket, packet_from_item
 # start-up.
 BOOTSTRAP_PATIENCE_S = 3.0
 BOOTSTRAP_PAUSE_S = 0.25
+# An unchanged record is signed anew at this age. Readers take it for a replay once it lags two hours behind
+# our record at a pkarr relay (see ``freshness``).
+SIGN_ANEW_US = 1_800_000_000
 
 
 class DhtRecords:
@@ -142,8 +145,9 @@ class DhtRecords:
         return sum(write.stored for write in writes), is_stored and not is_hidden
 
     def _packet(self, data: EndpointData) -> SignedPacket:
-        if self._record is None or self._record[0] != data:
-            self._last_us = min(max(self._wall_ms() * 1000, self._last_us + 1), MAX_SEQ)
+        now_us = self._wall_ms() * 1000
+        if self._record is None or self._record[0] != data or now_us - self._last_us >= SIGN_ANEW_US:
+            self._last_us = min(max(now_us, self._last_us + 1), MAX_SEQ)
             self._record = (
                 data,
                 sign_endpoint_data(self._secret, data, self._last_us, ttl_s=self._ttl_s),

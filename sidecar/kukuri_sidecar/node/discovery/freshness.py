@@ -50,7 +50,9 @@ class Freshness:
         newest = self._newest.pop(endpoint_id, None)
         if newest is None and len(self._newest) >= MAX_REMEMBERED:
             del self._newest[next(iter(self._newest))]
-        self._newest[endpoint_id] = newest = newest or {}
+        # A remembered timestamp lies in the future if our clock has been set back since.
+        newest = {one: stamp_us for one, stamp_us in (newest or {}).items() if not self.is_future(stamp_us)}
+        self._newest[endpoint_id] = newest
         of_source = newest.get(source, -1)
         least = max(of_source, max(newest.values(), default=-1) - MAX_LAG_US)
         newest[source] = max(of_source, timestamp_us)
