@@ -15,8 +15,16 @@ from kukuri_sidecar.node.discovery.race import Race
 from kukuri_sidecar.node.peers import dial
 from kukuri_sidecar.node.peers.dial import HEAD_START_S, MAX_PLACES, RELAY_PATIENCE_S
 from kukuri_sidecar.node.peers.dial_rate_limit import HANDSHAKES_PER_MINUTE
-from kukuri_sidecar.node.peers.dial_scheduler import MAX_PARALLEL_DIALS
+from kukuri_sidecar.node.peers.dial_scheduler import (
+    MAX_MEET_DIALS,
+    MAX_PARALLEL_DIALS,
+    MAX_ROLL_CALL_DIALS,
+    MAX_ROLL_CALLED,
+    MEET_TIMEOUT_S,
+    ROLL_CALL_S,
+)
 from kukuri_sidecar.node.peers.eviction import GRACE_S
+from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
@@ -223,6 +231,74 @@ async def test_few_peers_are_dialled_at_a_time(world: World, count: int) -> None
     assert len(a.endpoint.dials) == min(count, MAX_PARALLEL_DIALS)
     await anyio.sleep(0.9)
     assert len(a.endpoint.dials) == count
+
+
+def gone(node: Node, count: int) -> list[EndpointId]:
+    """Return peers that the node once reached, at addresses where nobody is now."""
+    ids = [EndpointId(number.to_bytes(32, "little")) for number in range(count)]
+    for number, peer in enumerate(ids):
+        node.peers.book.prove(peer, SocketAddr("127.0.0.2", 1 + number), 0)
+    return ids
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+async def test_addresses_from_rendezvous_have_their_own_slots_and_one_dial_each(
+    world: World, over: int
+) -> None:
+    a, failures = await world.node(), []
+    for peer in gone(a, MAX_PARALLEL_DIALS):
+        a.peers.want(peer)
+
+    async def meet(port: int) -> None:
+        with pytest.raises(DialTimeout):
+            await a.peers.meet(SocketAddr("127.0.0.3", port))
+        failures.append(port)
+
+    async with anyio.create_task_group() as tasks:
+        for port in 2 * list(range(1, 1 + MAX_MEET_DIALS + over)):
+            tasks.start_soon(meet, port)
+        await anyio.sleep(MEET_TIMEOUT_S / 2)
+        assert len(a.endpoint.dials) == MAX_PARALLEL_DIALS + MAX_MEET_DIALS + min(over, 0)
+    assert len(failures) == 2 * (MAX_MEET_DIALS + over)
+    assert len(a.endpoint.dials) == MAX_PARALLEL_DIALS + MAX_MEET_DIALS + over
+
+
+async def test_a_shared_dial_of_an_address_outlives_the_topic_that_began_it(world: World) -> None:
+    a = await world.node()
+
+    async def give_up() -> None:
+        with anyio.move_on_after(1):
+            await a.peers.meet(SocketAddr("127.0.0.3", 1))
+
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(give_up)
+        await anyio.sleep(0.5)
+        with pytest.raises(DialTimeout):
+            await a.peers.meet(SocketAddr("127.0.0.3", 1))
+    assert len(a.endpoint.dials) == 2
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+async def test_a_roll_call_is_bounded(world: World, over: int) -> None:
+    a, b = await world.node(), await world.node()
+    a.peers.roll_call(gone(a, MAX_ROLL_CALL_DIALS + over))
+    b.peers.roll_call(gone(b, MAX_ROLL_CALLED + over))
+    assert b.peers.fill()["roll_called"][0] == MAX_ROLL_CALLED + min(over, 0)
+    await anyio.sleep(ROLL_CALL_S / 2)
+    assert len(a.endpoint.dials) == MAX_ROLL_CALL_DIALS + min(over, 0)
+    await anyio.sleep(2 * ROLL_CALL_S)
+    assert len(a.endpoint.dials) == MAX_ROLL_CALL_DIALS + over
+    assert a.peers.fill()["roll_called"][0] == 0
+
+
+async def test_a_roll_call_skips_the_blocked_and_addresses_from_hearsay(world: World) -> None:
+    a, known, blocked, rumoured = [await world.node() for _ in range(4)]
+    for other, origin in ((known, "ticket"), (blocked, "ticket"), (rumoured, "gossip")):
+        a.peers.learn(other.hint, origin)
+    a.peers.judge(blocked.id, Opinion(blocked=True))
+    a.peers.roll_call([known.id, blocked.id, rumoured.id])
+    await anyio.sleep(1)
+    assert [peer for peer, _ in a.endpoint.dials] == list(a.peers.links.peers) == [known.id]
 
 
 async def test_dials_to_addresses_from_gossip_do_not_hold_up_the_hosts(world: World) -> None:

@@ -12,7 +12,9 @@ import pytest
 from kukuri_sidecar.events import Event, PeerFoundEvent
 from kukuri_sidecar.node.rendezvous.candidate_dialer import (
     ASK_AGAIN_S,
+    FIRST_PARALLEL_DIALS,
     FIRST_REDIALS,
+    FIRST_S,
     MAX_PER_HOST,
     MAX_REMEMBERED,
     MAX_WAITING,
@@ -73,8 +75,9 @@ class Search:
 
 
 @asynccontextmanager
-async def search() -> AsyncIterator[Search]:
+async def search(age_s: float = FIRST_S) -> AsyncIterator[Search]:
     search = Search(FakePeers())
+    await anyio.sleep(age_s)
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(search.meet.run, search.candidates())
         yield search
@@ -165,6 +168,19 @@ async def test_the_dead_hold_up_neither_the_search_nor_the_announcing() -> None:
         await anyio.sleep(MAX_WAITING / PARALLEL_DIALS * DIAL_S)
         assert found.peers.dialled == places(MAX_WAITING)
         assert found.peers.most == PARALLEL_DIALS
+
+
+async def test_a_new_search_finds_a_member_behind_forty_who_have_left_and_then_slows_down() -> None:
+    async with search(age_s=0) as found:
+        found.peers.members[PLACE] = PEER
+        found.offer([*places(40), PLACE])
+        await anyio.sleep(DIAL_S + 1)
+        assert found.topic.members == [PEER]
+        assert found.peers.most == FIRST_PARALLEL_DIALS
+        await anyio.sleep(FIRST_S)
+        found.offer(places(40, 100))
+        await anyio.sleep(1)
+        assert found.peers.dialling == PARALLEL_DIALS
 
 
 async def test_what_finds_no_room_is_taken_when_it_turns_up_again() -> None:

@@ -5,13 +5,16 @@ A single dial is implemented in ``node.peers.dial``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from copy import copy
 from functools import partial
 from math import inf
 
 import anyio
 from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DnsFailure, NoAddresses, SidecarError
 from kukuri_sidecar.net.hosts import resolve_host
@@ -38,10 +41,25 @@ HEALTHY_DIAL_S = 1.0
 # Timeout for dialling an address whose peer id is unknown. It is short because such addresses come from the
 # public DHT, where most are stale.
 MEET_TIMEOUT_S = 3.0
+# Such dials have slots of their own, so that peers who are gone do not hold up the search for those who are
+# here. One topic takes at most half of them.
+MAX_MEET_DIALS = 64
+# Of the peers in ``roll_call``, this many are dialled at once, each for ROLL_CALL_S, and this many wait.
+MAX_ROLL_CALL_DIALS = 32
+MAX_ROLL_CALLED = 1_024
+ROLL_CALL_S = 2.0
 # We replace an inbound connection only when it is SIMULTANEOUS_S + REPLACE_MARGIN_S old. Otherwise the peer
 # would see simultaneous dials and might keep the old connection. The margin is needed because the peer may
 # finish the handshake one or two round trips after us.
 REPLACE_MARGIN_S = 0.5
+
+
+class _Meeting(Struct):
+    """The running dial of one address. It has neither a peer nor an error if it was cancelled."""
+
+    done: anyio.Event = field(default_factory=anyio.Event)
+    peer: EndpointId | None = None
+    error: SidecarError | None = None
 
 
 class DialScheduler:
@@ -85,6 +103,10 @@ class DialScheduler:
         self._tasks: TaskGroup | None = None
         self._slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
         self._host_slots = anyio.CapacityLimiter(MAX_HOST_DIALS)
+        self._meet_slots = anyio.CapacityLimiter(MAX_MEET_DIALS)
+        self._meetings: dict[SocketAddr, _Meeting] = {}
+        self._roll_call_slots = anyio.CapacityLimiter(MAX_ROLL_CALL_DIALS)
+        self._roll_called: set[EndpointId] = set()
         self._starting = anyio.Lock()
 
     def configure(self, config: Config) -> None:
@@ -109,6 +131,9 @@ class DialScheduler:
         return {
             "parallel_dials": (self._slots.borrowed_tokens, MAX_PARALLEL_DIALS),
             "host_dials": (self._host_slots.borrowed_tokens, MAX_HOST_DIALS),
+            "meet_dials": (self._meet_slots.borrowed_tokens, MAX_MEET_DIALS),
+            "roll_call_dials": (self._roll_call_slots.borrowed_tokens, MAX_ROLL_CALL_DIALS),
+            "roll_called": (len(self._roll_called), MAX_ROLL_CALLED),
         }
 
     def start(
@@ -173,7 +198,7 @@ class DialScheduler:
         """
         for peer in self._records.values():
             peer.failures = 0
-            peer.retry_at = -inf
+            peer.retry_at = peer.search_at = -inf
             if lost_address and self._tasks and any(one.inbound for one in peer.connections):
                 self._tasks.start_soon(self._replace, peer.connections[-1])
         if self.endpoint:
@@ -182,10 +207,29 @@ class DialScheduler:
     async def meet(self, address: SocketAddr) -> EndpointId:
         """Dial ``address`` without knowing who is there, and return the peer's authenticated id.
 
-        Raises the same errors as ``QuicEndpoint.dial``.
+        Concurrent callers share one dial. Raises the same errors as ``QuicEndpoint.dial``.
         """
+        while meeting := self._meetings.get(address):
+            await meeting.done.wait()
+            if meeting.error:
+                raise copy(meeting.error)
+            if meeting.peer:
+                return meeting.peer
+        meeting = self._meetings[address] = _Meeting()
+        try:
+            meeting.peer = await self._meet(address)
+        except SidecarError as exc:
+            meeting.error = exc.to_keep()
+            raise
+        finally:
+            del self._meetings[address]
+            meeting.done.set()
+        return meeting.peer
+
+    async def _meet(self, address: SocketAddr) -> EndpointId:
         assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
-        async with self._slots:
+        async with self._meet_slots:
+            await self._take_turn()
             connection = await self.endpoint.dial(
                 None,
                 [address],
@@ -194,6 +238,42 @@ class DialScheduler:
                 timeout_s=MEET_TIMEOUT_S,
             )
         return connection.peer
+
+    def roll_call(self, endpoint_ids: Iterable[EndpointId]) -> None:
+        """Dial the peers briefly in the background, at the addresses that worked or that the host named.
+
+        Most are expected to be gone, so nothing is looked up and a failure has no consequences.
+        """
+        for endpoint_id in endpoint_ids:
+            has_room = len(self._roll_called) < MAX_ROLL_CALLED
+            if self._tasks and has_room and endpoint_id not in self._roll_called:
+                self._roll_called.add(endpoint_id)
+                self._tasks.start_soon(self._call, endpoint_id)
+
+    async def _call(self, endpoint_id: EndpointId) -> None:
+        assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
+        async with self._roll_call_slots:
+            await self._take_turn()
+            hosts = self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
+            places = [(host, True) for host in hosts if self._book.is_vouched_for(endpoint_id, host)]
+            if places and self._is_worth_a_call(endpoint_id):
+                dial = Dial(endpoint_id, self.endpoint, self._rate_limit, by_relay=False)
+                with suppress(SidecarError):
+                    await dial.run(
+                        self._alpn,
+                        lambda connection: self._established(connection, None),
+                        places,
+                        None,
+                        timeout_s=ROLL_CALL_S,
+                        is_here=partial(self._is_connected, endpoint_id),
+                        make_room=lambda: None,
+                    )
+        self._roll_called.discard(endpoint_id)
+
+    def _is_worth_a_call(self, endpoint_id: EndpointId) -> bool:
+        peer = self._records.get(endpoint_id)
+        is_dialled = peer and peer.dial and peer.dial.has_slot
+        return not is_dialled and self._eviction.taken < self._config.max_peers
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
         """Connect to the peer at its known addresses. Does nothing if the peer is already connected.
@@ -222,6 +302,11 @@ class DialScheduler:
                 lambda connection: self._established(connection, None),
                 timeout_s=timeout_s,
             )
+
+    async def _take_turn(self) -> None:
+        """Start one dial per event loop iteration, as each takes milliseconds."""
+        async with self._starting:
+            await checkpoint()
 
     def _is_connected(self, endpoint_id: EndpointId) -> bool:
         peer = self._records.get(endpoint_id)
@@ -286,9 +371,7 @@ class DialScheduler:
         """Dial the peer and return the connection. Return None if the peer connects to us first."""
         async with self._host_slots if dial.is_urgent else self._slots:
             dial.has_slot = True
-            # One dial starts per event loop iteration, as each takes milliseconds.
-            async with self._starting:
-                await checkpoint()
+            await self._take_turn()
             if is_here():
                 return None
             can_search = dial.by_relay and not dial.only_relay and self._searches.may_begin(peer)

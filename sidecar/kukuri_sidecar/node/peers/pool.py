@@ -255,6 +255,15 @@ class PeerPool(Service):
         self._dials.start(endpoint_id, peer)
         return True
 
+    def end_backoff(self, endpoint_id: EndpointId) -> None:
+        """Allow the next dial and lookup at once, because the peer has shown up or the host has named it."""
+        if peer := self._peers.get(endpoint_id):
+            peer.retry_at = peer.search_at = -inf
+
+    def roll_call(self, endpoint_ids: Iterable[EndpointId]) -> None:
+        """Connect to those of the peers that are still at a known address, whatever their backoff."""
+        self._dials.roll_call(one for one in endpoint_ids if not self.reputation.refuses(one))
+
     def let_go(self, *, but: Container[EndpointId]) -> None:
         """Cancel the dials and close the connections that we began and that nobody needs."""
         for endpoint_id, peer in list(self._peers.items()):

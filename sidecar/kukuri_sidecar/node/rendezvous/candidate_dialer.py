@@ -43,6 +43,10 @@ MAX_PER_HOST = 8
 MAX_WAITING = 64
 # Maximum number of concurrent dials per topic; the peer pool also limits the total over all topics.
 PARALLEL_DIALS = 4
+# A new search without a neighbour dials this many at once, for FIRST_S. The DHT keeps the address of every
+# member who left in the last 30 minutes, and those who are online must not wait behind them.
+FIRST_PARALLEL_DIALS = 32
+FIRST_S = 10.0
 FIRST_REDIALS = 3
 # Minimum wait between a dial timeout and a redial: short for the first redials, longer afterwards.
 FIRST_REDIAL_S = 15.0
@@ -102,6 +106,7 @@ class CandidateDialer:
         self._silent: dict[SocketAddr, tuple[int, float]] = {}
         self._redials = BucketPerKey(REDIALS_PER_HOST / ASK_AGAIN_S, REDIALS_PER_HOST, MAX_REMEMBERED)
         self._dialling = 0
+        self._first_until = anyio.current_time() + FIRST_S
 
     async def run(self, candidates: AsyncIterator[Candidate]) -> None:
         """Report the endpoint ids of possible topic members, so that gossip can send them a Join.
@@ -119,9 +124,13 @@ class CandidateDialer:
                     self._meet(candidate)
                     continue
                 self._waiting[candidate] = None
-                if self._dialling < PARALLEL_DIALS:
+                if self._dialling < self._parallel_dials():
                     self._dialling += 1
                     tasks.start_soon(self._dial_waiting)
+
+    def _parallel_dials(self) -> int:
+        is_first = self._is_isolated() and anyio.current_time() < self._first_until
+        return FIRST_PARALLEL_DIALS if is_first else PARALLEL_DIALS
 
     def _report(self, candidate: Candidate) -> None:
         self._counters.candidates += 1
@@ -189,7 +198,7 @@ class CandidateDialer:
     async def _dial_waiting(self) -> None:
         """Dial the queued addresses in turn. This is a separate task, so dials do not delay lookups."""
         try:
-            while self._waiting:
+            while self._waiting and self._dialling <= self._parallel_dials():
                 address = next(iter(self._waiting))
                 del self._waiting[address]
                 await self._dial(address)

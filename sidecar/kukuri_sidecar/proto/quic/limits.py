@@ -18,7 +18,7 @@ class QuicLimits(Struct, frozen=True):
     # Limit on inbound relayed connections, so that they cannot crowd out direct connections.
     max_relayed: int = 25
     # Safety limit on concurrent dials. The node's dial scheduler stays below it.
-    max_dials: int = 304
+    max_dials: int = 400
     # Limit on the addresses that one dial tries, enough for 8 from each of four discovery mechanisms.
     max_candidates: int = 32
 
