@@ -12,6 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.join import (
+    ANSWER_S,
     ATTEMPT_TIMEOUT_S,
     CANDIDATES_PER_ATTEMPT,
     HURRY_BURST,
@@ -298,6 +299,50 @@ def test_every_piece_of_a_slow_stream_is_tried_at_once(join: JoinSupervisor) -> 
         assert peer(500 + step) in join.on_deadline(at)
 
 
+def test_a_known_candidate_that_shows_up_is_asked_at_once(join: JoinSupervisor) -> None:
+    now = _isolated(join)
+    (unasked, *_) = (one for one in join.candidates if one not in join._asked)
+    join.add(peers(*range(201, 230)), now)
+    join.add(peers(*range(101, 110)), now, by_host=True)
+    join.found(unasked, now)
+    assert join.on_deadline(now)[0] == unasked
+
+
+def test_a_candidate_that_shows_up_after_our_join_gets_time_to_answer_it(join: JoinSupervisor) -> None:
+    join.add(peers(1), START)
+    join.on_deadline(START)
+    for step in range(10):
+        join.found(peer(1), START + 1 + step / 100)
+    assert _run(join, START + 1, 3) == [(START + 1 + ANSWER_S, peers(1))]
+
+
+def test_none_of_many_that_show_up_together_is_left_to_the_lot(join: JoinSupervisor) -> None:
+    now = _isolated(join)
+    for number in range(101, 121):
+        join.found(peer(number), now)
+    assert [one for _, chosen in _run(join, now, 2) for one in chosen] == peers(*range(101, 121))
+
+
+def test_every_attempt_asks_the_named_and_the_last_member_and_the_others_in_turn(
+    join: JoinSupervisor,
+) -> None:
+    join.recall(peers(*range(1, 42)), peers(1), START)
+    asked = [chosen for _, chosen in _run(join, START, 3000)][:19]
+    assert asked == [peers(1, 41, 40 - 2 * turn, 39 - 2 * turn) for turn in range(19)]
+
+
+def test_the_likeliest_are_neighbours_the_named_and_members_by_when_they_left(join: JoinSupervisor) -> None:
+    join.add(peers(1), START, by_host=True)
+    join.neighbor_up(peer(2))
+    join.neighbor_up(peer(3))
+    for guest in peers(*range(100, 300)):
+        join.neighbor_up(guest)
+        join.neighbor_down(guest, START)
+    join.neighbor_down(peer(3), START)
+    join.add(peers(*range(1000, 2000)), START)
+    assert join.likeliest(64) == peers(2, 1, 3, *range(299, 238, -1))
+
+
 # --- the limit ----------------------------------------------------------------------------------------------
 
 
@@ -413,6 +458,10 @@ class AnySequence(RuleBasedStateMachine):
         assert (peer(number) in self.join.candidates) <= (peer(number) in named | self.neighbors)
 
     @rule(number=NUMBERS)
+    def found(self, number: int) -> None:
+        self.join.found(peer(number), self.now)
+
+    @rule(number=NUMBERS)
     def unreachable(self, number: int) -> None:
         self.join.unreachable(peer(number), self.now)
 
@@ -442,7 +491,7 @@ class AnySequence(RuleBasedStateMachine):
         if not self.neighbors:
             assert join.deadline <= self.now + RETRY_MAX_S + 1e-9
         assert set(join._named) <= set(join.candidates)
-        assert set(join._news) <= set(join.candidates)
+        assert {*join._news, *join._members, *join._present, *join._turns} <= set(join.candidates)
 
     @invariant()
     def asks_at_a_bounded_pace(self) -> None:

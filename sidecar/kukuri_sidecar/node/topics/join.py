@@ -5,8 +5,9 @@ This module does no I/O. The caller sends the Joins.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from math import inf
+from collections.abc import Iterable, Sequence
+from itertools import chain
+from math import inf, nextafter
 
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.proto.backoff import backoff
@@ -27,6 +28,8 @@ RETRY_MAX_S = 64.0
 HURRY_PER_S = 1.0
 # Burst size of the rate limit on immediate join attempts.
 HURRY_BURST = 4.0
+# A peer that shows up after we have asked it gets this long to answer, as our Join may have only just left.
+ANSWER_S = 1.0
 
 
 class JoinSupervisor:
@@ -39,7 +42,7 @@ class JoinSupervisor:
     unreachable. We retry with exponential backoff.
 
     A newly discovered candidate gets a Join immediately. The backoff continues unchanged, so an attacker
-    cannot reset it by announcing fake peers.
+    cannot reset it by announcing fake peers. The same holds for a known candidate that has shown up.
     """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:
@@ -48,6 +51,12 @@ class JoinSupervisor:
         self._candidates: OrderedSet[EndpointId] = OrderedSet()
         # The candidates that the host application supplied as bootstrap peers.
         self._named: OrderedSet[EndpointId] = OrderedSet()
+        # The candidates that are or were our neighbours; the one seen last comes last.
+        self._members: OrderedSet[EndpointId] = OrderedSet()
+        # Key: a candidate that has shown up. Value: the earliest time for its Join.
+        self._present: dict[EndpointId, float] = {}
+        # Key: a candidate that has had a Join. Value: the number of the last attempt in which it did.
+        self._turns: dict[EndpointId, int] = {}
         # Newly added candidates, which get a Join without waiting for the next scheduled attempt.
         self._news: OrderedSet[EndpointId] = OrderedSet()
         # The candidates that may still answer the Join of the current attempt.
@@ -67,6 +76,22 @@ class JoinSupervisor:
     def candidates(self) -> tuple[EndpointId, ...]:
         """The peers to which a Join may be sent, oldest first."""
         return tuple(self._candidates)
+
+    @property
+    def named(self) -> tuple[EndpointId, ...]:
+        """The candidates that the host named."""
+        return tuple(self._named)
+
+    def likeliest(self, count: int) -> list[EndpointId]:
+        """Return the ``count`` candidates that are most likely to be there another day, the likeliest first.
+
+        These are the neighbours, the peers that the host named, and then the members by when we last saw
+        them. The named ones take at most half of the places before the members.
+        """
+        members, named = [*self._members][::-1], [*self._named][::-1]
+        named.sort(key=lambda peer: peer not in self._members)
+        ranked = [*self.neighbors, *named[: count // 2], *members, *named, *self.candidates[::-1]]
+        return [peer for peer in dict.fromkeys(ranked) if peer in self._candidates][:count]
 
     @property
     def deadline(self) -> float:
@@ -101,21 +126,39 @@ class JoinSupervisor:
             is_asked = self._is_trying and candidate in self._asked
             if (is_fresh or by_host) and not self.neighbors and not is_asked:
                 self._news.add(candidate)
-        if self._news:
-            self._news_at = min(self._news_at, now + self._hurry.wait_s(now))
+        self._book_news(now)
         if had_none and self._candidates and self.state is TopicState.ISOLATED:
             self._failures = 0  # earlier attempts failed only for lack of candidates
             self._until = now
         return [candidate for candidate in fresh if candidate in self._candidates]
 
+    def recall(self, members: Sequence[EndpointId], named: Iterable[EndpointId], now: float) -> None:
+        """Add an earlier membership's candidates, the likeliest last. Call it before the first attempt."""
+        news = OrderedSet(self._news)
+        self.add(members, now)
+        self.add(named, now, by_host=True)
+        for peer in members:
+            self._note_member(peer)
+        self._news &= news
+        self._book_news(now)
+
+    def found(self, peer: EndpointId, now: float) -> None:
+        """Add a peer that has just shown up. Without a neighbour it gets a Join, even if it was known."""
+        self.add([peer], now)
+        if not self.neighbors and peer in self._candidates:
+            self._news.discard(peer)
+            self._present.setdefault(peer, now + ANSWER_S if peer in self._asked else now)
+            self._book_news(now)
+
     def neighbor_up(self, peer: EndpointId) -> None:
         """Record a new neighbour, and keep it as a candidate in case we need to rejoin."""
         self.neighbors.add(peer)
-        # Re-insert the peer at the end, because eviction starts with the oldest candidate.
         self._candidates.discard(peer)
         self._make_room()
         self._candidates.add(peer)
-        self._news.clear()
+        self._note_member(peer)
+        for group in (self._news, self._present, self._asked, self._turns):
+            group.clear()
         self._news_at = inf
         self._failures = 0
         self._is_trying = False
@@ -123,6 +166,8 @@ class JoinSupervisor:
 
     def neighbor_down(self, peer: EndpointId, now: float) -> None:
         """Record the loss of a neighbour. If none is left, rejoin as soon as the rate limit allows."""
+        if peer in self.neighbors:
+            self._note_member(peer)
         self.neighbors.discard(peer)
         if not self.neighbors and self.state is TopicState.JOINED:
             self.state = TopicState.ISOLATED
@@ -138,16 +183,16 @@ class JoinSupervisor:
 
     def unreachable(self, peer: EndpointId, now: float) -> None:
         """Record a failed dial. End the current join attempt if every peer that we tried is unreachable."""
-        if self._is_trying and peer in self._asked:
+        if peer in self._asked:
             self._asked.discard(peer)
-            if not self._asked:
+            if self._is_trying and not self._asked:
                 self._until = now
 
     def dismiss(self, peer: EndpointId) -> None:
         """Remove a candidate that did not answer our Join. The application's bootstrap peers are kept."""
         if peer not in self.neighbors and peer not in self._named:
-            for group in (self._candidates, self._news, self._asked):
-                group.discard(peer)
+            self._asked.discard(peer)
+            self._remove(peer)
 
     def on_deadline(self, now: float) -> list[EndpointId]:
         """Handle the join timer, and return the peers to which the caller must now send a gossip Join."""
@@ -159,27 +204,57 @@ class JoinSupervisor:
             is_due = False
         chosen = self._take_news(now) if now >= self._news_at else []
         if is_due:
-            others = [candidate for candidate in self._candidates if candidate not in chosen]
-            chosen += sample(self._rng, others, CANDIDATES_PER_ATTEMPT - len(chosen))
+            chosen = self._fill_attempt(chosen)
             self._asked.clear()
             self._is_trying = True
             self._until = now + ATTEMPT_TIMEOUT_S
         self._asked |= OrderedSet(chosen)
         self.attempts += is_due or bool(chosen)
+        for peer in chosen:
+            self._turns[peer] = self.attempts
+            self._present.pop(peer, None)
+        self._book_news(now)
+        self._news_at = max(self._news_at, nextafter(now, inf))
         if is_due and not chosen:
             self._fail(now)
         return chosen
 
+    def _book_news(self, now: float) -> None:
+        due = now if self._news else min(self._present.values(), default=inf)
+        self._news_at = max(due, now + self._hurry.wait_s(now))
+
     def _take_news(self, now: float) -> list[EndpointId]:
-        """Pick a few newly added candidates for an immediate Join, preferring bootstrap peers."""
+        """Pick a few candidates for an immediate Join: new bootstrap peers, those present, other new ones.
+
+        Those present keep half of the places, and wait for the next pick if they find none.
+        """
         self._hurry.take(now)
-        named = [candidate for candidate in self._news if candidate in self._named]
-        others = [candidate for candidate in self._news if candidate not in self._named]
-        chosen = sample(self._rng, named, CANDIDATES_PER_ATTEMPT)
-        chosen += sample(self._rng, others, CANDIDATES_PER_ATTEMPT - len(chosen))
+        present = [peer for peer, due in self._present.items() if now >= due]
+        named = self._shuffled(peer for peer in self._news if peer in self._named)
+        ranked = [*present[: CANDIDATES_PER_ATTEMPT // 2], *named, *present, *self._shuffled(self._news)]
         self._news.clear()
-        self._news_at = inf
-        return chosen
+        return list(dict.fromkeys(ranked))[:CANDIDATES_PER_ATTEMPT]
+
+    def _fill_attempt(self, chosen: list[EndpointId]) -> list[EndpointId]:
+        """Add two bootstrap peers, the member seen last, and those whose last Join is longest ago.
+
+        Among equals the members seen last come first, and the rest is drawn by lot, so that one bootstrap
+        list does not send everybody to its first entries.
+        """
+        members = [*self._members][::-1]
+        in_turn = list(dict.fromkeys([*members, *self._shuffled(self._candidates)]))
+        in_turn.sort(key=lambda peer: self._turns.get(peer, 0))
+        named = [peer for peer in in_turn if peer in self._named]
+        ranked = [*chosen, *named[: CANDIDATES_PER_ATTEMPT // 2], *members[:1], *in_turn]
+        return list(dict.fromkeys(ranked))[:CANDIDATES_PER_ATTEMPT]
+
+    def _shuffled(self, peers: Iterable[EndpointId]) -> list[EndpointId]:
+        return sample(self._rng, list(peers), MAX_CANDIDATES)
+
+    def _note_member(self, peer: EndpointId) -> None:
+        self._members.discard(peer)
+        if peer in self._candidates:
+            self._members.add(peer)
 
     def _fail(self, now: float) -> None:
         self._is_trying = False
@@ -190,13 +265,21 @@ class JoinSupervisor:
     def _make_room(self) -> None:
         """Evict one candidate if the set is full.
 
-        Evict the oldest discovered peer, or else the oldest bootstrap peer, or else the oldest neighbour.
+        Evict the oldest discovered peer, or else the member seen longest ago, or else the oldest bootstrap
+        peer, or else the oldest neighbour. Members are spared only while they fill at most half of the set.
         """
         if len(self._candidates) < MAX_CANDIDATES:
             return
-        for keep in (self.neighbors | self._named, self.neighbors, ()):
-            found = next((candidate for candidate in self._candidates if candidate not in keep), None)
-            if found is not None:
-                for group in (self._candidates, self._named, self._news):
-                    group.discard(found)
-                return
+        strangers = (peer for peer in self._candidates if peer not in self._members)
+        order = chain(strangers, self._members)
+        if len(self._members) > MAX_CANDIDATES // 2:
+            order = chain(self._members, strangers)
+        spare = (peer for peer in order if peer not in self._named and peer not in self.neighbors)
+        named = (peer for peer in self._named if peer not in self.neighbors)
+        self._remove(next(chain(spare, named, self._candidates)))
+
+    def _remove(self, peer: EndpointId) -> None:
+        for group in (self._candidates, self._named, self._members, self._news):
+            group.discard(peer)
+        self._present.pop(peer, None)
+        self._turns.pop(peer, None)
