@@ -14,7 +14,7 @@ from kukuri_sidecar.node.dht.memory import DhtMemory
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.history.files import trace_files
 from kukuri_sidecar.node.peers.address_book import AddressBook
-from kukuri_sidecar.node.persistence.memory import Memory
+from kukuri_sidecar.node.persistence.memory import Memory, members_of
 from kukuri_sidecar.node.persistence.startup_state import Opened, StartupState
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
@@ -65,7 +65,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     saved_topics = files.topics() if files else []
     topics = saved_topics if memory else []
     traces = _traces(profile, files, saved_topics) if profile and files else Traces()
-    peers = memory.peers(wall_ms()) if memory else []
+    peers = memory.peers(wall_ms(), members_of(topics)) if memory else []
+    hints = memory.hints() if memory else []
     records = memory.records() if memory else []
     opinions = memory.opinions() if memory else []
     bans = memory.bans() if memory else []
@@ -81,6 +82,9 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     book, freshness = AddressBook(), Freshness(wall_ms)
     for peer in peers:
         book.prove(peer.id, peer.place, peer.seen_ms)
+    for hint in hints:
+        hint.restore(book)
+    kept = [peer.id for peer in peers if peer.is_kept] + [hint.id for hint in hints if hint.is_kept]
     freshness.restore((record.id, record.timestamp_us) for record in records)
     return StartupState(
         secret=secret,
@@ -101,7 +105,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         topics=topics,
         saved_topics=saved_topics,
         traces=traces,
-        kept=tuple(peer.id for peer in peers if peer.is_kept),
+        kept=tuple(dict.fromkeys(kept)),
     )
 
 

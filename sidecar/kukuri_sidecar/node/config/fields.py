@@ -529,7 +529,7 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         bool,
         Meta(
             description="Store in the profile up to 1024 peers for 30 days, the settings of `peer.set`, and "
-            "topics joined with `remember`."
+            "topics joined with `remember`. Their members and peers connected with `persist` do not expire."
         ),
     ] = True
     max_peers: Annotated[int, Meta(ge=1, le=200, description="Maximum number of connected peers.")] = 50

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct, field
 
-from kukuri_sidecar.wire.addr import HostPort, SocketAddr
+from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import distinct_relays, is_among
 
@@ -130,6 +130,13 @@ class AddressBook:
         if entry is None:
             return False
         return host == entry.proven or any(host in entry.by_origin.get(origin, ()) for origin in HOST_ORIGINS)
+
+    def from_host(self, endpoint_id: EndpointId) -> PeerHint:
+        """Return the addresses and relays that the application has named for the peer."""
+        entry = self._entries.get(endpoint_id) or _Entry()
+        hosts = dict.fromkeys(host for origin in HOST_ORIGINS for host in entry.by_origin.get(origin, ()))
+        relays = distinct_relays(url for origin in HOST_ORIGINS for url in entry.relays.get(origin, ()))
+        return PeerHint(endpoint_id, tuple(hosts), relays)
 
     def is_relay_from_host(self, url: str) -> bool:
         """Return whether the application has named the relay for some peer, as in a ticket."""

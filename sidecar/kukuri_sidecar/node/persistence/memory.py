@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from typing import Annotated, Literal
 
 import anyio
@@ -13,7 +13,11 @@ from msgspec.structs import astuple
 from kukuri_sidecar.errors import DecodeError, StorageError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.discovery.freshness import Freshness
-from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.address_book import (
+    MAX_ADDRESSES_PER_ORIGIN,
+    MAX_RELAYS_PER_ORIGIN,
+    AddressBook,
+)
 from kukuri_sidecar.node.peers.opinions import MAX_OPINIONS, Opinion, Opinions
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.reputation import Reputation
@@ -26,12 +30,14 @@ from kukuri_sidecar.proto.score import LONGEST_BAN_S, MAX_RATED, Ban, Fault
 from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
+from kukuri_sidecar.wire.relay_url import canonical_relay_url
 
 TOPICS_FILE = "topics.json"
 # Older versions would take a private topic in ``TOPICS_FILE`` for a public one.
 PRIVATE_TOPICS_FILE = "private-topics.json"
 TRACES_FILE = "topic-traces.json"
 PEERS_FILE = "peers.json"
+HINTS_FILE = "peer-hints.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
 RECORDS_FILE = "records.json"
@@ -75,6 +81,36 @@ class RememberedPeer(Entry, frozen=True):
     def place(self) -> HostPort:
         """The address at which the peer was last authenticated."""
         return HostPort.parse(self.host)
+
+
+class RememberedHint(Entry, frozen=True):
+    """Unverified ways to a needed peer: what the application named, and the relays that others named."""
+
+    endpoint_id: HexId
+    hosts: list[str]
+    relays: list[str]
+    other_relays: list[str]
+    is_kept: bool  # As in ``RememberedPeer``, which a peer behind a relay does not have.
+
+    def key(self) -> str:
+        """Return the endpoint id. Raises DecodeError if an address or a relay is invalid."""
+        for host in self.hosts:
+            HostPort.parse(host)
+        for url in (*self.relays, *self.other_relays):
+            canonical_relay_url(url)
+        return self.endpoint_id
+
+    @property
+    def id(self) -> EndpointId:
+        """The endpoint id."""
+        return EndpointId.from_hex(self.endpoint_id)
+
+    def restore(self, book: AddressBook) -> None:
+        """Put the addresses and relays into ``book``."""
+        if self.hosts or self.relays:
+            book.learn(self.id, map(HostPort.parse, self.hosts), "bootstrap", self.relays)
+        if self.other_relays:
+            book.learn(self.id, (), "gossip", self.other_relays)
 
 
 class RememberedOpinion(Entry, frozen=True):
@@ -129,6 +165,25 @@ def met_peers(book: AddressBook, peers: PeerPool) -> list[RememberedPeer]:
         RememberedPeer(peer.hex(), str(place), seen_ms, peer in kept)
         for peer, place, seen_ms in book.proven()
     ]
+
+
+def members_of(topics: Iterable[RememberedTopic]) -> dict[EndpointId, None]:
+    """Return the saved members of all ``topics``."""
+    return dict.fromkeys(member for topic in topics for member in topic.member_ids)
+
+
+def needed_hints(
+    book: AddressBook, peers: PeerPool, topics: Callable[[], Sequence[RememberedTopic]]
+) -> list[RememberedHint]:
+    """Return the hints to save: those of kept peers and of the members of remembered topics."""
+    kept, hints = peers.kept, []
+    for peer in dict.fromkeys(sorted(kept)) | members_of(topics()):
+        named = book.from_host(peer)
+        hosts = [str(host) for host in named.hosts[:MAX_ADDRESSES_PER_ORIGIN]]
+        others = [url for url in book.relays(peer) if url not in named.relay_urls][:MAX_RELAYS_PER_ORIGIN]
+        if hosts or named.relay_urls or others or peer in kept:
+            hints.append(RememberedHint(peer.hex(), hosts, list(named.relay_urls), others, peer in kept))
+    return hints[:MAX_PEERS]
 
 
 def held_opinions(opinions: Opinions) -> list[RememberedOpinion]:
@@ -198,6 +253,11 @@ class _PeersFile(Struct):
     peers: Entries[RememberedPeer]
 
 
+class _HintsFile(Struct):
+    version: Literal[1]
+    hints: Entries[RememberedHint]
+
+
 class _OpinionsFile(Struct):
     version: Literal[1]
     opinions: Entries[RememberedOpinion]
@@ -232,12 +292,20 @@ class Memory(StateFiles):
         self._has_traces_file = file is not None
         return file.traces if file else []
 
-    def peers(self, now_ms: int) -> list[RememberedPeer]:
-        """Return the saved peers that were seen within the last 30 days."""
+    def peers(self, now_ms: int, members: Container[EndpointId] = ()) -> list[RememberedPeer]:
+        """Return the saved peers of the last 30 days, and the kept peers and ``members`` of any age."""
         file = self.load(PEERS_FILE, _PeersFile)
         # Keep peers whose ``seen_ms`` is in the future. Otherwise, setting the clock back would lose them.
-        peers = [peer for peer in file.peers if now_ms - peer.seen_ms < MAX_PEER_AGE_MS] if file else []
-        return peers[-MAX_PEERS:]
+        return [
+            peer
+            for peer in (file.peers if file else ())
+            if now_ms - peer.seen_ms < MAX_PEER_AGE_MS or peer.is_kept or peer.id in members
+        ][-MAX_PEERS:]
+
+    def hints(self) -> list[RememberedHint]:
+        """Return the saved hints."""
+        file = self.load(HINTS_FILE, _HintsFile)
+        return file.hints[:MAX_PEERS] if file else []
 
     def opinions(self) -> list[RememberedOpinion]:
         """Return the saved per-peer settings (blocked, pinned, weight)."""
@@ -282,6 +350,11 @@ class Memory(StateFiles):
         """Save the newest MAX_PEERS of ``peers``, which must be ordered oldest first. Raises StorageError."""
         self.save(PEERS_FILE, _PeersFile(VERSION, list(peers)[-MAX_PEERS:]))
 
+    def save_hints(self, hints: Sequence[RememberedHint]) -> None:
+        """Replace the saved hints; the first one creates the file. Raises StorageError."""
+        if hints or HINTS_FILE in self._written:
+            self.save(HINTS_FILE, _HintsFile(VERSION, list(hints)))
+
     def save_opinions(self, opinions: Iterable[RememberedOpinion]) -> None:
         """Save each peer's ``blocked``, ``pinned`` and ``weight`` values. Raises StorageError."""
         self.save(OPINIONS_FILE, _OpinionsFile(VERSION, list(opinions)))
@@ -310,12 +383,14 @@ class Keeper:
         records: Callable[[], Sequence[RememberedRecord]] = tuple,
         opinions: Callable[[], Sequence[RememberedOpinion]] = tuple,
         bans: Callable[[], Sequence[RememberedBan]] = tuple,
+        hints: Callable[[], Sequence[RememberedHint]] = tuple,
     ) -> None:
         self._memory = memory
         self._peers = peers
         self._records = records
         self._opinions = opinions
         self._bans = bans
+        self._hints = hints
         self._lock = anyio.Lock()
 
     async def run(self) -> None:
@@ -333,9 +408,10 @@ class Keeper:
     async def _save(self) -> None:
         # Copy the state here on the event loop, so that it cannot change while the worker thread writes it.
         peers, records = self._peers(), self._records()
-        opinions, bans = self._opinions(), self._bans()
+        opinions, bans, hints = self._opinions(), self._bans(), self._hints()
         for write in (
             lambda: self._memory.save_peers(peers),
+            lambda: self._memory.save_hints(hints),
             lambda: self._memory.save_records(records),
             lambda: self._memory.save_opinions(opinions),
             lambda: self._memory.save_bans(bans),

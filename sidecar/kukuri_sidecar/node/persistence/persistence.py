@@ -17,6 +17,7 @@ from kukuri_sidecar.node.persistence.memory import (
     held_bans,
     held_opinions,
     met_peers,
+    needed_hints,
     resume_bans,
     seen_records,
 )
@@ -70,6 +71,7 @@ class Autosave(Service):
             partial(seen_records, state.freshness),
             partial(held_opinions, peers.opinions),
             partial(held_bans, peers.reputation, context.wall_ms),
+            partial(needed_hints, state.book, peers, topics.remembered),
         )
         self.dht_memory = DhtMemory(files, context.config.dht.bootstrap_nodes)
         self.configure(context.config)
