@@ -316,6 +316,16 @@ def test_a_candidate_that_shows_up_after_our_join_gets_time_to_answer_it(join: J
     assert _run(join, START + 1, 3) == [(START + 1 + ANSWER_S, peers(1))]
 
 
+def test_a_peer_that_only_ever_connects_and_closes_does_not_keep_us_asking(join: JoinSupervisor) -> None:
+    join.add(peers(1), START)
+    joins = 0
+    while (now := max(START, join.deadline)) < START + 600:
+        if join.on_deadline(now):
+            joins += 1
+            join.found(peer(1), now + 0.1)
+    assert joins < 40  # two in each attempt
+
+
 def test_none_of_many_that_show_up_together_is_left_to_the_lot(join: JoinSupervisor) -> None:
     now = _isolated(join)
     for number in range(101, 121):

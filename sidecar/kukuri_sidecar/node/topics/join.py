@@ -61,6 +61,8 @@ class JoinSupervisor:
         self._news: OrderedSet[EndpointId] = OrderedSet()
         # The candidates that may still answer the Join of the current attempt.
         self._asked: OrderedSet[EndpointId] = OrderedSet()
+        # A Join makes its receiver show up, so each gets only one more until the next attempt begins or ends.
+        self._asked_twice: OrderedSet[EndpointId] = OrderedSet()
         self._failures = 0
         self._is_trying = False
         # The current join attempt or backoff ends at this time; -inf makes the first attempt due at once.
@@ -145,10 +147,13 @@ class JoinSupervisor:
     def found(self, peer: EndpointId, now: float) -> None:
         """Add a peer that has just shown up. Without a neighbour it gets a Join, even if it was known."""
         self.add([peer], now)
-        if not self.neighbors and peer in self._candidates:
-            self._news.discard(peer)
-            self._present.setdefault(peer, now + ANSWER_S if peer in self._asked else now)
-            self._book_news(now)
+        if self.neighbors or peer not in self._candidates or peer in self._asked_twice:
+            return
+        if peer in self._asked:
+            self._asked_twice.add(peer)
+        self._news.discard(peer)
+        self._present.setdefault(peer, now + ANSWER_S if peer in self._asked else now)
+        self._book_news(now)
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Record a new neighbour, and keep it as a candidate in case we need to rejoin."""
@@ -157,7 +162,7 @@ class JoinSupervisor:
         self._make_room()
         self._candidates.add(peer)
         self._note_member(peer)
-        for group in (self._news, self._present, self._asked, self._turns):
+        for group in (self._news, self._present, self._asked, self._asked_twice, self._turns):
             group.clear()
         self._news_at = inf
         self._failures = 0
@@ -185,6 +190,7 @@ class JoinSupervisor:
         """Record a failed dial. End the current join attempt if every peer that we tried is unreachable."""
         if peer in self._asked:
             self._asked.discard(peer)
+            self._asked_twice.discard(peer)
             if self._is_trying and not self._asked:
                 self._until = now
 
@@ -206,6 +212,7 @@ class JoinSupervisor:
         if is_due:
             chosen = self._fill_attempt(chosen)
             self._asked.clear()
+            self._asked_twice.clear()
             self._is_trying = True
             self._until = now + ATTEMPT_TIMEOUT_S
         self._asked |= OrderedSet(chosen)
@@ -258,6 +265,8 @@ class JoinSupervisor:
 
     def _fail(self, now: float) -> None:
         self._is_trying = False
+        self._asked.clear()
+        self._asked_twice.clear()
         self._failures += 1
         self.state = TopicState.ISOLATED
         self._until = now + backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=RETRY_MAX_S)
@@ -279,7 +288,7 @@ class JoinSupervisor:
         self._remove(next(chain(spare, named, self._candidates)))
 
     def _remove(self, peer: EndpointId) -> None:
-        for group in (self._candidates, self._named, self._members, self._news):
+        for group in (self._candidates, self._named, self._members, self._news, self._asked_twice):
             group.discard(peer)
         self._present.pop(peer, None)
         self._turns.pop(peer, None)
