@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Container, Iterable, Sequence
 from copy import copy
+from functools import partial
 from math import inf
 
 import anyio
@@ -384,6 +385,27 @@ class PeerPool(Service):
 
         self.links.timer_queue.set(judge, peer.doubted_at + DOUBT_S + 3 * (connection.rtt_s or 0), judge)
 
+    def _check_tie(self, winner: Connection, loser: Connection) -> None:
+        """Close the older connection that won a tie-break, if the peer answers only on the newer one.
+
+        A peer that was killed and restarted within seconds looks like one that dialled when we did.
+        """
+        began_at, timer_queue = anyio.current_time(), self.links.timer_queue
+        pause_s = DOUBT_S / 2 + 2 * (winner.rtt_s or 0)
+        winner.hasten_ack()
+
+        def ping_both(now: float) -> None:
+            if winner.heard_at < began_at:
+                winner.hasten_ack()
+                loser.hasten_ack()
+                timer_queue.set(judge, now + pause_s, partial(judge, now))
+
+        def judge(pinged_at: float, _: float) -> None:
+            if winner.heard_at < began_at and loser.heard_at >= pinged_at and not loser.is_closed:
+                winner.close(0, "superseded")
+
+        timer_queue.set(judge, began_at + pause_s, ping_both)
+
     def network_changed(self, change: NetworkChange) -> None:
         """Recover from a network change: ping all peers, redial if a local IP is gone, and probe paths."""
         if change & (NetworkChange.MOVED | NetworkChange.ADDRESSES):
@@ -615,6 +637,8 @@ class PeerPool(Service):
             self._dials.came_to_us(endpoint_id, peer)
         before = self.links.get(endpoint_id)
         peer.add(connection, self.own_id, is_last_finishing=bool(before and before.is_finishing))
+        if peer.connections[-1] is not connection:
+            self._check_tie(peer.connections[-1], connection)
         peer.last_error = None
         peer.searches = 0
         peer.search_at = peer.retry_at = -inf
