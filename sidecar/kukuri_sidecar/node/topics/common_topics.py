@@ -35,13 +35,11 @@ class CommonTopics(StreamHandler):
         self._is_due = False
         peers.links.serve(TAGS_STREAM, self)
 
-    def may_tell(self, peer: EndpointId, topic: Topic) -> bool:
-        """Return whether the host chose the connected peer, or the peer has shown that it knows the topic."""
+    def has_shown(self, peer: EndpointId, topic: Topic) -> bool:
+        """Return whether the connected peer has shown that it knows the topic."""
         topic_id, secret = topic
-        return (
-            self._peers.is_chosen(peer)
-            or lists(self._lists.get(peer, b""), topic, peer, self._peers.own_id)
-            or (secret is None and any(link.reads(topic_id) for link in self._peers.links.of(peer)))
+        return lists(self._lists.get(peer, b""), topic, peer, self._peers.own_id) or (
+            secret is None and any(link.reads(topic_id) for link in self._peers.links.of(peer))
         )
 
     def changed(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import anyio
 from msgspec import Struct
@@ -33,6 +33,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 LATEST_MESSAGES = 5
 # While we have fewer neighbours than this in a topic, we send a Join to every member that we discover.
 FEW_NEIGHBORS = 3
+# If the first attempt has brought no neighbour after this long, we try the addresses of all candidates.
+ROLL_CALL_AFTER_S = 1.0
 
 _log = logging.getLogger(__name__)
 
@@ -61,12 +63,19 @@ class Joining(Part):
     def open(self) -> None:
         """Enter the swarm. A resumed topic starts afresh, but for its candidates."""
         topic, settings = self.topic, self.topic.settings
-        known, topic.join = topic.join.candidates, JoinSupervisor(self._peers.own_id, self._context.rng)
-        topic.join.add(known, anyio.current_time())
+        before, topic.join = topic.join, JoinSupervisor(self._peers.own_id, self._context.rng)
+        topic.join.recall(before.likeliest(MAX_CANDIDATES)[::-1], before.named, anyio.current_time())
         topic.last_error = self._shown = None
         gate = Gate(topic.keys, topic.roles, self._peers.own_id, self._peers.links) if topic.keys else None
         self._swarm.streams.open(topic.topic_id, settings.max_message_bytes, gate)
         self._swarm.handle(JoinTopic(topic.topic_id, (), settings.max_message_bytes))
+
+    def recall(self, members: Sequence[EndpointId], named: Sequence[EndpointId]) -> None:
+        """Take the saved ``members``, the likeliest last, before the topic opens."""
+        for member in members:
+            self._peers.learn(PeerHint(member), "bootstrap")  # A full address book evicts these last.
+        self.topic.bootstrap |= dict.fromkeys(reversed(members))
+        self.topic.join.recall(members, named, anyio.current_time())
 
     def seek(self, named: Sequence[PeerHint], *, is_new: bool, is_new_plan: bool) -> None:
         """Look for members, first among the peers that a join has ``named``."""
@@ -75,8 +84,10 @@ class Joining(Part):
         self.extend((*named, *(bootstrap_peers(self._context.config) if is_new else ())), now)
         if is_new or is_new_plan:
             self._finders.common.changed()
-            topic.join.add(filter(self._may_tell, self._peers.links.peers), now)
+            self._consider(self._peers.links.peers, now)
         self.supervise(now)
+        if is_new or named:
+            self._book_roll_call(now)
         if is_new or is_new_plan:
             self.search()
 
@@ -88,7 +99,9 @@ class Joining(Part):
         self._swarm.handle(QuitTopic(topic.topic_id))
         self._swarm.streams.close(topic.topic_id)
         self._context.timer_queue.cancel(self)
-        topic.join.neighbors.clear()
+        self._context.timer_queue.cancel((self, "roll call"))
+        for peer in list(topic.join.neighbors):  # They are the members seen last.
+            topic.join.neighbor_down(peer, anyio.current_time())
 
     def fill(self) -> Fill:
         """Return the number of candidates."""
@@ -109,19 +122,30 @@ class Joining(Part):
         topic.join.neighbor_down(peer, now)
         if not topic.join.neighbors:
             topic.join.add(self._swarm.passive_view(topic.topic_id), now)
+            self._consider([other for other in self._peers.links.peers if other != peer], now)
+        link = self._peers.links.get(peer)
+        if reason == "connection_lost" and link and not link.connection.is_closed:
+            self._swarm.handle(JoinTopic(topic.topic_id, (peer,)))  # Our answer may have died with the other.
         self._show(now, reason)
         self._book_attempt()
 
     def offer(self, peer: EndpointId) -> None:
         """Send a connected peer a Join, if we have no neighbour and it may learn the topic's id."""
-        supervisor = self.topic.join
-        if not supervisor.neighbors and self._may_tell(peer) and supervisor.add([peer], anyio.current_time()):
+        if not self.topic.join.neighbors:
+            self._consider([peer], anyio.current_time())
             self._book_attempt()
+
+    def network_changed(self, now: float) -> None:
+        """Try again at once if we have no neighbour: the new network may reach more peers."""
+        self.topic.join.network_changed(now)
+        self.supervise(now)
+        self._book_roll_call(now)
 
     def met(self, peer: EndpointId) -> None:
         """Add a peer found by rendezvous as a candidate; it may turn out not to be a member."""
         topic, now = self.topic, anyio.current_time()
-        topic.join.add([peer], now)
+        self._peers.end_backoff(peer)
+        topic.join.found(peer, now)
         if topic.join.neighbors:
             self._swarm.handle(PeersDiscovered(topic.topic_id, (peer,)))
             if len(topic.join.neighbors) < FEW_NEIGHBORS:
@@ -141,6 +165,7 @@ class Joining(Part):
         topic = self.topic
         for hint in hints:
             self._peers.learn(hint, "bootstrap")
+            self._peers.end_backoff(hint.endpoint_id)
         wanted = [hint.endpoint_id for hint in hints if hint.endpoint_id != self._peers.own_id]
         fresh = topic.join.add(wanted, now, by_host=True)
         if fresh and topic.join.neighbors:
@@ -174,10 +199,23 @@ class Joining(Part):
         self._show(now, topic.last_error)
         self._book_attempt()
 
-    def _may_tell(self, peer: EndpointId) -> bool:
-        return self._finders.common.may_tell(
-            peer, (self.topic.topic_id, self.topic.settings.rendezvous_secret)
-        )
+    def _consider(self, connected: Iterable[EndpointId], now: float) -> None:
+        """Put connected peers in line for a Join: those that show the topic, then other candidates."""
+        supervisor, common = self.topic.join, self._finders.common
+        listed = self.topic.topic_id, self.topic.settings.rendezvous_secret
+        shown = {peer: common.has_shown(peer, listed) for peer in connected}
+        for peer in sorted(shown, key=lambda one: not shown[one]):
+            if shown[peer] or peer in supervisor.candidates:
+                supervisor.found(peer, now)
+            elif self._peers.is_chosen(peer):
+                supervisor.add([peer], now)
+
+    def _book_roll_call(self, now: float) -> None:
+        def call(_: float) -> None:
+            if not self.topic.join.neighbors:
+                self._peers.roll_call(self.topic.join.likeliest(MAX_CANDIDATES))
+
+        self._context.timer_queue.set((self, "roll call"), now + ROLL_CALL_AFTER_S, call)
 
     def _book_attempt(self) -> None:
         self._context.timer_queue.set(self, self.topic.join.deadline, self.supervise)

@@ -63,7 +63,7 @@ class RememberedTopic(Entry, frozen=True):
     name: str | None
     mode: Mode
     max_message_bytes: Annotated[int, Meta(ge=512, le=1_048_576)]
-    members: Entries[HexId] = msgspec.field(default_factory=list)
+    members: Entries[HexId] = msgspec.field(default_factory=list)  # The likeliest to be there comes last.
     # How to find the topic's members; None means that the node's configuration decides.
     rendezvous: RememberedPlan | None = None
     is_paused: bool = False  # A paused topic is not rejoined until the application asks for it.
@@ -72,17 +72,20 @@ class RememberedTopic(Entry, frozen=True):
     author_per_s: Annotated[int, Meta(ge=1, le=100_000)] | msgspec.UnsetType = msgspec.UNSET
     presence: Annotated[str, Meta(max_length=256)] | msgspec.UnsetType = msgspec.UNSET  # our state as JSON
     private: RememberedKey | msgspec.UnsetType = msgspec.UNSET
+    named: list[HexId] | msgspec.UnsetType = msgspec.UNSET  # the members that the host named
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
         """Convert a topic to the format that is saved to disk."""
         settings = topic.settings
+        members = topic.join.likeliest(MAX_MEMBERS_PER_TOPIC)[::-1]
         return cls(
             topic_id=topic.topic_id.hex(),
             name=settings.name,
             mode=settings.mode,
             max_message_bytes=settings.max_message_bytes,
-            members=[member.hex() for member in topic.join.candidates[-MAX_MEMBERS_PER_TOPIC:]],
+            members=[member.hex() for member in members],
+            named=[peer.hex() for peer in topic.join.named if peer in members] or msgspec.UNSET,
             rendezvous=RememberedPlan.of(settings.rendezvous) if settings.rendezvous else None,
             is_paused=not topic.is_open,
             history=settings.history or msgspec.UNSET,
@@ -123,3 +126,8 @@ class RememberedTopic(Entry, frozen=True):
     def member_ids(self) -> tuple[EndpointId, ...]:
         """The endpoint ids of the saved topic members, at most ``MAX_MEMBERS_PER_TOPIC``."""
         return tuple(EndpointId.from_hex(member) for member in self.members[:MAX_MEMBERS_PER_TOPIC])
+
+    @property
+    def named_ids(self) -> tuple[EndpointId, ...]:
+        """The endpoint ids of the members that the host named."""
+        return tuple(map(EndpointId.from_hex, (self.named or [])[:MAX_MEMBERS_PER_TOPIC]))

@@ -314,8 +314,7 @@ class Topics(Service):
         now = anyio.current_time()
         self.swarm.handle(NetworkChanged())
         for topic in self._topics.values():
-            topic.join.network_changed(now)
-            topic.part(Joining).supervise(now)
+            topic.part(Joining).network_changed(now)
 
     def states(self) -> Counter[TopicState]:
         """Count the topics in each state."""
@@ -358,13 +357,13 @@ class Topics(Service):
         """Restore a saved topic as joined or paused. Its saved members become join candidates."""
         settings = remembered.settings(remember=remember)
         topic = await self._load(None, settings)
+        topic.part(Joining).recall(remembered.member_ids, remembered.named_ids)
         if remembered.is_paused:
-            topic.join.add(remembered.member_ids, anyio.current_time())
             self._paused[topic.topic_id] = topic
             for part in topic.parts:
                 part.apply(None)
         else:
-            self._open(topic, settings, tuple(map(PeerHint, remembered.member_ids)), is_new_plan=True)
+            self._open(topic, settings, (), is_new_plan=True)
 
     # --- callbacks from the gossip layer and from the search for topic members -------------------------
 
