@@ -15,6 +15,7 @@ from kukuri_sidecar.proto.core import Core
 from kukuri_sidecar.proto.dht.client import MAX_SILENT
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of, node_id_of, shared_bits
+from kukuri_sidecar.proto.dht.engine import SILENT_S
 from kukuri_sidecar.proto.dht.events import (
     AddNodes,
     AnnouncePeer,
@@ -211,6 +212,31 @@ def test_good_nodes_are_saved_and_a_new_core_starts_from_them() -> None:
     again.run(0.0)
     assert {to for to, _ in again.queries()} == {node.addr for node in saved.nodes}
     assert core.core.saved(1_000.0).nodes == ()
+
+
+@pytest.mark.parametrize("absence", ["restart", "sleep"])
+def test_after_a_long_absence_look_ups_soon_reach_the_bootstrap_nodes(absence: str) -> None:
+    nodes = [info(key(["1", "01", "001"][i % 3], i), i) for i in range(MAX_SAVED_NODES)]
+    if absence == "restart":
+        core = Wired(nodes=nodes)
+    else:
+        core = Wired().know(*nodes)
+        core.now = 30 * 86_400.0
+    core.run(SILENT_S)
+    assert core.told(BootstrapWanted) == [BootstrapWanted()]
+    core.do(AddNodes((addr(900),), are_bootstrap=True))
+    core.do(GetPeers(LookupId(1), Target(OWN)))
+    core.run(2.0)
+    assert addr(900) in [to for to, _ in core.queries(krpc.GetPeersQuery)]
+
+
+def test_one_saved_node_that_answers_spares_the_bootstrap_hosts() -> None:
+    core = Wired(nodes=[info(3), info(4)])
+    core.run(0.0)
+    to, query = core.queries()[0]
+    core.reply(to, query, next(one.node_id for one in (info(3), info(4)) if one.addr == to))
+    core.run(10.0)
+    assert core.told(BootstrapWanted) == []
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])

@@ -7,6 +7,8 @@ use ``Engine`` directly.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
+from math import inf
 from typing import assert_never
 
 from kukuri_sidecar.proto.core import Rng
@@ -63,8 +65,10 @@ from kukuri_sidecar.wire.ids import Target
 MAX_BOOTSTRAP_ADDRS = 32
 # A bucket refresh sends at most this many queries, because it need not find the very closest nodes.
 REFRESH_QUERIES = 16
-# While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
+# While the routing table has fewer good contacts than this, look-ups also query the bootstrap nodes.
 FEW_CONTACTS = 8
+# If no known node answers for this long, we resolve the bootstrap hosts: all that we knew may be gone.
+SILENT_S = 1.0
 # The DHT's size predicts how far the k-th closest node is from a target. If the node is closer by this
 # factor, we suspect a Sybil attack. False alarms occur in one of 900 look-ups.
 SYBIL_DISTANCE_FACTOR = 4
@@ -90,6 +94,7 @@ class Engine:
         "_registry",
         "_rng",
         "_saved",
+        "_silent_at",
         "_upkeep",
         "_vote",
         "counters",
@@ -127,6 +132,7 @@ class Engine:
         self._upkeep = Upkeep(rng)
         self._extra: tuple[SocketAddr, ...] = ()
         self._public_host: str | None = None
+        self._silent_at = inf
 
     # --- handling messages, commands and timers --------------------------------------------------------
 
@@ -172,7 +178,7 @@ class Engine:
                 task, goal = WalkTask(command.target), Goal(self._config.item_copies)
             case _:
                 assert_never(command)
-        addresses = self._bootstrap if len(self.table) < FEW_CONTACTS else ()
+        addresses = self._bootstrap if self._knows_few(now) else ()
         self._client.start(command.lookup, task, goal, now, addresses=addresses)
         return self._drain(now)
 
@@ -199,6 +205,7 @@ class Engine:
             self._client.deadline(),
             self._upkeep.deadline(),
             self._probe.deadline,
+            self._silent_at,
             self._registry.limits.deadline(),
             self.storage.deadline(),
         )
@@ -212,6 +219,9 @@ class Engine:
             self._upkeep.hurry(now)
             self._registry.ended(transaction.purpose, None, now)
         self._probe.on_deadline(now)
+        if now >= self._silent_at:
+            self._silent_at = inf
+            self._outbox.tell(BootstrapWanted())
         while (chore := self._upkeep.due(self.table, now)) is not None:
             match chore:
                 case LookUpOwnId():
@@ -277,6 +287,7 @@ class Engine:
             self.counters.unmatched += 1
             return
         self._probe.stop()
+        self._silent_at = inf
         if (
             message.ip is not None
             and message.ip.is_ipv6 is self._is_v6
@@ -294,8 +305,14 @@ class Engine:
 
     # --- routing table maintenance ---------------------------------------------------------------------
 
+    def _knows_few(self, now: float) -> bool:
+        good = (contact for contact in self.table if contact.is_good(now))
+        return len(list(islice(good, FEW_CONTACTS))) < FEW_CONTACTS
+
     def _walk_home(self, now: float) -> None:
-        is_small = len(self.table) < FEW_CONTACTS
+        is_small = self._knows_few(now)
+        if is_small and (self._saved or len(self.table)):
+            self._silent_at = now + SILENT_S
         want = krpc.Want.NODES | krpc.Want.NODES6 if is_small else krpc.Want.NOTHING
         saved, self._saved = self._saved, ()
         extra, self._extra = self._extra, ()
@@ -363,7 +380,7 @@ class Engine:
         usable = usable[:MAX_BOOTSTRAP_ADDRS]
         if are_bootstrap:
             self._bootstrap = usable
-        if not usable or len(self.table) >= FEW_CONTACTS or self._client.extend(_HOME, usable, now):
+        if not usable or not self._knows_few(now) or self._client.extend(_HOME, usable, now):
             return
         self._extra = usable
         self._upkeep.restart(now)
