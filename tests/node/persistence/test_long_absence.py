@@ -77,7 +77,7 @@ async def test_hints_are_saved_only_while_a_remembered_topic_needs_them(tmp_path
     assert not (tmp_path / HINTS_FILE).exists()
     async with running(tmp_path) as node:
         await node.topics.join(request)
-    assert KEEPER.hex() in (tmp_path / HINTS_FILE).read_text()
+        assert KEEPER.hex() in (tmp_path / HINTS_FILE).read_text()
     async with running(tmp_path) as node:
         await node.topics.leave(TOPIC)
     assert KEEPER.hex() not in (tmp_path / HINTS_FILE).read_text()

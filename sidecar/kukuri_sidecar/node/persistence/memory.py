@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Container, Iterable, Sequence
+from functools import partial
 from typing import Annotated, Literal
 
 import anyio
@@ -405,6 +406,12 @@ class Keeper:
             if self.is_on:
                 await self._save()
 
+    async def save_hints(self) -> None:
+        """Write only the hints, if they have changed."""
+        async with self._lock:
+            if self.is_on:
+                await _write(partial(self._memory.save_hints, self._hints()))
+
     async def _save(self) -> None:
         # Copy the state here on the event loop, so that it cannot change while the worker thread writes it.
         peers, records = self._peers(), self._records()
@@ -416,7 +423,11 @@ class Keeper:
             lambda: self._memory.save_opinions(opinions),
             lambda: self._memory.save_bans(bans),
         ):
-            try:
-                await anyio.to_thread.run_sync(write)
-            except StorageError as exc:
-                _log.warning("%s", exc.message)
+            await _write(write)
+
+
+async def _write(write: Callable[[], None]) -> None:
+    try:
+        await anyio.to_thread.run_sync(write)
+    except StorageError as exc:
+        _log.warning("%s", exc.message)

@@ -24,6 +24,7 @@ from kukuri_sidecar.node.persistence.memory import (
 from kukuri_sidecar.node.persistence.saved_topics import SavedTopics, Saving
 from kukuri_sidecar.node.persistence.startup_state import StartupState
 from kukuri_sidecar.node.service import NodeContext, Service
+from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.node.topics.topics import Topics
 
 
@@ -47,6 +48,18 @@ class Restorer(Service):
         for topic in state.topics:
             await self._topics.restore(topic, remember=topic.topic_id not in state.transient_topics)
         task_status.started()
+
+
+class _SavingHints(Part):
+    """Saves the addresses that a join has named before it is answered: they may be the only way back in."""
+
+    def __init__(self, topic: Topic, keeper: Keeper) -> None:
+        super().__init__(topic)
+        self._keeper = keeper
+
+    async def save(self) -> None:
+        if self.topic.settings.remember and self.topic.join.named:
+            await self._keeper.save_hints()
 
 
 class Autosave(Service):
@@ -73,6 +86,7 @@ class Autosave(Service):
             partial(held_bans, peers.reputation, context.wall_ms),
             partial(needed_hints, state.book, peers, topics.remembered),
         )
+        topics.parts.append(partial(_SavingHints, keeper=self.keeper))
         self.dht_memory = DhtMemory(files, context.config.dht.bootstrap_nodes)
         self.configure(context.config)
 
