@@ -178,11 +178,12 @@ def needed_hints(
 ) -> list[RememberedHint]:
     """Return the hints to save: those of kept peers and of the members of remembered topics."""
     kept, hints = peers.kept, []
+    unproven = kept - {peer for peer, _, _ in book.proven()} if kept else kept
     for peer in dict.fromkeys(sorted(kept)) | members_of(topics()):
         named = book.from_host(peer)
         hosts = [str(host) for host in named.hosts[:MAX_ADDRESSES_PER_ORIGIN]]
         others = [url for url in book.relays(peer) if url not in named.relay_urls][:MAX_RELAYS_PER_ORIGIN]
-        if hosts or named.relay_urls or others or peer in kept:
+        if hosts or named.relay_urls or others or peer in unproven:
             hints.append(RememberedHint(peer.hex(), hosts, list(named.relay_urls), others, peer in kept))
     return hints[:MAX_PEERS]
 
