@@ -32,6 +32,12 @@ CACHE = ROOT / ".cache" / "released"
 FOLDER = CACHE / FIRST[:7]
 
 
+def folder_of(commit: str) -> Path:
+    """Return the files of a release, among them its clients in ``packages``."""
+    command(commit=commit)
+    return CACHE / commit[:7]
+
+
 @cache
 def command(frozen: bool = False, commit: str = FIRST) -> tuple[str, ...]:
     """Return the command that starts a release; its own Makefile builds what is missing."""
