@@ -16,7 +16,7 @@ APP_SOURCES := $(filter-out %.md host-example/tauri/pictures/%,$(shell git ls-fi
 WORKERS ?= 6
 # A file stays with one worker, so what its fixtures build is built once. A test that hangs prints its stack and ends the run.
 BY_FILE := --dist loadfile --no-loadscope-reorder --max-worker-restart 0 -o faulthandler_timeout=590
-NOT_QUICK := adversary app bench compat e2e install interop lab packages sim terminal node/peers/test_reputation.py node/topics/test_acked.py
+NOT_QUICK := adversary app bench compat e2e install interop lab life packages sim terminal node/peers/test_reputation.py node/topics/test_acked.py
 # These tests read /proc.
 NOT_QUICK += $(if $(filter Linux,$(shell uname)),,proto/quic/test_bounded.py rpc/test_exit.py rpc/test_start.py)
 # These tests assume the pipes, signals, sockets or locks of POSIX.
@@ -276,6 +276,10 @@ sim: setup ## [NODES="100 1000"]: gossip simulations of the production core besi
 
 sim-delivery: setup ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contract kept through stalls, kills, partitions, loss and wrong clocks?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.delivery --seeds $(or $(SEEDS),1000) $(ARGS)
+
+life: setup ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
+	@build/need.sh node
+	PYTHONPATH=sidecar:tests:packages/python $(PY) -m life.report --seeds $(or $(SEEDS),20) $(ARGS)
 
 sim-presence: setup ## [NODES="50 1000"]: member lists and bytes per node as a topic grows
 	PYTHONPATH=sidecar:tests $(PY) -m sim.presence $(if $(NODES),--nodes $(NODES))

@@ -1,0 +1,61 @@
+/** An application on the Node client, which `hosts.py` operates. `host.py` is the same for Python. */
+import { createInterface } from "node:readline";
+import { pathToFileURL } from "node:url";
+
+const { Kukuri } = await import(pathToFileURL(`${process.argv[2]}/node/client.mjs`));
+const rooms = new Map(); // topic id → { room, view }
+let node;
+
+function watch(room) {
+  if (rooms.get(room.id)?.room !== room) {
+    const view = { heard: [], rejoins: 0, ended: null };
+    rooms.set(room.id, { room, view });
+    room.on("rejoin", () => view.rejoins++);
+    const read = async () => {
+      for await (const { id, data, own, time, session, seq } of room.messages()) {
+        view.heard.push({ id, data, own, time, session, seq });
+      }
+    };
+    read().catch((error) => (view.ended = String(error)));
+  }
+  return { topic_id: room.id, access: room.access };
+}
+
+const roomOf = (topic_id) => rooms.get(topic_id).room;
+
+const actions = {
+  async open({ command, config, data_dir }) {
+    node = await Kukuri.open({ app: "life", command, config, dataDir: data_dir, firstPauseMs: 50, onLog: console.error });
+    return node.id;
+  },
+  pid: () => node.sidecar.pid,
+  call: ({ method, params }) => node.call(method, params),
+  join: async ({ which, options }) => watch(await node.join(which, options)),
+  remembered: async ({ options }) => (await node.remembered(options)).map(watch),
+  invite: ({ topic_id, role }) => roomOf(topic_id).invite(role),
+  set_me: ({ topic_id, me }) => roomOf(topic_id).setMe(me),
+  send: async ({ topic_id, data }) => (await roomOf(topic_id).send(data)).id,
+  share: ({ topic_id, text }) => roomOf(topic_id).share(Buffer.from(text)),
+  fetch: async ({ topic_id, file }) => Buffer.from((await roomOf(topic_id).fetch(file)).bytes).toString(),
+  async leave({ topic_id }) {
+    await roomOf(topic_id).leave();
+    rooms.delete(topic_id);
+  },
+  rooms() {
+    const show = ({ room: { access, me, members }, view }) => {
+      const others = members.filter(({ own }) => !own).map(({ id, state }) => [id, state]);
+      return { ...view, access, me, members: Object.fromEntries(others) };
+    };
+    return Object.fromEntries(Array.from(rooms, ([id, entry]) => [id, show(entry)]));
+  },
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const { action, ...args } = JSON.parse(line);
+  try {
+    console.log(JSON.stringify({ result: (await actions[action](args)) ?? null }));
+  } catch (error) {
+    console.log(JSON.stringify({ error: String(error), kind: error.kind ?? null }));
+  }
+}
+await node?.close();

@@ -1,0 +1,89 @@
+"""An application on the Python client, which ``hosts.py`` operates. ``host.mjs`` is the same for Node."""
+
+import json
+import sys
+import threading
+from typing import Any
+
+sys.path[0] = f"{sys.argv[1]}/python"
+
+from kukuri_client import Json, Kukuri, Messages, Room  # noqa: E402 - the chosen client
+
+
+class Actions:
+    def __init__(self) -> None:
+        self.node: Kukuri | None = None
+        self._rooms: dict[str, Room] = {}
+        self._views: dict[str, Json] = {}
+
+    def open(self, command: list[str], config: Json, data_dir: str) -> str:
+        self.node = Kukuri.open("life", command=command, config=config, data_dir=data_dir, log=None)
+        return self.node.id
+
+    def pid(self) -> int:
+        return self.node.sidecar.pid
+
+    def call(self, method: str, params: Json) -> Json:
+        return self.node.call(method, **params)
+
+    def join(self, which: str, options: Json) -> Json:
+        return self._watch(self.node.join(which, **options))
+
+    def remembered(self, options: Json) -> list[Json]:
+        return [self._watch(room) for room in self.node.remembered(**options)]
+
+    def invite(self, topic_id: str, role: str) -> str:
+        return self._rooms[topic_id].invite(role)
+
+    def set_me(self, topic_id: str, me: Json) -> None:
+        self._rooms[topic_id].set_me(me)
+
+    def send(self, topic_id: str, data: Any) -> str:
+        return self._rooms[topic_id].send(data).id
+
+    def share(self, topic_id: str, text: str) -> Json:
+        return self._rooms[topic_id].share(text.encode())
+
+    def fetch(self, topic_id: str, file: Json) -> str:
+        return self._rooms[topic_id].fetch(file).bytes.decode()
+
+    def leave(self, topic_id: str) -> None:
+        self._rooms.pop(topic_id).leave()
+
+    def rooms(self) -> Json:
+        return {
+            topic_id: self._views[topic_id]
+            | {"access": room.access, "me": room.me}
+            | {"members": {one.id: one.state for one in room.members if not one.own}}
+            for topic_id, room in self._rooms.items()
+        }
+
+    def _watch(self, room: Room) -> Json:
+        if self._rooms.get(room.id) is not room:
+            self._rooms[room.id] = room
+            self._views[room.id] = view = {"heard": [], "rejoins": 0, "ended": None}
+            room.on("rejoin", lambda _: view.update(rejoins=view["rejoins"] + 1))
+            threading.Thread(target=read, args=(room.messages(), view), daemon=True).start()
+        return {"topic_id": room.id, "access": room.access}
+
+
+def read(messages: Messages, view: Json) -> None:
+    try:
+        for one in messages:
+            view["heard"].append(
+                {name: getattr(one, name) for name in ("id", "data", "own", "time", "session", "seq")}
+            )
+    except Exception as error:
+        view["ended"] = repr(error)
+
+
+actions = Actions()
+for line in sys.stdin:
+    args = json.loads(line)
+    try:
+        answer = {"result": getattr(actions, args.pop("action"))(**args)}
+    except Exception as error:
+        answer = {"error": repr(error), "kind": getattr(error, "kind", None)}
+    print(json.dumps(answer, default=repr), flush=True)
+if actions.node:
+    actions.node.close()

@@ -1,0 +1,134 @@
+"""The rules of a life. Each compares what one host sees with the model, and yields what is wrong."""
+
+import json
+from base64 import b64decode
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from life.model import Model, Person
+from peers.sidecar import Json
+
+CONFIDENTIAL = "confidential"  # is in every message of a private room, and in no other
+OWN_FILES = ["notes.txt", "blobs/photo.jpg", "blobs/album.json", "blobs/draft.new", "history-of-art.sqlite"]
+AGE_MARGIN_MS = 600_000  # longer than a life takes
+
+
+@dataclass(frozen=True)
+class View:
+    """What a host sees. The dicts are by topic id."""
+
+    rooms: Json  # of the client
+    topics: Json  # of `topic.list`
+    histories: dict[str, list[Json]]
+    folder: Path
+    now_ms: float
+
+
+def no_plaintext_without_the_key(model: Model, person: Person, view: View) -> Iterator[str]:
+    for room, seat in person.open_seats.items():
+        topic_id = model.ids[room]
+        texts = [json.dumps(one["data"]) for one in view.rooms[topic_id]["heard"]]
+        texts += [str(b64decode(one["payload_b64"])) for one in view.histories.get(topic_id, [])]
+        if seat.access != "private" and (read := [text for text in texts if CONFIDENTIAL in text]):
+            yield f"reads {read[0]} with access {seat.access}"
+    if person.role != "member":
+        for file in view.folder.glob("history-*"):
+            if CONFIDENTIAL.encode() in _content(file):
+                yield f"has plaintext in {file.name}"
+
+
+def access_never_changes(model: Model, person: Person, view: View) -> Iterator[str]:
+    for room, seat in person.open_seats.items():
+        for seen in (view.rooms, view.topics):
+            if (found := seen.get(model.ids[room])) and found["access"] != seat.access:
+                yield f"{room} was {seat.access} and is {found['access']}"
+
+
+def rooms_stay_until_left(model: Model, person: Person, view: View) -> Iterator[str]:
+    for room, seat in person.open_seats.items():
+        topic, ended = view.topics.get(model.ids[room]), view.rooms[model.ids[room]]["ended"]
+        if topic is None or ended:
+            yield f"{room} is gone: {ended}"
+        elif topic["remember"] != seat.remember:
+            yield f"{room} has remember {topic['remember']}"
+
+
+def left_rooms_stay_away(model: Model, person: Person, view: View) -> Iterator[str]:
+    wanted = {model.ids[room] for room in person.open_seats}
+    for topic_id, topic in view.topics.items():
+        if topic_id not in wanted:
+            yield f"is in {topic['name'] or topic_id} without having asked for it"
+
+
+def me_is_kept(model: Model, person: Person, view: View) -> Iterator[str]:
+    for room, seat in person.open_seats.items():
+        if seat.access != "keeper" and (me := view.rooms[model.ids[room]]["me"]) != seat.me:
+            yield f"is {me} in {room} instead of {seat.me}"
+
+
+def nothing_stored_is_lost(model: Model, person: Person, view: View) -> Iterator[str]:
+    for room, seat in person.open_seats.items():
+        if not seat.has_history or seat.access == "keeper":
+            continue
+        if (history := view.histories.get(model.ids[room])) is None:
+            yield f"{room} has no history"
+        elif len(history) < seat.limits["max_messages"]:
+            oldest_ms = view.now_ms - seat.limits["hours"] * 3_600_000 + AGE_MARGIN_MS
+            due = {name for name, (time_ms, _) in seat.stored.items() if time_ms > oldest_ms}
+            if lost := due - {one["message_id"] for one in history}:
+                yield f"{room} lacks {len(lost)} of {len(due)} messages within {seat.limits}"
+
+
+def messages_are_as_signed(model: Model, person: Person, view: View) -> Iterator[str]:
+    for topic_id, room in view.rooms.items():
+        signed = {
+            one["message_id"]: (one["author_time_ms"], one["author_session"], one["author_seq"])
+            for one in view.histories.get(topic_id, [])
+        }
+        for one in room["heard"]:
+            if signed.get(one["id"], told := (one["time"], one["session"], one["seq"])) != told:
+                yield f"{one['data']!r} has time, session and seq {told} instead of {signed[one['id']]}"
+
+
+def own_files_are_untouched(model: Model, person: Person, view: View) -> Iterator[str]:
+    for name in OWN_FILES:
+        if _content(view.folder / name) != name.encode():
+            yield f"{name} is changed or deleted"
+
+
+RULES = [
+    no_plaintext_without_the_key,
+    access_never_changes,
+    rooms_stay_until_left,
+    left_rooms_stay_away,
+    me_is_kept,
+    nothing_stored_is_lost,
+    messages_are_as_signed,
+    own_files_are_untouched,
+]
+
+
+def not_met(model: Model, person: Person, rooms: Json, topics: Json, ids: dict[str, str]) -> Iterator[str]:
+    """Yield whom a host does not see yet. ``ids`` are the people's endpoint ids."""
+    for room, seat in person.open_seats.items():
+        topic_id = model.ids[room]
+        others = [one for one in model.present(room, seat.access) if one is not person]
+        if seat.access != "public":
+            others += model.present(room, "keeper" if seat.access == "private" else "private")
+        if others and not topics.get(topic_id, {}).get("neighbors"):
+            yield f"{person.name} has no neighbour in {room}"
+        for other in others:
+            is_listed = "keeper" not in (seat.access, other.seats[room].access)
+            if (
+                is_listed
+                and (seen := rooms[topic_id]["members"].get(ids[other.name])) != other.seats[room].me
+            ):
+                yield f"{person.name} sees {other.name} in {room} as {seen}"
+
+
+def _content(file: Path) -> bytes:
+    try:
+        return file.read_bytes()
+    except FileNotFoundError:
+        return b""

@@ -1,0 +1,285 @@
+"""One life: does each step of the plan with the hosts, notes it in the model, and asks the judge.
+
+A new feature is a step here, a choice in ``plan.py``, a rule in ``judge.py`` and an action of both hosts.
+"""
+
+import time
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+
+from kukuri_client import TestNetwork
+
+from life import judge
+from life.hosts import Clock, Host, HostError, Product
+from life.model import ROOMS, SECRETS, Person, Seat, cast
+from life.plan import Plan, Step, access_by
+from peers.sidecar import DEADLINE_S, Json
+
+MEET_S = 5.0
+WRITE_S = 2.0  # A history is promised to be on disk within a second.
+ROOM_PARAMS = {"mode": "signed", "max_message_bytes": 256 * 1024}  # as the clients join
+
+
+class Over(Exception):
+    """The hosts have left the model, so further steps would mean nothing."""
+
+
+@dataclass
+class Outcome:
+    seed: int
+    steps: list[Step] = field(default_factory=list)
+    faults: dict[str, str] = field(default_factory=dict)  # the first of each rule
+    meetings: list[tuple[float, float]] = field(default_factory=list)  # seconds, and the machine's slowness
+
+    def __str__(self) -> str:
+        steps = [f"{number:4} {step}" for number, step in enumerate(self.steps, 1)]
+        faults = [f"  {rule}: {text}" for rule, text in self.faults.items()]
+        return "\n".join([f'seed {self.seed}: make life ARGS="--seed {self.seed}"', *steps, *faults])
+
+
+def live(seed: int, folder: Path, product: Product, *, is_timed: bool = False) -> Outcome:
+    """Run a life. With ``is_timed``, a meeting that takes longer than ``MEET_S`` is a fault."""
+    clock = Clock(folder / "clock")
+    with TestNetwork(product.command(clock)) as network, ExitStack() as stack:
+        life = Life(Outcome(seed), folder, product, clock, network.config, is_timed)
+        for host in life.hosts.values():
+            stack.callback(host.close)
+        life.run(Plan(Random(seed), life.model).steps())
+    return life.outcome
+
+
+class Life:
+    def __init__(
+        self, outcome: Outcome, folder: Path, product: Product, clock: Clock, config: Json, is_timed: bool
+    ) -> None:
+        self.outcome, self.model = outcome, cast()
+        self.hosts = {
+            name: Host(folder / name, person.language, product, product.command(clock))
+            for name, person in self.model.people.items()
+        }
+        self._clock, self._config, self._is_timed = clock, config, is_timed
+        self._slowness = 1.0
+        self._said = 0
+
+    def run(self, steps: Iterable[Step]) -> None:
+        for step in steps:
+            self.outcome.steps.append(step)
+            try:
+                getattr(self, step.action)(**step.args)
+                self._meet()
+                self._look()
+            except HostError as error:
+                self._fault("calls_succeed", str(error))
+                return
+            except Over:
+                return
+
+    # --- steps -----------------------------------------------------------------------------------------
+
+    def begin(self, persist_peers: dict[str, bool]) -> None:
+        for who, host in self.hosts.items():
+            (host.folder / "blobs").mkdir(parents=True)
+            for name in judge.OWN_FILES:
+                (host.folder / name).write_text(name)
+            self._start(who, persist_peers[who])
+
+    def join(self, who: str, room: str, by: str, options: Json) -> None:
+        person, offered = self.model.people[who], access_by(room, by)
+        allowed, seat = person.outcomes(room, offered), person.seats.get(room)
+        invitation, limits = self.model.invitations.get((room, offered), (None, None))
+        was_open = room in person.open_seats
+        try:
+            joined = self._join(self.hosts[who], room, by, invitation, options)
+        except HostError as error:
+            if error.kind in allowed:
+                return
+            raise
+        topic_id, access = self.model.ids.setdefault(room, joined["topic_id"]), joined["access"]
+        if access not in allowed or topic_id != joined["topic_id"]:
+            self._give_up("joins_give_the_right_room", f"{joined} instead of {sorted(allowed)} {topic_id}")
+        if seat is None or seat.access != access:
+            seat = person.seats[room] = Seat(access)
+        seat.is_open = True
+        seat.apply(options, limits if "invitation" in by and not was_open else None, time.monotonic())
+        self._invite(person, room)
+
+    def send(self, who: str, room: str, count: int) -> None:
+        sent = {self._say(who, room) for _ in range(count)}
+        readers = self.model.present(room, self.model.people[who].seats[room].access)
+
+        def unheard() -> Iterable[str]:
+            for person in readers:
+                heard = self.hosts[person.name].ask("rooms")[self.model.ids[room]]["heard"]
+                if missing := sent - {one["id"] for one in heard}:
+                    yield f"{person.name} lacks {len(missing)} of {count}"
+
+        self._until("messages_arrive", unheard)
+
+    def set_me(self, who: str, room: str, me: Json) -> None:
+        self.hosts[who].ask("set_me", topic_id=self.model.ids[room], me=me)
+        self.model.people[who].seats[room].me = me
+
+    def leave(self, who: str, room: str) -> None:
+        self.hosts[who].ask("leave", topic_id=self.model.ids[room])
+        del self.model.people[who].seats[room]
+
+    def jump(self, days: int) -> None:
+        self._clock.jump(days)
+
+    def let_write(self) -> None:
+        time.sleep(WRITE_S * self._slowness)
+
+    def list_files(self, who: str) -> None:
+        """The store of files is opened at its first use."""
+        self.hosts[who].call("blob.list")
+
+    def kill_sidecar(self, who: str) -> None:
+        host, before = self.hosts[who], self.hosts[who].ask("rooms")
+        self._lose_unwritten(who)
+        host.kill_sidecar()
+
+        def away() -> Iterable[str]:
+            for topic_id, room in host.ask("rooms").items():
+                if room["rejoins"] == before[topic_id]["rejoins"] and not room["ended"]:
+                    yield f"{who} is not back in {topic_id}"
+
+        self._until("rooms_stay_until_left", away)
+        self._greet(who)
+
+    def stop(self, who: str, how: str) -> None:
+        if how == "close":
+            self.hosts[who].close()
+        else:
+            self._lose_unwritten(who)
+            self.hosts[who].kill(with_sidecar=how == "kill both")
+        self.model.people[who].go_offline()
+
+    def start(self, who: str, persist_peers: bool, options: Json) -> None:
+        person = self.model.people[who]
+        self._start(who, persist_peers)
+        person.is_online = True
+        found = {one["topic_id"] for one in self.hosts[who].ask("remembered", options=options)}
+        for room, seat in person.open_seats.items():
+            if self.model.ids[room] not in found:
+                self._give_up("rooms_stay_until_left", f"{who} does not remember {room}")
+            seat.apply(options, None, time.monotonic())
+        self._greet(who)
+
+    # --- their parts -----------------------------------------------------------------------------------
+
+    def _start(self, who: str, persist_peers: bool) -> None:
+        self.hosts[who].start(self._config | {"persist_peers": persist_peers})
+        self._slowness = max(self._slowness, self.hosts[who].slowness)
+
+    def _join(self, host: Host, room: str, by: str, invitation: str | None, options: Json) -> Json:
+        if by == "name":
+            joined = host.ask("join", which=room.split()[0], options=options | SECRETS.get(room, {}))
+        elif by in ("id", "invitation as topic"):
+            # Only `call` has these spellings. The topic's own invitation then makes it a room.
+            which = {"topic_id": self.model.ids[room], **ROOM_PARAMS} if by == "id" else {"topic": invitation}
+            joined = host.call("topic.join", **which)
+            if joined["topic_id"] == self.model.ids[room]:
+                role = "keeper" if joined["access"] == "keeper" else "member"
+                own = host.call("topic.invite", topic_id=joined["topic_id"], role=role)["invitation"]
+                host.ask("join", which=own, options=options)
+        else:
+            joined = host.ask("join", which=invitation, options=options)
+        return {name: joined[name] for name in ("topic_id", "access")}
+
+    def _invite(self, person: Person, room: str) -> None:
+        """Let whoever has joined make the next invitations. Those to a public twin are the outsider's."""
+        seat, host, topic_id = person.seats[room], self.hosts[person.name], self.model.ids[room]
+        if seat.access == ROOMS[room] or person.role == "outsider":
+            limits = seat.limits if _history(host, topic_id) is not None else None
+            roles = {seat.access: "member"} | ({"keeper": "keeper"} if seat.access == "private" else {})
+            for access, role in roles.items():
+                self.model.invitations[room, access] = (
+                    host.ask("invite", topic_id=topic_id, role=role),
+                    limits,
+                )
+
+    def _say(self, who: str, room: str) -> str:
+        self._said += 1
+        word = judge.CONFIDENTIAL if self.model.people[who].seats[room].access == "private" else "open"
+        return self.hosts[who].ask("send", topic_id=self.model.ids[room], data=f"{word} {self._said}")
+
+    def _greet(self, who: str) -> None:
+        """Speak at once after a restart, so that a room that has come back public shows as a leak."""
+        for room, seat in self.model.people[who].open_seats.items():
+            if seat.access != "keeper":
+                self._say(who, room)
+
+    def _lose_unwritten(self, who: str) -> None:
+        for seat in self.model.people[who].open_seats.values():
+            seat.lose_since(time.monotonic() - WRITE_S * self._slowness)
+
+    # --- judging ---------------------------------------------------------------------------------------
+
+    def _online(self) -> list[tuple[Person, Host]]:
+        return [(one, self.hosts[one.name]) for one in self.model.people.values() if one.is_online]
+
+    def _meet(self) -> None:
+        ids = {name: host.id for name, host in self.hosts.items()}
+
+        def strangers() -> Iterable[str]:
+            for person, host in self._online():
+                yield from judge.not_met(self.model, person, host.ask("rooms"), _topics(host), ids)
+
+        took_s, last = self._until("members_meet", strangers)
+        self.outcome.meetings.append((took_s, self._slowness))
+        if self._is_timed and took_s > MEET_S * self._slowness:
+            text = f"for {took_s:.1f} s, on a machine {self._slowness:.1f} times slower, {last}"
+            self._fault("members_meet_in_time", text)
+
+    def _look(self) -> None:
+        for person, host in self._online():
+            rooms, topics = host.ask("rooms"), _topics(host)
+            histories = {one: found for one in topics if (found := _history(host, one)) is not None}
+            view = judge.View(rooms, topics, histories, host.folder, self._clock.now_ms())
+            for rule in judge.RULES:
+                for text in rule(self.model, person, view):
+                    self._fault(rule.__name__, f"{person.name}: {text}")
+            for room, seat in person.open_seats.items():
+                if seat.has_history:
+                    seat.note(histories.get(self.model.ids[room], []), time.monotonic())
+
+    def _until(self, rule: str, wrong: Callable[[], Iterable[str]]) -> tuple[float, str]:
+        """Wait until nothing is wrong. Return how long that took, and what was wrong last."""
+        began, last = time.monotonic(), ""
+        while text := next(iter(wrong()), ""):
+            last, waited_s = text, time.monotonic() - began
+            if waited_s > DEADLINE_S:
+                self._give_up(rule, f"after {waited_s:.0f} s, {text}")
+            time.sleep(0.03 + waited_s / 10)
+        return time.monotonic() - began, last
+
+    def _fault(self, rule: str, text: str) -> None:
+        self.outcome.faults.setdefault(rule, f"step {len(self.outcome.steps)}: {text}")
+
+    def _give_up(self, rule: str, text: str) -> None:
+        self._fault(rule, text)
+        if rule in ("members_meet", "messages_arrive"):
+            self._look()  # The cause may break a rule of its own.
+        raise Over
+
+
+def _topics(host: Host) -> Json:
+    return {one["topic_id"]: one for one in host.call("topic.list")["topics"]}
+
+
+def _history(host: Host, topic_id: str) -> list[Json] | None:
+    """Return the stored messages, or None if the host has no history there or cannot read it."""
+    messages, before = [], None
+    try:
+        while True:
+            page = host.call("topic.history", topic_id=topic_id, before=before)
+            messages += page["messages"]
+            if (before := page["before"]) is None:
+                return messages
+    except HostError as error:
+        if error.kind not in ("mode_mismatch", "access_mismatch"):
+            raise
+        return None

@@ -1,0 +1,118 @@
+"""What the hosts have asked for, and so may expect. It knows the documents, and nothing of the processes."""
+
+from dataclasses import dataclass, field
+
+from peers.sidecar import Json
+
+ROOMS = {"staff": "private", "vault": "private", "lobby": "public", "staff without password": "public"}
+SECRETS = {"staff": {"password": "correct horse"}, "vault": {"key": bytes(range(1, 33)).hex()}}
+RANK = {"public": 0, "keeper": 1, "private": 2}
+
+DEFAULT_LIMITS = {"hours": 24, "max_messages": 1_000}
+LIMITS = [
+    {"hours": 8_760, "max_messages": 5_000},
+    {"hours": 8_760, "max_messages": 3},
+    {"hours": 1, "max_messages": 1_000},
+]
+LOWEST_LIMITS = {"hours": 1, "max_messages": 3}
+
+
+@dataclass
+class Seat:
+    """One host's place in one room, from its join to its leave. It outlasts the host's runs."""
+
+    access: str
+    is_open: bool = True  # False: an earlier run has joined it without `remember`
+    remember: bool = False
+    me: Json = field(default_factory=dict)
+    has_history: bool = False
+    limits: Json | None = None  # The real ones may be higher.
+    limits_at: float = 0.0
+    stored: dict[str, tuple[int, float]] = field(default_factory=dict)  # id -> author's ms, when first seen
+
+    def apply(self, options: Json, invited_limits: Json | None, now: float) -> None:
+        """Take over the options of a join. What they leave out stays."""
+        self.remember = options.get("remember", self.remember)
+        if self.access != "keeper":
+            self.me = options.get("me", self.me)
+        history, before = options.get("history"), self.limits
+        if isinstance(history, dict):
+            self.limits = history
+        elif history or invited_limits:
+            self.limits = self.limits or invited_limits or DEFAULT_LIMITS
+        self.has_history = self.has_history or bool(history or invited_limits)
+        if self.limits != before:
+            self.limits_at = now
+
+    def note(self, history: list[Json], now: float) -> None:
+        """What the host has read in its history must stay there."""
+        self.stored = {
+            one["message_id"]: self.stored.get(one["message_id"], (one["author_time_ms"], now))
+            for one in history
+        }
+
+    def lose_since(self, moment: float) -> None:
+        """A killed sidecar may not have written the latest changes of a history."""
+        self.stored = {name: times for name, times in self.stored.items() if times[1] < moment}
+        if self.limits and self.limits_at >= moment and not self.remember:
+            self.limits = LOWEST_LIMITS
+
+
+@dataclass
+class Person:
+    """A member has all secrets, a keeper gets keepers' invitations, an outsider knows names and ids."""
+
+    name: str
+    role: str
+    language: str
+    is_online: bool = True
+    seats: dict[str, Seat] = field(default_factory=dict)  # by room
+
+    @property
+    def open_seats(self) -> dict[str, Seat]:
+        return {room: seat for room, seat in self.seats.items() if seat.is_open and self.is_online}
+
+    def go_offline(self) -> None:
+        self.is_online = False
+        for seat in self.seats.values():
+            if not seat.remember:
+                seat.is_open, seat.has_history, seat.me = False, False, {}
+
+    def outcomes(self, room: str, offered: str) -> set[str]:
+        """Return what a join that offers this access may result in: an access, or the kind of an error."""
+        seat = self.seats.get(room)
+        if seat is None or seat.access == offered:
+            return {offered}
+        if seat.is_open:
+            is_more = RANK[offered] > RANK[seat.access]
+            return {"access_mismatch", "mode_mismatch"} if is_more else {seat.access}
+        if offered != "public":
+            return {offered}
+        # Without `remember` and stored messages, the profile need not know the topic.
+        return {"access_mismatch"} if seat.stored else {"access_mismatch", "public"}
+
+
+@dataclass
+class Model:
+    people: dict[str, Person]
+    ids: dict[str, str] = field(default_factory=dict)  # room -> topic id
+    invitations: dict[tuple[str, str], tuple[str, Json | None]] = field(default_factory=dict)
+    """By room and access: the latest invitation, and the limits of its history."""
+
+    def present(self, room: str, access: str) -> list[Person]:
+        """Return who is online in a room. Its public twin, with the same id, is another room."""
+        return [
+            person
+            for person in self.people.values()
+            if (seat := person.open_seats.get(room)) and seat.access == access
+        ]
+
+
+def cast() -> Model:
+    people = [
+        Person("ada", "member", "node"),
+        Person("ben", "member", "python"),
+        Person("kim", "keeper", "python"),
+        Person("eve", "outsider", "node"),
+    ]
+    return Model({person.name: person for person in people})

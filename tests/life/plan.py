@@ -1,0 +1,153 @@
+"""Chooses the steps of a life. Each is a method of ``Life`` with its arguments."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from random import Random
+
+from life.model import LIMITS, ROOMS, SECRETS, Model, Person
+from peers.sidecar import Json
+
+STEPS = 24
+RESTARTS = 4  # Starts are most of what a life costs.
+ENDS = ["close", "kill host", "kill both"]
+JUMPS_DAYS = [2, 2, 30, 400]
+
+
+@dataclass(frozen=True)
+class Step:
+    action: str
+    args: Json
+
+    def __str__(self) -> str:
+        return f"{self.action}({', '.join(f'{name}={value!r}' for name, value in self.args.items())})"
+
+
+def step(action: str, **args: object) -> Step:
+    return Step(action, args)
+
+
+class Plan:
+    """Reads the model after each step, so it only chooses what is possible."""
+
+    def __init__(self, rng: Random, model: Model) -> None:
+        self._rng, self._model = rng, model
+        self._restarts = RESTARTS
+        private = rng.choice(list(SECRETS))
+        # Most steps concern one room, because faults need several steps in the same.
+        self._rooms = [private] * 5 + ["lobby", "staff without password", *SECRETS]
+        # Some lives go without these, so that a fault of theirs does not end every life early.
+        self._persist_share = rng.choice([1.0, 1.0, 0.4])
+        self._has_invitations_as_topics = rng.random() < 0.4
+
+    def steps(self) -> Iterator[Step]:
+        rng, people, room = self._rng, self._model.people, self._rooms[0]
+        yield step("begin", persist_peers={name: rng.random() < self._persist_share for name in people})
+        yield step("join", who=rng.choice(["ada", "ben"]), room=room, by="name", options=self._options())
+        yield step("join", who="eve", room=room, by="id", options={"history": True})
+        yield step("join", who="eve", room="staff without password", by="name", options={"history": True})
+        yield step("join", who="kim", room=room, by="keeper invitation", options={"history": True})
+        choices: dict[Callable[[Person], Iterator[Step]], int] = {
+            self._join: 8,
+            self._send: 6,
+            self._restart: 4,
+            self._leave: 2,
+            self._set_me: 1,
+            self._jump: 1,
+        }
+        for _ in range(STEPS):
+            person = people[rng.choices(["ada", "ben", "kim"], [5, 5, 1])[0]]
+            (choose,) = rng.choices(list(choices), list(choices.values()))
+            yield from (choose if person.is_online else self._start)(person)
+        for person in people.values():
+            if not person.is_online:
+                yield from self._start(person)
+        yield step("list_files", who=rng.choice(["ada", "ben"]))
+
+    def _join(self, person: Person, room: str | None = None) -> Iterator[Step]:
+        room = room or self._rng.choice(self._rooms)
+        if spellings := self._spellings(person, room):
+            by = self._rng.choice(spellings)
+            # No document says which options a join with another access than the room's may change.
+            seat, offered = person.seats.get(room), access_by(room, by)
+            options = self._options() if seat is None or seat.access == offered else {}
+            yield step("join", who=person.name, room=room, by=by, options=options)
+            seat = person.open_seats.get(room)
+            if person.role == "member" and seat and seat.access != ROOMS[room]:
+                yield from self._join(person, room) if self._rng.random() < 0.3 else ()
+                yield from self._leave(person, room)
+            elif seat and seat.access != offered and self._rng.random() < 0.5:
+                yield from self._restart(person)
+
+    def _spellings(self, person: Person, room: str) -> list[str]:
+        invited = [access for one, access in self._model.invitations if one == room]
+        if person.role == "keeper":
+            return [f"{access} invitation" for access in invited if access == "keeper"]
+        if room in person.seats and room not in person.open_seats:
+            # No document says what becomes of the history that a member has stored if it returns as a keeper.
+            invited = [access for access in invited if access != "keeper"]
+        found = ["name", "name", *(f"{access} invitation" for access in invited)]
+        found += ["invitation as topic"] if ROOMS[room] in invited and self._has_invitations_as_topics else []
+        return found + (["id"] if room in self._model.ids else [])
+
+    def _options(self) -> Json:
+        rng = self._rng
+        options = {
+            "history": rng.choice([None, True, True, True, LIMITS[0], LIMITS[0], *LIMITS]),
+            "remember": rng.choice([None, None, None, True, True, False]),
+            "me": rng.choice([None, self._me()]),
+        }
+        return {name: value for name, value in options.items() if value is not None}
+
+    def _me(self) -> Json:
+        return {"name": f"name {self._rng.randrange(1000)}"}
+
+    def _room_of(self, person: Person) -> str | None:
+        rooms = [room for room in self._rooms if room in person.open_seats]
+        return self._rng.choice(rooms) if rooms else None
+
+    def _send(self, person: Person) -> Iterator[Step]:
+        if person.role == "member" and (room := self._room_of(person)):
+            yield step("send", who=person.name, room=room, count=self._rng.choice([1, 1, 4]))
+        else:
+            yield from self._join(person)
+
+    def _set_me(self, person: Person) -> Iterator[Step]:
+        if person.role == "member" and (room := self._room_of(person)):
+            yield step("set_me", who=person.name, room=room, me=self._me())
+
+    def _leave(self, person: Person, room: str | None = None) -> Iterator[Step]:
+        if (room := room or self._room_of(person)) in person.open_seats:
+            yield step("leave", who=person.name, room=room)
+            if self._rng.random() < 0.2:
+                yield from self._restart(person)
+
+    def _restart(self, person: Person) -> Iterator[Step]:
+        if self._restarts:
+            self._restarts -= 1
+            if self._rng.random() < 0.5:
+                yield step("let_write")
+            if self._rng.random() < 0.4:
+                yield step("kill_sidecar", who=person.name)
+                return
+            yield step("stop", who=person.name, how=self._rng.choice(ENDS))
+            if self._rng.random() < 0.3:
+                yield from self._jump(person)
+            if self._rng.random() < 0.5:
+                yield from self._start(person)
+
+    def _start(self, person: Person) -> Iterator[Step]:
+        rng = self._rng
+        options = rng.choice([{}, {"history": True}, {"me": self._me()}])
+        yield step(
+            "start", who=person.name, persist_peers=rng.random() < self._persist_share, options=options
+        )
+        for room in [room for room, seat in person.seats.items() if not seat.is_open]:
+            yield from self._join(person, room)
+
+    def _jump(self, _: Person) -> Iterator[Step]:
+        yield step("jump", days=self._rng.choice(JUMPS_DAYS))
+
+
+def access_by(room: str, by: str) -> str:
+    """Return the access that a spelling offers. A private room's name comes with its password or key."""
+    return {"id": "public", "name": ROOMS[room], "invitation as topic": ROOMS[room]}.get(by) or by.split()[0]

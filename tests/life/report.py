@@ -1,0 +1,51 @@
+"""``make life``: many lives side by side. Prints each failed one with its steps, and the slowest meeting."""
+
+import argparse
+import shutil
+import sys
+import tempfile
+from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from life.hosts import Product
+from life.life import MEET_S, Outcome, live
+from peers import released
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seeds", type=int, default=20, help="run the seeds from 0 up to this one")
+    parser.add_argument("--seed", type=int, nargs="+", help="run only these")
+    parser.add_argument("--at-once", type=int, default=6, help="lives side by side; each mostly waits")
+    parser.add_argument("--released", choices=[released.THIRD[:8]], help="try that sidecar and its clients")
+    options = parser.parse_args()
+    product = Product.of(options.released and released.THIRD)
+
+    def run(seed: int) -> Outcome:
+        folder = Path(tempfile.mkdtemp(prefix=f"life-{seed}-"))
+        outcome = live(seed, folder, product, is_timed=True)
+        if outcome.faults:
+            print(f"{outcome}\n  profiles and logs: {folder}\n", flush=True)
+        else:
+            shutil.rmtree(folder)
+        return outcome
+
+    with ThreadPoolExecutor(options.at_once) as pool:
+        outcomes = list(pool.map(run, options.seed or range(options.seeds)))
+    broken = defaultdict(list)
+    for outcome in outcomes:
+        for rule in outcome.faults:
+            broken[rule].append(outcome.seed)
+    for rule, seeds in sorted(broken.items()):
+        print(f"{rule}: broken in {len(seeds)}, such as {seeds[:8]}")
+    failed, steps = sum(bool(one.faults) for one in outcomes), sum(len(one.steps) for one in outcomes)
+    print(f"{failed} of {len(outcomes)} lives failed; {steps} steps")
+    if meetings := [(*meeting, one.seed) for one in outcomes for meeting in one.meetings]:
+        took_s, slowness, seed = max(meetings)
+        print(f"slowest meeting: {took_s:.1f} s in seed {seed}, of {MEET_S * slowness:.1f} s under its load")
+    return bool(failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
