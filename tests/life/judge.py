@@ -109,21 +109,17 @@ RULES = [
 ]
 
 
-def not_met(model: Model, person: Person, rooms: Json, topics: Json, ids: dict[str, str]) -> Iterator[str]:
-    """Yield whom a host does not see yet. ``ids`` are the people's endpoint ids."""
+def not_met(model: Model, person: Person, topics: Json, rooms: Json, ids: dict[str, str]) -> Iterator[str]:
+    """Yield whom a host does not see yet. ``rooms`` and the endpoint ``ids`` are everybody's, by name."""
     for room, seat in person.open_seats.items():
         topic_id = model.ids[room]
-        others = [one for one in model.present(room, seat.access) if one is not person]
-        if seat.access != "public":
-            others += model.present(room, "keeper" if seat.access == "private" else "private")
-        if others and not topics.get(topic_id, {}).get("neighbors"):
+        alike = [one for one in model.present(room, seat.access) if one is not person]
+        partner = {"private": "keeper", "keeper": "private"}.get(seat.access)
+        if (alike or model.present(room, partner)) and not topics.get(topic_id, {}).get("neighbors"):
             yield f"{person.name} has no neighbour in {room}"
-        for other in others:
-            is_listed = "keeper" not in (seat.access, other.seats[room].access)
-            if (
-                is_listed
-                and (seen := rooms[topic_id]["members"].get(ids[other.name])) != other.seats[room].me
-            ):
+        for other in alike if seat.access != "keeper" else ():
+            seen = rooms[person.name][topic_id]["members"].get(ids[other.name])
+            if seen != rooms[other.name][topic_id]["me"]:
                 yield f"{person.name} sees {other.name} in {room} as {seen}"
 
 

@@ -40,14 +40,19 @@ class Outcome:
         return "\n".join([f'seed {self.seed}: make life ARGS="--seed {self.seed}"', *steps, *faults])
 
 
-def live(seed: int, folder: Path, product: Product, *, is_timed: bool = False) -> Outcome:
-    """Run a life. With ``is_timed``, a meeting that takes longer than ``MEET_S`` is a fault."""
+def live(
+    seed: int, folder: Path, product: Product, *, is_timed: bool = False, steps: Iterable[Step] = ()
+) -> Outcome:
+    """Run a life, by default with the seed's plan.
+
+    With ``is_timed``, a meeting that takes longer than ``MEET_S`` is a fault.
+    """
     clock = Clock(folder / "clock")
     with TestNetwork(product.command(clock)) as network, ExitStack() as stack:
         life = Life(Outcome(seed), folder, product, clock, network.config, is_timed)
         for host in life.hosts.values():
             stack.callback(host.close)
-        life.run(Plan(Random(seed), life.model).steps())
+        life.run(steps or Plan(Random(seed), life.model).steps())
     return life.outcome
 
 
@@ -225,8 +230,9 @@ class Life:
         ids = {name: host.id for name, host in self.hosts.items()}
 
         def strangers() -> Iterable[str]:
+            rooms = {person.name: host.ask("rooms") for person, host in self._online()}
             for person, host in self._online():
-                yield from judge.not_met(self.model, person, host.ask("rooms"), _topics(host), ids)
+                yield from judge.not_met(self.model, person, _topics(host), rooms, ids)
 
         took_s, last = self._until("members_meet", strangers)
         self.outcome.meetings.append((took_s, self._slowness))

@@ -99,7 +99,7 @@ class Model:
     invitations: dict[tuple[str, str], tuple[str, Json | None]] = field(default_factory=dict)
     """By room and access: the latest invitation, and the limits of its history."""
 
-    def present(self, room: str, access: str) -> list[Person]:
+    def present(self, room: str, access: str | None) -> list[Person]:
         """Return who is online in a room. Its public twin, with the same id, is another room."""
         return [
             person

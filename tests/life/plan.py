@@ -76,7 +76,7 @@ class Plan:
                 yield from self._join(person, room) if self._rng.random() < 0.3 else ()
                 yield from self._leave(person, room)
             elif seat and seat.access != offered and self._rng.random() < 0.5:
-                yield from self._restart(person)
+                yield from self._restart(person, sidecar_share=0.8)  # The client then repeats its joins.
 
     def _spellings(self, person: Person, room: str) -> list[str]:
         invited = [access for one, access in self._model.invitations if one == room]
@@ -86,6 +86,7 @@ class Plan:
             # No document says what becomes of the history that a member has stored if it returns as a keeper.
             invited = [access for access in invited if access != "keeper"]
         found = ["name", "name", *(f"{access} invitation" for access in invited)]
+        found += ["public invitation"] if "public" in invited and room in person.seats else []
         found += ["invitation as topic"] if ROOMS[room] in invited and self._has_invitations_as_topics else []
         return found + (["id"] if room in self._model.ids else [])
 
@@ -121,12 +122,12 @@ class Plan:
             if self._rng.random() < 0.2:
                 yield from self._restart(person)
 
-    def _restart(self, person: Person) -> Iterator[Step]:
+    def _restart(self, person: Person, sidecar_share: float = 0.4) -> Iterator[Step]:
         if self._restarts:
             self._restarts -= 1
             if self._rng.random() < 0.5:
                 yield step("let_write")
-            if self._rng.random() < 0.4:
+            if self._rng.random() < sidecar_share:
                 yield step("kill_sidecar", who=person.name)
                 return
             yield step("stop", who=person.name, how=self._rng.choice(ENDS))
