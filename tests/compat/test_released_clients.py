@@ -74,7 +74,7 @@ def test_rooms_talk_share_and_come_back(languages: tuple[str, str], tmp_path: Pa
         for which in ("lobby", ada.ask("invite", topic_id=staff, role="member")):
             ben.ask("join", which=which, options={"history": True, "me": {"name": "Ben"}})
         keeping = ben.ask("join", which=ada.ask("invite", topic_id=vault, role="keeper"), options={})
-        assert keeping == {"topic_id": vault, "access": "keeper"}
+        assert (keeping["topic_id"], keeping["access"]) == (vault, "keeper")
         for topic in (lobby, staff):
             talk(topic, "hello")
             file = ada.ask("share", topic_id=topic, text=topic)

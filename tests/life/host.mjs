@@ -18,7 +18,7 @@ function watch(room) {
     };
     read().catch((error) => (view.ended = String(error)));
   }
-  return { topic_id: room.id, access: room.access };
+  return { topic_id: room.id, access: room.access, note: room.note ?? null };
 }
 
 const roomOf = (topic_id) => rooms.get(topic_id).room;

@@ -64,7 +64,7 @@ class Actions:
             self._views[room.id] = view = {"heard": [], "rejoins": 0, "ended": None}
             room.on("rejoin", lambda _: view.update(rejoins=view["rejoins"] + 1))
             threading.Thread(target=read, args=(room.messages(), view), daemon=True).start()
-        return {"topic_id": room.id, "access": room.access}
+        return {"topic_id": room.id, "access": room.access, "note": getattr(room, "note", None)}
 
 
 def read(messages: Messages, view: Json) -> None:

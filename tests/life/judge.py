@@ -109,6 +109,16 @@ RULES = [
 ]
 
 
+def needs_note(person: Person, room: str, by: str, options: Json) -> str | None:
+    """Return what a join must warn of."""
+    if options.get("remember") and not person.persists:
+        return "the room is not remembered"
+    namesake = person.seats.get("staff")
+    if (room, by) == ("staff without password", "name") and namesake and namesake.access == "private":
+        return "a private room has the same name"
+    return None
+
+
 def not_met(model: Model, person: Person, topics: Json, rooms: Json, ids: dict[str, str]) -> Iterator[str]:
     """Yield whom a host does not see yet. ``rooms`` and the endpoint ``ids`` are everybody's, by name."""
     for room, seat in person.open_seats.items():

@@ -108,7 +108,9 @@ class Life:
         if seat is None or seat.access != access:
             seat = person.seats[room] = Seat(access)
         seat.is_open = True
-        seat.apply(options, limits if "invitation" in by and not was_open else None, time.monotonic())
+        self._apply(who, room, options, limits if "invitation" in by and not was_open else None)
+        if not joined["note"] and (reason := judge.needs_note(person, room, by, options)):
+            self._fault("joins_warn", f"{who} gets no note that {reason}")
         self._invite(person, room)
 
     def send(self, who: str, room: str, count: int) -> None:
@@ -125,7 +127,7 @@ class Life:
 
     def set_me(self, who: str, room: str, me: Json) -> None:
         self.hosts[who].ask("set_me", topic_id=self.model.ids[room], me=me)
-        self.model.people[who].seats[room].me = me
+        self._apply(who, room, {"me": me})
 
     def leave(self, who: str, room: str) -> None:
         self.hosts[who].ask("leave", topic_id=self.model.ids[room])
@@ -160,17 +162,16 @@ class Life:
         else:
             self._lose_unwritten(who)
             self.hosts[who].kill(with_sidecar=how == "kill both")
-        self.model.people[who].go_offline()
+        self.model.people[who].is_online = False
 
     def start(self, who: str, persist_peers: bool, options: Json) -> None:
         person = self.model.people[who]
         self._start(who, persist_peers)
-        person.is_online = True
         found = {one["topic_id"] for one in self.hosts[who].ask("remembered", options=options)}
-        for room, seat in person.open_seats.items():
+        for room in person.open_seats:
             if self.model.ids[room] not in found:
                 self._give_up("rooms_stay_until_left", f"{who} does not remember {room}")
-            seat.apply(options, None, time.monotonic())
+            self._apply(who, room, options)
         self._greet(who)
 
     # --- their parts -----------------------------------------------------------------------------------
@@ -178,6 +179,11 @@ class Life:
     def _start(self, who: str, persist_peers: bool) -> None:
         self.hosts[who].start(self._config | {"persist_peers": persist_peers})
         self._slowness = max(self._slowness, self.hosts[who].slowness)
+        self.model.people[who].come_online(persists=persist_peers)
+
+    def _apply(self, who: str, room: str, options: Json, invited_limits: Json | None = None) -> None:
+        person = self.model.people[who]
+        person.seats[room].apply(options, invited_limits, time.monotonic(), persists=person.persists)
 
     def _join(self, host: Host, room: str, by: str, invitation: str | None, options: Json) -> Json:
         if by == "name":
@@ -189,10 +195,10 @@ class Life:
             if joined["topic_id"] == self.model.ids[room]:
                 role = "keeper" if joined["access"] == "keeper" else "member"
                 own = host.call("topic.invite", topic_id=joined["topic_id"], role=role)["invitation"]
-                host.ask("join", which=own, options=options)
+                joined["note"] = host.ask("join", which=own, options=options)["note"]
         else:
             joined = host.ask("join", which=invitation, options=options)
-        return {name: joined[name] for name in ("topic_id", "access")}
+        return {name: joined[name] for name in ("topic_id", "access", "note")}
 
     def _invite(self, person: Person, room: str) -> None:
         """Let whoever has joined make the next invitations. Those to a public twin are the outsider's."""

@@ -22,15 +22,16 @@ class Seat:
     """One host's place in one room, from its join to its leave. It outlasts the host's runs."""
 
     access: str
-    is_open: bool = True  # False: an earlier run has joined it without `remember`
+    is_open: bool = True  # False: an earlier run has joined it, and this one has not
     remember: bool = False
     me: Json = field(default_factory=dict)
     has_history: bool = False
+    saved: tuple[Json, bool] | None = None  # `me` and `has_history` of the room that the profile remembers
     limits: Json | None = None  # The real ones may be higher.
     limits_at: float = 0.0
     stored: dict[str, tuple[int, float]] = field(default_factory=dict)  # id -> author's ms, when first seen
 
-    def apply(self, options: Json, invited_limits: Json | None, now: float) -> None:
+    def apply(self, options: Json, invited_limits: Json | None, now: float, *, persists: bool) -> None:
         """Take over the options of a join. What they leave out stays."""
         self.remember = options.get("remember", self.remember)
         if self.access != "keeper":
@@ -43,6 +44,10 @@ class Seat:
         self.has_history = self.has_history or bool(history or invited_limits)
         if self.limits != before:
             self.limits_at = now
+        if options.get("remember") is False:
+            self.saved = None
+        elif self.remember and persists:
+            self.saved = self.me, self.has_history
 
     def note(self, history: list[Json], now: float) -> None:
         """What the host has read in its history must stay there."""
@@ -54,7 +59,7 @@ class Seat:
     def lose_since(self, moment: float) -> None:
         """A killed sidecar may not have written the latest changes of a history."""
         self.stored = {name: times for name, times in self.stored.items() if times[1] < moment}
-        if self.limits and self.limits_at >= moment and not self.remember:
+        if self.limits and self.limits_at >= moment and not self.saved:
             self.limits = LOWEST_LIMITS
 
 
@@ -65,18 +70,19 @@ class Person:
     name: str
     role: str
     language: str
-    is_online: bool = True
+    is_online: bool = False
+    persists: bool = True  # `persist_peers`: without it, a run neither restores nor saves rooms
     seats: dict[str, Seat] = field(default_factory=dict)  # by room
 
     @property
     def open_seats(self) -> dict[str, Seat]:
         return {room: seat for room, seat in self.seats.items() if seat.is_open and self.is_online}
 
-    def go_offline(self) -> None:
-        self.is_online = False
+    def come_online(self, *, persists: bool) -> None:
+        self.is_online, self.persists = True, persists
         for seat in self.seats.values():
-            if not seat.remember:
-                seat.is_open, seat.has_history, seat.me = False, False, {}
+            seat.is_open = seat.remember = persists and seat.saved is not None
+            seat.me, seat.has_history = seat.saved if seat.is_open else ({}, False)
 
     def outcomes(self, room: str, offered: str) -> set[str]:
         """Return what a join that offers this access may result in: an access, or the kind of an error."""
@@ -86,10 +92,7 @@ class Person:
         if seat.is_open:
             is_more = RANK[offered] > RANK[seat.access]
             return {"access_mismatch", "mode_mismatch"} if is_more else {seat.access}
-        if offered != "public":
-            return {offered}
-        # Without `remember` and stored messages, the profile need not know the topic.
-        return {"access_mismatch"} if seat.stored else {"access_mismatch", "public"}
+        return {"access_mismatch" if offered == "public" else offered}
 
 
 @dataclass
