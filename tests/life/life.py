@@ -13,7 +13,7 @@ from random import Random
 from kukuri_client import TestNetwork
 
 from life import judge
-from life.hosts import Clock, Host, HostError, Product
+from life.hosts import IDLE_START_S, Clock, Host, HostError, Product
 from life.model import ROOMS, SECRETS, Person, Seat, cast
 from life.plan import Plan, Step, access_by
 from peers.sidecar import DEADLINE_S, Json
@@ -32,7 +32,7 @@ class Outcome:
     seed: int
     steps: list[Step] = field(default_factory=list)
     faults: dict[str, str] = field(default_factory=dict)  # the first of each rule
-    meetings: list[tuple[float, float]] = field(default_factory=list)  # seconds, and the machine's slowness
+    meetings: list[tuple[float, float]] = field(default_factory=list)  # seconds taken and allowed
 
     def __str__(self) -> str:
         steps = [f"{number:4} {step}" for number, step in enumerate(self.steps, 1)]
@@ -114,7 +114,7 @@ class Life:
         self._invite(person, room)
 
     def send(self, who: str, room: str, count: int) -> None:
-        sent = {self._say(who, room) for _ in range(count)}
+        sent = {self._say(who, room) for _ in range(count)} - {None}
         readers = self.model.present(room, self.model.people[who].seats[room].access)
 
         def unheard() -> Iterable[str]:
@@ -212,10 +212,17 @@ class Life:
                     limits,
                 )
 
-    def _say(self, who: str, room: str) -> str:
+    def _say(self, who: str, room: str) -> str | None:
+        """Return the message's id, or None if a short history is full of messages that nobody has fetched."""
         self._said += 1
-        word = judge.CONFIDENTIAL if self.model.people[who].seats[room].access == "private" else "open"
-        return self.hosts[who].ask("send", topic_id=self.model.ids[room], data=f"{word} {self._said}")
+        seat = self.model.people[who].seats[room]
+        word = judge.CONFIDENTIAL if seat.access == "private" else "open"
+        try:
+            return self.hosts[who].ask("send", topic_id=self.model.ids[room], data=f"{word} {self._said}")
+        except HostError as error:
+            if error.kind == "limit_reached" and seat.limits and seat.limits["max_messages"] < self._said:
+                return None
+            raise
 
     def _greet(self, who: str) -> None:
         """Speak at once after a restart, so that a room that has come back public shows as a leak."""
@@ -241,10 +248,11 @@ class Life:
                 yield from judge.not_met(self.model, person, _topics(host), rooms, ids)
 
         took_s, last = self._until("members_meet", strangers)
-        self.outcome.meetings.append((took_s, self._slowness))
-        if self._is_timed and took_s > MEET_S * self._slowness:
-            text = f"for {took_s:.1f} s, on a machine {self._slowness:.1f} times slower, {last}"
-            self._fault("members_meet_in_time", text)
+        # Load slows the work but not the timers, so it earns only the time that it has added to a start.
+        allowed_s = MEET_S + (self._slowness - 1) * IDLE_START_S
+        self.outcome.meetings.append((took_s, allowed_s))
+        if self._is_timed and took_s > allowed_s:
+            self._fault("members_meet_in_time", f"for {took_s:.1f} s instead of {allowed_s:.1f} s, {last}")
 
     def _look(self) -> None:
         for person, host in self._online():

@@ -8,7 +8,7 @@ from life.model import LIMITS, ROOMS, SECRETS, Model, Person
 from peers.sidecar import Json
 
 STEPS = 24
-RESTARTS = 4  # Starts are most of what a life costs.
+RESTARTS = 3  # Starts are most of what a life costs.
 ENDS = ["close", "kill host", "kill both"]
 JUMPS_DAYS = [2, 2, 30, 400]
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from life.hosts import Product
-from life.life import MEET_S, Outcome, live
+from life.life import Outcome, live
 from peers import released
 
 
@@ -42,8 +42,8 @@ def main() -> int:
     failed, steps = sum(bool(one.faults) for one in outcomes), sum(len(one.steps) for one in outcomes)
     print(f"{failed} of {len(outcomes)} lives failed; {steps} steps")
     if meetings := [(*meeting, one.seed) for one in outcomes for meeting in one.meetings]:
-        took_s, slowness, seed = max(meetings)
-        print(f"slowest meeting: {took_s:.1f} s in seed {seed}, of {MEET_S * slowness:.1f} s under its load")
+        took_s, allowed_s, seed = max(meetings)
+        print(f"slowest meeting: {took_s:.1f} s in seed {seed}, of {allowed_s:.1f} s allowed under its load")
     return bool(failed)
 
 
