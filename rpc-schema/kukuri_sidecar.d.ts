@@ -1586,7 +1586,7 @@ export interface TopicJoinParams {
   key_hex?: string | null;
   /** A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned. Default: null. */
   invitation?: string | null;
-  /** The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: any. Default: null. */
+  /** The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check. Default: null. */
   access?: "keeper" | "private" | "public" | null;
 }
 

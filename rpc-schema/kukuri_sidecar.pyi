@@ -1467,7 +1467,7 @@ class TopicJoinParams(TypedDict, total=False):
     invitation: str | None
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
     access: Literal["keeper", "private", "public"] | None
-    """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: any."""
+    """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check."""
 
 class TopicJoinResult(TypedDict, total=False):
     """Result of `topic.join`. A `topic.state` event follows when the first neighbour is found."""

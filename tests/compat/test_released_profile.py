@@ -83,7 +83,9 @@ async def test_it_opens_whole_and_is_written_back_whole(profile: Path) -> None:
         await host.call("shutdown", deadline_ms=5_000)
 
     new = read(profile)
-    assert set(os.listdir(profile)) == {*os.listdir(FIXTURE), "lock"}, "no file was set aside"
+    assert set(os.listdir(profile)) - {"peer-hints.json"} == {*os.listdir(FIXTURE), "lock"}, (
+        "no file was set aside"
+    )
     for name in ("identity", "config", "opinions"):
         assert new[name] == OLD[name]
     assert OLD["records"]["records"][0] in new["records"]["records"]

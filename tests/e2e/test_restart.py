@@ -130,7 +130,7 @@ async def test_notes_warn_of_a_public_namesake_and_of_a_key_that_is_not_random(t
 
 
 @pytest.mark.parametrize(
-    "case", ["killed", "persist_peers off", "not restored", "beside a backup", "forgotten"]
+    "case", ["killed", "persist_peers off", "not restored", "beside a backup", "forgotten", "both"]
 )
 async def test_a_key_is_erased_before_the_answer(tmp_path, case):
     other = secrets.token_bytes(32)
@@ -145,11 +145,11 @@ async def test_a_key_is_erased_before_the_answer(tmp_path, case):
             file.read_text().replace(KEY.hex()[:3], "?", 1), "utf-16"
         )
         file.write_text(file.read_text()[:-3])
-    async with killed(tmp_path, persist_peers=case != "not restored") as ada:
+    async with killed(tmp_path, persist_peers=case not in ("not restored", "both")) as ada:
         if case == "persist_peers off":
             await ada.call("config.set", patch={"persist_peers": False})
-        if case == "forgotten":
-            await join(ada, topic_id=topic, remember=False)
+        if case in ("forgotten", "both"):
+            await join(ada, key_hex=KEY.hex(), remember=False)
         else:
             await ada.call("topic.leave", topic_id=topic)
     texts = [path.read_bytes().replace(b"\0", b"").decode("latin-1") for path in tmp_path.glob("*.json*")]

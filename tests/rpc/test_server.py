@@ -325,6 +325,9 @@ def test_topics_and_their_events() -> None:
             "note": None,
             "name": "x",
             "access": "public",
+            "remembered": False,
+            "history": None,
+            "presence": None,
         }
         state, up = host.event(), host.event()
         assert {key: value for key, value in state.items() if key != "ts_ms"} == {

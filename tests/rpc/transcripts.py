@@ -32,6 +32,13 @@ TYPES: dict[str, tuple[type, ...]] = {
 }
 # Members that events have gained since release 0.1.0, whose transcripts must pass unchanged.
 ADDED = {"topic.message": ["late", "author_time_ms"], "topic.published": ["reason"]}
+# Members that came after release e5cf3de5, with the member that they follow. A transcript may leave them out.
+LATER = {
+    "access": ["remembered", "history", "presence", "roles"],
+    "neighbors": ["author_session", "author_seq", "author_time_ms"],
+    "payload_b64": ["roles"],
+    "reason": ["role"],
+}
 # The members that some results had in that release, and what each has gained.
 GAINED = {
     ("topic_id", "state", "mode", "max_payload_bytes", "created"): {
@@ -100,6 +107,8 @@ class Transcript:
         if isinstance(wanted, dict) and isinstance(got, dict):
             if gained := GAINED.get(tuple(wanted)):
                 wanted = wanted | gained
+            later = LATER.get(next(reversed(wanted), ""), [])
+            got = {key: value for key, value in got.items() if key in wanted or key not in later}
             if list(got) not in (list(wanted), [*wanted, *ADDED.get(str(wanted.get("type")), [])]):
                 return f"{path}: members {list(got)} instead of {list(wanted)}"
             pairs = ((wanted[key], got[key], f"{path}.{key}") for key in wanted)

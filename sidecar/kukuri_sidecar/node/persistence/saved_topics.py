@@ -13,7 +13,6 @@ from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.persistence.memory import SAVE_INTERVAL_S, Memory
 from kukuri_sidecar.node.storage.trouble import trouble_of
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
-from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.node.topics.topics import Topics
 
@@ -77,12 +76,7 @@ class Saving(Part):
     def __init__(self, topic: Topic, files: SavedTopics) -> None:
         super().__init__(topic)
         self._files = files
-        self._was_remembered = False
         self._trace = files.topics.traces.of(topic.topic_id)
-
-    def apply(self, before: TopicSettings | None) -> None:
-        """Note that the topic has an entry, which ``remember: false`` must remove."""
-        self._was_remembered |= self.topic.settings.remember
 
     async def save(self) -> None:
         """Write the entry and the trace, and note in ``topic.unsaved`` why that has failed."""
@@ -92,7 +86,7 @@ class Saving(Part):
         if is_remembered:
             is_changed = saved is None or saved != replace(RememberedTopic.of(topic), members=saved.members)
         else:
-            is_changed = self._was_remembered and files.drop(topic)
+            is_changed = topic.is_forgotten and files.drop(topic)
         if is_changed or trace != self._trace or topic.unsaved:
             error = await files.try_write()
             self._trace, topic.unsaved = trace, trouble_of(error).value if error else None

@@ -97,6 +97,7 @@ class Topic:
         self.access = access_to(settings.topic_id, settings.keys)
         self.is_open = False
         self.is_left = False  # True once the topic is being left for good, which a pause is not.
+        self.is_forgotten = False  # True if the latest join has said ``remember: false``.
         self.join = JoinSupervisor(context.secret.endpoint_id, context.rng)
         self.queue = Queue(self.topic_id, context.timer_queue, context.emit)
         self.bootstrap: dict[EndpointId, None] = {}

@@ -169,6 +169,7 @@ class Topics(Service):
             before, is_running = known.settings if known else None, request.topic_id in self._topics
             settings = settle(request, before, trace, self._config, is_running=is_running)
             topic = await self._load(known, settings)
+            topic.is_forgotten = request.remember is False
             self._open(topic, settings, request.bootstrap, is_new_plan=request.rendezvous is not None)
             await topic.save()
             is_namesake = not settings.keys and bool(settings.name and self.traces.has_private(settings.name))

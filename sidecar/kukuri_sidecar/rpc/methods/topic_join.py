@@ -185,7 +185,7 @@ class TopicJoinParams(Params):
         Access | None,
         Meta(
             description="The `access` that the result must have; otherwise nothing is joined or changed, and "
-            "the error is `access_mismatch`. Pass it whenever you join again. null: any."
+            "the error is `access_mismatch`. Pass it whenever you join again. null: no check."
         ),
     ] = None
 
