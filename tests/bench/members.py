@@ -11,7 +11,8 @@ from e2e.hosts import close_stdin, new_topic
 from e2e.test_presence import lists, named
 from peers.sidecar import node
 
-IDLE_S = 34.0  # four renewals
+SETTLE_S = 20.0  # The neighbours have stopped changing.
+IDLE_S = 60.0  # Each topic shuffles once a minute.
 
 
 async def main(count):
@@ -28,6 +29,7 @@ async def main(count):
         async def sent():
             return [(await host.call("metrics.get"))["gossip"]["bytes_out"] for host in hosts]
 
+        await anyio.sleep(SETTLE_S)
         before = await sent()
         await anyio.sleep(IDLE_S)
         rates = [(now - then) / IDLE_S for then, now in zip(before, await sent(), strict=True)]

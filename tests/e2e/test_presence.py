@@ -1,5 +1,8 @@
 """Who is in a topic, as the hosts of real sidecars see it."""
 
+import signal
+
+import anyio
 import pytest
 
 from e2e.hosts import close_stdin, meet, new_topic, nodes, refused, until
@@ -19,6 +22,11 @@ async def lists(host, topic, names, timeout_s=60):
         return sorted(member["state"]["name"] for member in members) == sorted(names)
 
     await until(is_right, f"members {names}", timeout_s)
+
+
+def changes(host, member):
+    events = (event for event in host.events if event["type"] == "topic.member")
+    return [event["change"] for event in events if event["endpoint_id"] == member.endpoint_id]
 
 
 async def test_all_see_all_come_change_leave_and_crash():
@@ -94,3 +102,44 @@ async def test_the_host_of_a_released_sidecar_sees_nothing_of_it(commit):
         await ada.publish(topic, b"hello")
         assert await old.wait_messages(topic, 1) == [b"hello"]
         assert not [event for event in old.events if event["type"] == "topic.invalid"]
+
+
+@pytest.mark.long
+async def test_members_of_the_release_with_rooms_and_ours_list_each_other_until_one_crashes():
+    topic = new_topic()
+    async with nodes(2) as (ada, ben), released.node(commit=released.THIRD) as old:
+        await ada.join(topic, **named("Ada"))
+        await ben.join(topic, ada.address, **named("Ben"))
+        await lists(ada, topic, ["Ben"])
+        await old.join(topic, ada.address, **named("Old"))
+        for host, names in ((ada, ["Ben", "Old"]), (ben, ["Ada", "Old"]), (old, ["Ada", "Ben"])):
+            await lists(host, topic, names)
+        await anyio.sleep(35)  # longer than a short life
+        ben.process.kill()
+        for host in (ada, old):
+            await host.wait("topic.member", 60, endpoint_id=ben.endpoint_id, change="timed_out")
+        old.process.kill()
+        await ada.wait("topic.member", 60, endpoint_id=old.endpoint_id, change="timed_out")
+        assert changes(old, ada) == ["joined"]
+        assert changes(old, ben) == changes(ada, ben) == changes(ada, old) == ["joined", "timed_out"]
+
+
+@pytest.mark.long
+async def test_a_sidecar_that_was_stopped_brings_back_nobody_who_left_meanwhile():
+    topic = new_topic()
+    async with nodes(4) as (ada, ben, sleeper, leaver):
+        names = {"Ada": ada, "Ben": ben, "Sleeper": sleeper, "Leaver": leaver}
+        for name, host in names.items():
+            await host.join(topic, ada.address, **named(name))
+        for name, host in names.items():
+            await lists(host, topic, names.keys() - {name})
+        sleeper.process.send_signal(signal.SIGSTOP)
+        await leaver.join(topic, **named("Last words"))  # These wait in the sleeper's socket.
+        await lists(ada, topic, ["Ben", "Sleeper", "Last words"])
+        await ada.wait("topic.neighbor_down", 60, endpoint_id=sleeper.endpoint_id)
+        await close_stdin(leaver)
+        await anyio.sleep(32)
+        sleeper.process.send_signal(signal.SIGCONT)
+        await lists(ada, topic, ["Ben", "Sleeper"])
+        await lists(sleeper, topic, ["Ada", "Ben"])
+        assert changes(ada, leaver) == changes(ben, leaver) == ["joined", "changed", "left"]

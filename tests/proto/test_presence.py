@@ -1,25 +1,35 @@
 """One topic's roll: alone, in pairs and in a crowd."""
 
+from itertools import pairwise, product
+
 import pytest
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.proto import presence
-from kukuri_sidecar.proto.presence import BURST_BYTES, BYTES_PER_S, MAX_STATE_BYTES, Change, Roll
+from kukuri_sidecar.proto.presence import roll as rolls
+from kukuri_sidecar.proto.presence.neighbor import BURST_BYTES, BYTES_PER_S
+from kukuri_sidecar.proto.presence.records import LASTING_S, MAX_STATE_BYTES, Signer
+from kukuri_sidecar.proto.presence.roll import ANSWER_S, HURRY_S, RENEW_S, SUSPECT_S, Change, Roll
 from kukuri_sidecar.wire.access import access_to
-from kukuri_sidecar.wire.delivery import Present, decode_delivery, encode_delivery
+from kukuri_sidecar.wire.delivery import SUSPECTED, Greeting, Present, decode_delivery, encode_delivery
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import TopicKeys
-from sim.presence import TOPIC, Crowd
+from sim.presence import DEAD_S, NEIGHBORS, TOPIC, Crowd
 
 ADA, BEN, CY = (SecretKey(bytes([number]) * 32) for number in range(3))
 KEYS = TopicKeys(b"k" * 32)
 
 
-def roll(secret, rng, keys=None, clock_ms=1_000, neighbor=BEN):
+def roll(secret, rng, keys=None, clock_ms=1_000):
     one = Roll(access_to(TOPIC, keys), secret, rng, lambda: clock_ms)
-    one.neighbor_up(neighbor.endpoint_id, 0.0)
+    meet(one, BEN)
     return one
+
+
+def meet(one, neighbor):
+    one.neighbor_up(neighbor.endpoint_id, 0.0)
+    assert not list(one.receive(neighbor.endpoint_id, Greeting(True, 0), 0.0))
+    one.on_deadline(0.1)
 
 
 def said(one, state=b"{}", now=0.0):
@@ -33,23 +43,195 @@ def hear(one, message, now=1.0):
     return list(one.receive(BEN.endpoint_id, message, now))
 
 
-def test_among_fifty_a_leave_shows_in_a_second_and_a_crash_in_thirty(rng):
-    crowd = Crowd(50, rng)
+def run(one, until):
+    """Return the changes and the (time, peer, message) of a roll that hears nothing."""
+    changes, sent = [], []
+    while (now := one.deadline()) <= until:
+        gone, messages = one.on_deadline(now)
+        changes += gone
+        sent += [(now, *message) for message in messages]
+    return changes, sent
+
+
+def settled(size, rng):
+    crowd = Crowd(size, rng)
     assert (crowd.run(40), crowd.is_right) == (0, True)
+    crowd.sent.clear()
+    return crowd
+
+
+def chain(crowd, *members):
+    for a, b in pairwise(members):
+        crowd.link(a, b)
+
+
+@pytest.mark.parametrize("size", [2, 3, 50])
+def test_a_leave_shows_in_a_second_and_a_crash_in_thirty(rng, size):
+    crowd = settled(size + 1, rng)
     for end, seconds in ((crowd.leave, 1), (crowd.crash, 30)):
         end(next(iter(crowd.rolls)))
         assert (crowd.run(seconds), crowd.is_right) == (len(crowd.rolls), True)
+    assert (crowd.run(200), crowd.is_right) == (0, True)
 
 
-def test_traffic_does_not_grow_with_the_topic(rng):
-    rates = []
-    for size in (60, 120):
-        crowd = Crowd(size, rng)
-        crowd.run(15)
-        crowd.sent.clear()
-        assert (crowd.run(40), crowd.is_right) == (0, True)
-        rates.append(crowd.sent.total() / size / 40)
-    assert rates[1] < 1.25 * rates[0] < 6_000
+def test_an_idle_member_signs_one_record_per_renewal(rng):
+    crowd = settled(10, rng)
+    assert (crowd.run(RENEW_S * 7 / 8 - 41), crowd.sent.total()) == (0, 0)
+    assert (crowd.run(LASTING_S), crowd.is_right) == (0, True)
+    assert 0 < max(crowd.sent.values()) < 2 * 10 * NEIGHBORS * 160
+
+
+def test_a_lost_connection_drops_nobody_and_costs_two_answers(rng):
+    crowd = settled(20, rng)
+    member = next(iter(crowd.rolls))
+    crowd.cut(member, next(iter(crowd.links[member])))
+    assert (crowd.run(60), crowd.is_right) == (0, True)
+    assert 0 < max(crowd.sent.values()) < 4 * NEIGHBORS * 160
+
+
+def test_a_member_that_crashes_with_all_its_neighbours_shows_in_thirty(rng):
+    crowd = settled(50, rng)
+    member = next(iter(crowd.rolls))
+    gone = [member, *crowd.links[member]]
+    for one in gone:
+        crowd.crash(one)
+    chain(crowd, *crowd.rolls)  # The overlay stays in one piece.
+    assert (crowd.run(30), crowd.is_right) == (len(gone) * len(crowd.rolls), True)
+
+
+@pytest.mark.parametrize("end", ["crash", "leave"])
+def test_members_behind_a_keeper_that_goes_are_dropped(rng, end):
+    crowd = settled(4, rng)
+    near, keeper, far = list(crowd.rolls), crowd.add(is_member=False), [crowd.add(), crowd.add()]
+    chain(crowd, near[0], keeper, *far)
+    assert (crowd.run(20), crowd.is_right) == (0, True)
+    getattr(crowd, end)(keeper)
+    crowd.run(30)
+    assert (crowd.see_each_other(near), crowd.see_each_other(far)) == (True, True)
+
+
+def test_a_member_that_crashes_as_its_only_neighbour_evicts_it_is_dropped(rng):
+    crowd = settled(4, rng)
+    first, last = next(iter(crowd.rolls)), crowd.add()
+    crowd.link(first, last)
+    crowd.run(20)
+    crowd.cut(first, last, 0, "evicted")
+    crowd.crash(last)
+    assert (crowd.run(30), crowd.is_right) == (4, True)
+
+
+@pytest.mark.parametrize("apart_s", [17, 22, 25, 30, 3_000])
+def test_the_halves_of_a_partition_drop_each_other_and_meet_again(rng, apart_s):
+    crowd = settled(16, rng)
+    left, right = list(crowd.rolls)[:8], list(crowd.rolls)[8:]
+    for a, b in product(left, right):
+        if b in crowd.links[a]:
+            crowd.cut(a, b)
+    crowd.run(apart_s)
+    assert apart_s < 30 or (crowd.see_each_other(left) and crowd.see_each_other(right))
+    crowd.link(left[0], right[0])
+    crowd.run(5)
+    assert (crowd.is_right, crowd.run(60)) == (True, 0)
+
+
+@pytest.mark.parametrize("was_suspended", [False, True])
+@pytest.mark.parametrize("asleep_s", [32, 600, 3_000])
+def test_a_sleeper_brings_back_nobody_who_left_meanwhile(rng, asleep_s, was_suspended):
+    crowd = settled(6, rng)
+    sleeper, leaver, *others = crowd.rolls
+    chain(crowd, *others)
+    crowd.stop(sleeper)
+    crowd.rolls[leaver].show(b'{"last":"words"}', crowd.now)  # These wait in the sleeper's socket.
+    crowd.link(leaver, others[0])
+    crowd.run(1)
+    for peer in list(crowd.links[sleeper]):
+        crowd.cut(sleeper, peer, asleep_s + DEAD_S)
+        crowd.rolls[peer].neighbor_down(sleeper, "connection_lost", crowd.now)
+    crowd.leave(leaver)
+    crowd.run(asleep_s)
+    crowd.wake(sleeper, was_suspended=was_suspended)
+    crowd.run(0.1)
+    crowd.link(sleeper, others[0])
+    for _ in range(100):
+        crowd.run(0.1)
+        assert not [one for one in others if leaver in crowd.lists[one]]
+    assert (crowd.is_right, crowd.run(60)) == (True, 0)
+
+
+def test_a_liar_that_suspects_everybody_removes_nobody_and_costs_little(rng):
+    crowd = settled(12, rng)
+    liar = next(iter(crowd.rolls))
+    for _ in range(100):
+        records = crowd.rolls[liar]._records
+        lies = Present(tuple((SUSPECTED, one.content) for member, one in records.items() if member != liar))
+        for peer in crowd.links[liar]:
+            crowd.tell(liar, peer, lies)
+        assert crowd.run(0.2) == 0
+    del crowd.sent[liar]
+    assert max(crowd.sent.values()) / 20 < 2 * 12 * NEIGHBORS * 160 / ANSWER_S * 1.2
+    assert (crowd.run(30), crowd.is_right) == (0, True)
+
+
+def test_false_timeouts_on_a_slow_network_die_down(rng):
+    crowd = settled(16, rng)
+    crowd.delay_s = 2.5
+    crowd.crash(next(iter(crowd.rolls)))
+    assert crowd.run(150) > len(crowd.rolls)
+    assert (crowd.run(150), crowd.is_right) == (0, True)
+
+
+def test_a_crash_shows_in_thirty_in_a_large_topic_and_calls_the_roll_at_a_bounded_rate(rng, monkeypatch):
+    monkeypatch.setattr(rolls, "RECORDS_PER_S", 0.1)  # Twenty members are then as many as 1,200.
+    crowd = settled(20, rng)
+    for _ in range(2):
+        crowd.crash(gone := next(iter(crowd.rolls)))
+        assert (crowd.run(30), crowd.is_right) == (len(crowd.rolls), True), gone
+    assert max(crowd.sent.values()) < 8 * NEIGHBORS * 160
+
+
+def test_a_released_neighbour_gets_short_lives_and_makes_all_hurry_until_it_goes(rng):
+    ada, released = roll(ADA, rng), CY.endpoint_id
+    said(ada)
+    ada.neighbor_up(released, 1.0)
+    record = Signer(access_to(TOPIC, None), CY, rng, lambda: 1).sign(b"{}", 28, 1.0)
+    assert list(ada.receive(released, Present(((28, record.content),)), 1.0)) == [Change(released, b"{}")]
+    assert hear(ada, Present(((SUSPECTED, record.content),))) == []  # It could not answer.
+    changes, sent = run(ada, 28.9)
+    assert changes == []
+    told = [(at, one) for at, peer, one in sent if peer == released and isinstance(one, Present)]
+    assert max(left_s for _, one in told for left_s, _ in one.records) == 28
+    assert max(b - a for a, b in pairwise([1.0, *(at for at, _ in told), 28.9])) <= 8.5
+    hurries = [one.hurry_s for _, peer, one in sent if peer != released and isinstance(one, Greeting)]
+    assert hurries == [HURRY_S - 1] * 3
+    ada.neighbor_down(released, "connection_lost", 28.9)
+    assert run(ada, 70)[0] == [Change(released, None, is_timeout=True)]
+    assert run(ada, 700) == ([], [])
+
+
+def test_a_hurry_reaches_every_member_and_ends(rng):
+    crowd = settled(20, rng)
+    member = next(iter(crowd.rolls))
+    crowd.tell(member, next(iter(crowd.links[member])), Greeting(False, 255))
+    crowd.run(2)
+    assert not [one for one in crowd.rolls[member]._records.values() if one.is_lasting]
+    assert crowd.run(HURRY_S + 10) == 0
+    crowd.sent.clear()
+    assert (crowd.run(100), crowd.sent.total(), crowd.is_right) == (0, 0, True)
+
+
+def test_records_wait_for_a_neighbour_that_does_not_read(rng):
+    ada = roll(ADA, rng)
+    ada.show(b"{}", 1.0)
+    assert [ada.on_deadline(now, lambda _: False) for now in (1.0, 2.0)] == [([], [])] * 2
+    ((_, _, message),) = run(ada, 3.0)[1]
+    assert hear(roll(CY, rng), message) == [Change(ADA.endpoint_id, b"{}")]
+
+
+def test_a_node_that_restarts_without_presence_suspects_its_old_record(rng):
+    before, ada = said(roll(ADA, rng)), roll(ADA, rng)
+    assert hear(ada, before) == []
+    changes, sent = run(ada, 60)
+    assert (changes, [one for *_, one in sent]) == ([], [Present(((SUSPECTED, before.records[0][1]),))])
 
 
 def test_an_old_record_does_not_bring_back_who_has_left(rng):
@@ -78,7 +260,7 @@ def test_a_neighbour_cannot_forge_or_prolong_a_record(rng):
             hear(roll(CY, rng), Present(((28, forged),)))
     cy = roll(CY, rng)
     hear(cy, Present(((60_000, content),)), 0.0)
-    assert cy.on_deadline(28.0)[0] == [Change(ADA.endpoint_id, None, is_timeout=True)]
+    assert run(cy, LASTING_S + SUSPECT_S + 1)[0] == [Change(ADA.endpoint_id, None, is_timeout=True)]
 
 
 @pytest.mark.parametrize("beyond", [-1, 0, 1])
@@ -96,24 +278,22 @@ def test_the_largest_private_state_fits_the_smallest_frame(rng, beyond):
 
 def test_a_keeper_passes_records_on_but_can_neither_read_nor_make_them(rng):
     keeper = roll(CY, rng, TopicKeys(KEYS.keeper_secret))
-    keeper.neighbor_up(ADA.endpoint_id, 0.0)
+    meet(keeper, ADA)
     hello = said(roll(ADA, rng, KEYS))
     assert hear(keeper, hello) == []
     ((_, passed),) = keeper.on_deadline(1.1)[1]
     assert passed.records[0][1] == hello.records[0][1]
-    forged = TopicKeys(b"o" * 32)
-    forged.topic_id = KEYS.topic_id
-    outsider = Roll(access_to(TOPIC, forged), CY, rng, lambda: 1)
-    outsider.neighbor_up(BEN.endpoint_id, 0.0)
+    outsider = roll(CY, rng, TopicKeys(b"o" * 32))
+    outsider._signer._scope = keeper._signer._scope  # The signature is right; only the certificate is not.
     with pytest.raises(DecodeError):
         hear(roll(ADA, rng, KEYS), said(outsider))
 
 
 @pytest.mark.parametrize("beyond", [-1, 0, 1])
 def test_the_list_and_the_traffic_have_a_bound(rng, monkeypatch, beyond):
-    monkeypatch.setattr(presence, "MAX_MEMBERS", 300)
+    monkeypatch.setattr(rolls, "MAX_MEMBERS", 300)
     cy, state = roll(CY, rng), b"x" * MAX_STATE_BYTES
-    cy.neighbor_up(ADA.endpoint_id, 0.0)
+    meet(cy, ADA)
     for number in range(300 + beyond):
         hear(cy, said(roll(SecretKey(rng.randbytes(32)), rng), state), 1.0 + number / 1_000)
     assert len(cy.members()) == 300 + min(0, beyond)

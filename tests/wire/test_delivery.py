@@ -21,6 +21,7 @@ EXAMPLES = [
     (wire.ClockQuery(KEY, NONCE), f"07 {KEY.hex()} {NONCE.hex()}"),
     (wire.ClockProof(KEY, NONCE, 1, bytes(64)), f"08 {KEY.hex()} {NONCE.hex()} 0000000000000001 {'00' * 64}"),
     (wire.Present(((28, bytes(115)),)), f"09 75 001c {'00' * 115}"),
+    (wire.Greeting(True, 30), "0a 01 1e"),
 ]
 
 
@@ -74,10 +75,10 @@ def test_later_versions_may_add_kinds_and_reasons() -> None:
     assert wire.decode_delivery(wire.PREFIX + b"\x06" + NAME + b"\x63").verdicts[0][1] is not None
 
 
-@given(st.integers(0, 10), st.binary(max_size=200))
+@given(st.integers(0, 11), st.binary(max_size=200))
 def test_any_bytes_are_decoded_or_refused(kind: int, data: bytes) -> None:
     try:
         message = wire.decode_delivery(wire.PREFIX + bytes([kind]) + data)
     except DecodeError:
         return
-    assert (message is None) == (kind == 10)
+    assert (message is None) == (kind == 11)

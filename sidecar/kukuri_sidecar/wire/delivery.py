@@ -21,6 +21,7 @@ MAX_RANGES = 32  # A request with this many ranges still fits into the smallest 
 MAX_ITEMS = 128  # Limit on the reports, ids or verdicts in one message.
 NONCE_BYTES = 16
 LAST_NUMBER = 0xFFFFFFFF
+SUSPECTED = 0  # the seconds left of a record whose member may be gone
 
 _HEAD_BYTES = len(PREFIX) + 1
 _CLOCK_CONTEXT = b"kukuri-sidecar/clock-proof/1\x00"
@@ -31,6 +32,7 @@ _ANSWERED = struct.Struct(">36sII")
 _VERDICT = struct.Struct(">32sB")
 _QUERY = struct.Struct(">36s16s")
 _PROOF = struct.Struct(">36s16sq64s")
+_GREETING = struct.Struct(">?B")
 _SESSION_KEY_BYTES = 36
 _PRESENT_BYTES = 4_096  # A neighbour with the default frame limit can read this, whatever ours is.
 
@@ -131,13 +133,33 @@ class ClockProof(NamedTuple):
 
 
 class Present(NamedTuple):
-    """Records of members, each with the seconds that it has left."""
+    """Records of members, each with the seconds that it has left, or with ``SUSPECTED``."""
 
     records: tuple[tuple[int, bytes], ...]
 
 
+class Greeting(NamedTuple):
+    """Says that the sender knows suspicions, and for how long members are to sign short lives.
+
+    If it ``asks``, the receiver answers with a greeting and all records.
+    """
+
+    asks: bool
+    hurry_s: int
+
+
 DeliveryMessage: TypeAlias = (
-    Hello | Status | Request | Page | Answered | Confirm | Verdicts | ClockQuery | ClockProof | Present
+    Hello
+    | Status
+    | Request
+    | Page
+    | Answered
+    | Confirm
+    | Verdicts
+    | ClockQuery
+    | ClockProof
+    | Present
+    | Greeting
 )
 
 
@@ -171,6 +193,8 @@ def encode_delivery(message: DeliveryMessage, max_message_bytes: int) -> Iterato
         case Present(records):
             items = [encode_bytes(life_s.to_bytes(2) + content) for life_s, content in records]
             yield from _split(b"\x09", items, min(max_message_bytes, _PRESENT_BYTES))
+        case Greeting():
+            yield PREFIX + b"\x0a" + _GREETING.pack(*message)
         case _:
             assert_never(message)
 
@@ -218,6 +242,8 @@ def _decode(kind: int, data: bytes) -> DeliveryMessage | None:
             if any(len(item) < 2 + OVERHEAD_BYTES for item in items):
                 raise DecodeError("delivery", 0, "a record is shorter than an envelope")
             return Present(tuple((int.from_bytes(item[:2]), item[2:]) for item in items))
+        case 10:
+            return Greeting(*_GREETING.unpack_from(data))
     return None
 
 

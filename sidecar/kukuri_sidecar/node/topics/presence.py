@@ -16,8 +16,8 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.streams import Told, TopicStreams
 from kukuri_sidecar.node.topics.topic import Part, Topic
-from kukuri_sidecar.proto.presence import MAX_MEMBERS, Change, Roll
-from kukuri_sidecar.wire.delivery import Present
+from kukuri_sidecar.proto.presence.roll import MAX_MEMBERS, Change, Outgoing, Roll
+from kukuri_sidecar.wire.delivery import Greeting, Present
 from kukuri_sidecar.wire.ids import EndpointId
 
 State = dict[str, Any]  # any JSON object
@@ -73,26 +73,28 @@ class Presence(Part):
         self.neighbor_up(peer)
 
     def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
-        """Forget a neighbour."""
-        if self._roll is not None:
-            self._roll.neighbor_down(peer)
+        """Have the roll find out whether the neighbour is still a member."""
+        if (roll := self._roll) is not None:
+            roll.neighbor_down(peer, reason, anyio.current_time())
+            self._report(roll, ())
 
     def told(self, peer: EndpointId, message: Told) -> None:
-        """Handle a neighbour's records."""
-        if (roll := self._roll) is not None and isinstance(message, Present):
+        """Handle a neighbour's records or greeting."""
+        if (roll := self._roll) is not None and isinstance(message, Present | Greeting):
             self._report(roll, roll.receive(peer, message, anyio.current_time()))
 
     def _on_deadline(self, roll: Roll, now: float) -> None:
-        gone, messages = roll.on_deadline(now)
+        gone, messages = roll.on_deadline(now, self._is_ready)
         self._send(messages)
         self._report(roll, gone)
 
-    def _send(self, messages: Iterable[tuple[EndpointId, Present]]) -> None:
-        streams = self._streams
+    def _is_ready(self, peer: EndpointId) -> bool:
+        return self._streams.may_answer(peer, overtakes=True, is_overdue=True)
+
+    def _send(self, messages: Outgoing) -> None:
         for peer, message in messages:
-            # Records are renewed, so a neighbour that does not read can do without these.
-            if not streams.is_released(peer) and streams.may_answer(peer, overtakes=True, is_overdue=True):
-                streams.tell(peer, self.topic.topic_id, message)
+            if not self._streams.is_released(peer):
+                self._streams.tell(peer, self.topic.topic_id, message)
 
     def _report(self, roll: Roll, changes: Iterable[Change]) -> None:
         """Emit the changes, and set the roll's timer."""

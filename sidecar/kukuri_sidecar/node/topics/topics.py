@@ -56,7 +56,7 @@ from kukuri_sidecar.proto.gossip.events import (
     SetOwnData,
 )
 from kukuri_sidecar.proto.gossip.state import GossipCore
-from kukuri_sidecar.proto.presence import MAX_MEMBERS
+from kukuri_sidecar.proto.presence.roll import MAX_MEMBERS
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import content_hash

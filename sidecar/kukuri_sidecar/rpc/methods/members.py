@@ -27,7 +27,7 @@ class PresenceParams(Params):
 
     def encoded(self) -> bytes:
         """Return the state as it is sent, or nothing if it is to stay. Raises InvalidParams."""
-        from kukuri_sidecar.proto.presence import MAX_STATE_BYTES
+        from kukuri_sidecar.proto.presence.records import MAX_STATE_BYTES
 
         state = b"" if self.state is None else msgspec.json.encode(self.state)
         if len(state) > MAX_STATE_BYTES:
