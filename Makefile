@@ -184,7 +184,7 @@ bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs
 bench-presence: $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
 
-bench-check: $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (10 minutes; needs cargo)
+bench-check: $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (15 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)

@@ -37,7 +37,7 @@ def idle(sidecar: Program) -> Iterator[Row]:
         before = cpu_seconds(waiting.pid), cpu_seconds(running.pid)
         time.sleep(IDLE_S)
         spent = cpu_seconds(waiting.pid) - before[0], cpu_seconds(running.pid) - before[1]
-    limit = most("CPU time while idle")
+    limit = most("CPU time without peers or topics")
     for when, seconds in zip(("before", "after"), spent, strict=True):
         percent = 100 * seconds / IDLE_S
         value, figures = f"{percent:.3f} % of a core", {"core_percent": percent}

@@ -52,6 +52,12 @@ def _lookups(_binary: Path, is_quick: bool) -> list[Row]:
     return anyio.run(look_ups, 1 if is_quick else 5)
 
 
+def _idle(binary: Path, is_quick: bool) -> list[Row]:
+    import open_rooms
+
+    return open_rooms.measure(binary, is_quick)
+
+
 PARTS: dict[str, Callable[[Path, bool], Iterable[Row]]] = {
     "start": _start,
     "size": lambda binary, _: [folder_size(binary.parent)],
@@ -59,6 +65,7 @@ PARTS: dict[str, Callable[[Path, bool], Iterable[Row]]] = {
     "hub": lambda _, is_quick: compare.hubs([compare.OURS], is_quick),
     "hosts": compare.hosts,
     "signed": _signed,
+    "idle": _idle,
     "lookups": _lookups,
 }
 
@@ -85,7 +92,7 @@ def measure(part: str, binary: Path, is_quick: bool) -> Iterator[Row]:
 def missing(parts: Collection[str], binary: Path) -> Iterator[str]:
     """Yield each program that the parts need and this machine lacks, with the remedy."""
     needs = [
-        ("the frozen program: run make binary", binary.exists(), "start size hosts signed"),
+        ("the frozen program: run make binary", binary.exists(), "start size hosts signed idle"),
         (
             "the native Rust peer: run tests/peers/build_rust_peers.sh --release",
             compare.rust_peer(),
@@ -98,7 +105,7 @@ def missing(parts: Collection[str], binary: Path) -> Iterator[str]:
     ]
     yield from (what for what, found, users in needs if not found and set(users.split()) & set(parts))
     # Builds of Python differ by half in speed, so a slower one as the reference would excuse a slow program.
-    is_timed = binary.exists() and {"start", "hosts", "signed"} & set(parts)
+    is_timed = binary.exists() and {"start", "hosts", "signed", "idle"} & set(parts)
     if is_timed and (frozen := _frozen_python(binary)) != platform.python_version():
         yield f"Python {frozen} as the reference: run the bench with the Python that froze the program"
 
