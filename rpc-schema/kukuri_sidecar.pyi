@@ -3,7 +3,7 @@ from typing import Any, Literal, Protocol, TypeAlias, overload
 
 from typing_extensions import Required, TypedDict, Unpack
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -484,6 +484,15 @@ class EventsUnsubscribeResult(TypedDict, total=False):
     missed: Required[int]
     """Number of events up to `last_seq` that were neither sent nor counted by a `lagged` event."""
 
+class FollowParams(TypedDict, total=False):
+    """Where a cursor begins. Without `past` and `after` it begins now."""
+    past: bool
+    """true: the stored messages come first, oldest first."""
+    after: str | None
+    """The `position` of the last entry that was handled, also in an earlier run."""
+    name: str | None
+    """A cursor replaces the topic's earlier one of the same name. null: it has none."""
+
 class GossipConfig(TypedDict, total=False):
     """Default options and limits for gossip topics."""
     mode: Literal["auto", "raw", "signed"]
@@ -563,7 +572,9 @@ class HistoryParams(TypedDict, total=False):
     max_messages: int | None
     """Maximum number of messages. Default: 1,000."""
     max_bytes: int | None
-    """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB."""
+    """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB, at most 64. With `forever` the default is 1 GiB, and a node without a profile keeps at most 64 MiB."""
+    forever: bool | None
+    """true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; then health warns, and only the last tenth rolls. null: keep the setting, unless `hours` or `max_messages` is given."""
 
 class IdentityDuplicateEvent(EventHeader, total=False):
     """Two running processes use the same endpoint id, usually because a profile folder was copied. Each process receives only some of the messages. Stop one process, or give it a new profile folder. This event repeats at most once every 5 minutes."""
@@ -1318,6 +1329,58 @@ class TopicDisclosure(TypedDict, total=False):
     rendezvous: Required[list[Literal["announce", "provider", "tracker"]]]
     """The rendezvous schemes in use, see `rendezvous.schemes` of `topic.join`."""
 
+class TopicEntryEvent(EventHeader, total=False):
+    """The next message or retraction of a cursor, see `topic.follow`. Sent only to subscriptions that name this type."""
+    type: Required[Literal["topic.entry"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    cursor: Required[int]
+    """Number of the cursor."""
+    position: Required[str]
+    """Opaque. As `after` of `topic.follow` it goes on behind this."""
+    kind: Required[Literal["message", "retraction"]]
+    """`retraction`: the author has taken back the message that the other fields name."""
+    message_id: Required[str]
+    """Id of the message, the same for all members."""
+    payload_b64: Required[str]
+    """The message in standard base64; empty in a retraction."""
+    author: Required[str | None]
+    """As in `topic.message`; null if it is unsigned."""
+    author_session: Required[int | None]
+    """As in `topic.message`."""
+    author_seq: Required[int | None]
+    """As in `topic.message`."""
+    author_time_ms: Required[int | None]
+    """As in `topic.message`."""
+    own: Required[bool]
+    """true: this node is the author."""
+    late: Required[bool]
+    """true: it did not come live. Each burst of these is sorted by time."""
+    stored: Required[bool]
+    """false: no history has it, so no later cursor gives it again."""
+    delivered_from: Required[str | None]
+    """As in `topic.message`; null unless it has just come live."""
+    round: Required[int | None]
+    """As in `topic.message`; null unless it has just come live."""
+
+class TopicFollowParams(TypedDict, total=False):
+    """Params of `topic.follow`."""
+    past: bool
+    """true: the stored messages come first, oldest first."""
+    after: str | None
+    """The `position` of the last entry that was handled, also in an earlier run."""
+    name: str | None
+    """A cursor replaces the topic's earlier one of the same name. null: it has none."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+
+class TopicFollowResult(TypedDict, total=False):
+    """An open cursor."""
+    cursor: Required[int]
+    """Its number in `topic.entry` and for `topic.unfollow`."""
+    position: Required[str]
+    """Where it begins, as a value for `after`."""
+
 class TopicGapEvent(EventHeader, total=False):
     """Signed messages of an author are missing, and no neighbour can supply them. The event takes their place in the order. If one of them turns up after all, it is still delivered."""
     type: Required[Literal["topic.gap"]]
@@ -1468,6 +1531,8 @@ class TopicJoinParams(TypedDict, total=False):
     """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
     access: Literal["keeper", "private", "public"] | None
     """The `access` that the result must have; otherwise nothing is joined or changed, and the error is `access_mismatch`. Pass it whenever you join again. null: no check."""
+    follow: FollowParams | None
+    """Also open a cursor as `topic.follow` does, before the first message can arrive."""
 
 class TopicJoinResult(TypedDict, total=False):
     """Result of `topic.join`. A `topic.state` event follows when the first neighbour is found."""
@@ -1493,6 +1558,8 @@ class TopicJoinResult(TypedDict, total=False):
     """The limits in use; null: no history."""
     presence: Required[PresenceParams | None]
     """The state in use; null: no presence."""
+    follow: Required[TopicFollowResult | None]
+    """The cursor; null without `follow`, and for a keeper."""
 
 class TopicLeaveParams(TypedDict, total=False):
     """Params of `topic.leave`."""
@@ -1622,7 +1689,7 @@ class TopicPublishedEvent(EventHeader, total=False):
     message_id: Required[str]
     """Id of the message, from the result of `topic.publish`."""
     state: Required[Literal["acked", "expired", "failed", "refused", "stored"]]
-    """`acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or a sidecar 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, or queued for too long. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and nobody has acknowledged it yet; members with history will still get it."""
+    """`acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or a sidecar 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, queued for too long, or gone from the history before anybody had it. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and nobody has acknowledged it yet; members with history will still get it."""
     acked_by: Required[int]
     """Number of neighbours that have acknowledged it, except those that refuse it."""
     reason: str | None
@@ -1644,6 +1711,31 @@ class TopicRestoredEvent(EventHeader, total=False):
     author_time_ms: Required[int]
     """Unix time in milliseconds at which it was signed."""
 
+class TopicRetractParams(TypedDict, total=False):
+    """Params of `topic.retract`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    message_id: Required[str]
+    """Id of a stored message of this node."""
+
+class TopicRetractResult(TypedDict, total=False):
+    """Result of `topic.retract`."""
+    pass
+
+class TopicRetractedEvent(EventHeader, total=False):
+    """Another member has taken a message back, and this node's history has erased it. Remove it from view. The event also comes for a message that this node has never had."""
+    type: Required[Literal["topic.retracted"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    message_id: Required[str]
+    """Id of the message, as `author` says. Remove it only if it has that author."""
+    author: Required[str]
+    """Its author, proven by a signature."""
+    author_session: Required[int]
+    """The session of the message."""
+    author_seq: Required[int]
+    """Its number in that session."""
+
 class TopicStateEvent(EventHeader, total=False):
     """A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state."""
     type: Required[Literal["topic.state"]]
@@ -1658,7 +1750,54 @@ class TopicStateEvent(EventHeader, total=False):
     reason: Required[str | None]
     """Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed."""
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
+class TopicSyncParams(TypedDict, total=False):
+    """Params of `topic.sync`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    timeout_ms: int
+    """How long to wait, in milliseconds."""
+
+class TopicSyncResult(TypedDict, total=False):
+    """Result of `topic.sync`."""
+    state: Required[Literal["alone", "synced", "syncing"]]
+    """`synced`: catching up has ended. After the time-out, `syncing`: it goes on; `alone`: the topic has no neighbour, so nobody knows what is missing."""
+    complete: Required[bool]
+    """As in `topic.synced`; false unless `state` is `synced`."""
+    older: Required[bool]
+    """As in `topic.synced`."""
+    messages: Required[int]
+    """Number of messages in this node's history."""
+
+class TopicSyncedEvent(EventHeader, total=False):
+    """Catching up with the neighbours' histories has ended. Sent after each time alone, after each fetch that brought something, and when a field changes."""
+    type: Required[Literal["topic.synced"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    complete: Required[bool]
+    """true: this node has all that its neighbours can give. false: none of them keeps history, one has failed to answer, or this node's disk fails."""
+    older: Required[bool]
+    """true: they hold more than the limits of `history` take."""
+
+class TopicSyncingEvent(EventHeader, total=False):
+    """Messages are being fetched from a neighbour's history. At most four of these come in a second."""
+    type: Required[Literal["topic.syncing"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    fetched: Required[int]
+    """Number of new messages since the last `topic.synced`."""
+    expected: Required[int]
+    """An estimate of that number at the end; it can grow."""
+
+class TopicUnfollowParams(TypedDict, total=False):
+    """Params of `topic.unfollow`."""
+    cursor: Required[int]
+    """A result of `topic.follow`. An unknown one is ignored."""
+
+class TopicUnfollowResult(TypedDict, total=False):
+    """Result of `topic.unfollow`."""
+    pass
+
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload
@@ -1806,6 +1945,26 @@ class Call(Protocol):
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
     ) -> TopicHistoryResult:
         """Read the stored messages of a joined or paused topic, including those that this node sent."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.follow"], /, *, timeout_s: float = ..., **params: Unpack[TopicFollowParams]
+    ) -> TopicFollowResult:
+        """Open a cursor, which sends a topic's stored and then its live messages as `topic.entry` events."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.unfollow"], /, *, timeout_s: float = ..., **params: Unpack[TopicUnfollowParams]
+    ) -> TopicUnfollowResult:
+        """End a cursor. Events that were queued before still arrive."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.sync"], /, *, timeout_s: float = ..., **params: Unpack[TopicSyncParams]
+    ) -> TopicSyncResult:
+        """Wait until this node has caught up with its neighbours' histories, which it does by itself."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.retract"], /, *, timeout_s: float = ..., **params: Unpack[TopicRetractParams]
+    ) -> TopicRetractResult:
+        """Take back a stored message of this node. It works alone too, and repeating it does no harm."""
     @overload
     def __call__(
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
@@ -1998,6 +2157,26 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
     ) -> TopicHistoryResult:
         """Read the stored messages of a joined or paused topic, including those that this node sent."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.follow"], /, *, timeout_s: float = ..., **params: Unpack[TopicFollowParams]
+    ) -> TopicFollowResult:
+        """Open a cursor, which sends a topic's stored and then its live messages as `topic.entry` events."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.unfollow"], /, *, timeout_s: float = ..., **params: Unpack[TopicUnfollowParams]
+    ) -> TopicUnfollowResult:
+        """End a cursor. Events that were queued before still arrive."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.sync"], /, *, timeout_s: float = ..., **params: Unpack[TopicSyncParams]
+    ) -> TopicSyncResult:
+        """Wait until this node has caught up with its neighbours' histories, which it does by itself."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.retract"], /, *, timeout_s: float = ..., **params: Unpack[TopicRetractParams]
+    ) -> TopicRetractResult:
+        """Take back a stored message of this node. It works alone too, and repeating it does no harm."""
     @overload
     async def __call__(
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]

@@ -51,6 +51,7 @@ CONTRACT = {
     "no_neighbors": 1303,
     "duplicate_message": 1304,
     "access_mismatch": 1305,
+    "unknown_message": 1306,
     "limit_reached": 1400,
     "rate_limited": 1401,
     "unknown_blob": 1500,

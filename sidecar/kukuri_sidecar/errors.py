@@ -332,6 +332,12 @@ class AccessMismatch(SidecarError):
     kind, code = "access_mismatch", 1305
 
 
+class UnknownMessage(SidecarError):
+    """This node's history has no message of its own with that id. Only an author can take one back."""
+
+    kind, code = "unknown_message", 1306
+
+
 # --- Error codes 14xx: rate and resource limits --------------------------------------------------------
 
 

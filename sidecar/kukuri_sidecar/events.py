@@ -491,6 +491,81 @@ class TopicRestoredEvent(Event, tag="topic.restored"):
     author_time_ms: Annotated[int, Meta(description="Unix time in milliseconds at which it was signed.")]
 
 
+class TopicEntryEvent(Event, tag="topic.entry"):
+    """The next message or retraction of a cursor, see `topic.follow`.
+
+    Sent only to subscriptions that name this type.
+    """
+
+    topic_id: TopicIdHex
+    cursor: Annotated[int, Meta(description="Number of the cursor.")]
+    position: Annotated[str, Meta(description="Opaque. As `after` of `topic.follow` it goes on behind this.")]
+    kind: Annotated[
+        Literal["message", "retraction"],
+        Meta(description="`retraction`: the author has taken back the message that the other fields name."),
+    ]
+    message_id: Annotated[MessageIdHex, Meta(description="Id of the message, the same for all members.")]
+    payload_b64: Annotated[bytes, Meta(description="The message in standard base64; empty in a retraction.")]
+    author: Annotated[
+        EndpointIdHex | None, Meta(description="As in `topic.message`; null if it is unsigned.")
+    ]
+    author_session: Annotated[int | None, Meta(description="As in `topic.message`.")]
+    author_seq: Annotated[int | None, Meta(description="As in `topic.message`.")]
+    author_time_ms: Annotated[int | None, Meta(description="As in `topic.message`.")]
+    own: Annotated[bool, Meta(description="true: this node is the author.")]
+    late: Annotated[
+        bool, Meta(description="true: it did not come live. Each burst of these is sorted by time.")
+    ]
+    stored: Annotated[bool, Meta(description="false: no history has it, so no later cursor gives it again.")]
+    delivered_from: Annotated[
+        EndpointIdHex | None, Meta(description="As in `topic.message`; null unless it has just come live.")
+    ]
+    round: Annotated[
+        int | None, Meta(description="As in `topic.message`; null unless it has just come live.")
+    ]
+
+
+class TopicRetractedEvent(Event, tag="topic.retracted"):
+    """Another member has taken a message back, and this node's history has erased it. Remove it from view.
+
+    The event also comes for a message that this node has never had.
+    """
+
+    topic_id: TopicIdHex
+    message_id: Annotated[
+        MessageIdHex,
+        Meta(description="Id of the message, as `author` says. Remove it only if it has that author."),
+    ]
+    author: Annotated[EndpointIdHex, Meta(description="Its author, proven by a signature.")]
+    author_session: Annotated[int, Meta(description="The session of the message.")]
+    author_seq: Annotated[int, Meta(description="Its number in that session.")]
+
+
+class TopicSyncingEvent(Event, tag="topic.syncing"):
+    """Messages are being fetched from a neighbour's history. At most four of these come in a second."""
+
+    topic_id: TopicIdHex
+    fetched: Annotated[int, Meta(description="Number of new messages since the last `topic.synced`.")]
+    expected: Annotated[int, Meta(description="An estimate of that number at the end; it can grow.")]
+
+
+class TopicSyncedEvent(Event, tag="topic.synced"):
+    """Catching up with the neighbours' histories has ended.
+
+    Sent after each time alone, after each fetch that brought something, and when a field changes.
+    """
+
+    topic_id: TopicIdHex
+    complete: Annotated[
+        bool,
+        Meta(
+            description="true: this node has all that its neighbours can give. false: none of them keeps "
+            "history, one has failed to answer, or this node's disk fails."
+        ),
+    ]
+    older: Annotated[bool, Meta(description="true: they hold more than the limits of `history` take.")]
+
+
 class TopicInvalidEvent(Event, tag="topic.invalid"):
     """Messages of a topic were rejected.
 
@@ -535,7 +610,8 @@ class TopicPublishedEvent(Event, tag="topic.published"):
             description="`acked`: a neighbour has taken it as valid; the event waits briefly for a second "
             "one. A Rust node or a sidecar 0.1.0 can only show that it has received the bytes. `refused`: "
             "most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, "
-            "or queued for too long. `failed`: the topic was left before the queued message could be sent, "
+            "queued for too long, or gone from the history before anybody had it. `failed`: it was "
+            "retracted or the topic was left before the queued message could be sent, "
             "or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and "
             "nobody has acknowledged it yet; members with history will still get it."
         ),
@@ -620,6 +696,10 @@ EVENTS: tuple[type[Event], ...] = (
     TopicMessageEvent,
     TopicGapEvent,
     TopicRestoredEvent,
+    TopicEntryEvent,
+    TopicRetractedEvent,
+    TopicSyncingEvent,
+    TopicSyncedEvent,
     TopicInvalidEvent,
     TopicPublishedEvent,
     BlobProgressEvent,

@@ -46,7 +46,7 @@ class Topics:
         self.emit = emit
         self.joined: dict[TopicId, JoinRequest] = {}
 
-    async def join(self, request: JoinRequest) -> Any:
+    async def join(self, request: JoinRequest, on_open: object) -> Any:
         created = request.topic_id not in self.joined
         self.joined[request.topic_id] = request
         self.emit(TopicStateEvent(request.topic_id.hex(), "joined", 1, None, None))
@@ -174,6 +174,7 @@ class Node:
         self.opened = SimpleNamespace(identity="ephemeral", locked=(), warnings=(), restored_topics=0)
         self.topics = self.history = Topics(emit)
         self.history.warnings = []
+        self.history.following = SimpleNamespace()
         self.autosave = None
         self.peers = Peers()
         self.direct = SimpleNamespace()

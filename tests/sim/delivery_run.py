@@ -9,7 +9,7 @@ from random import Random
 
 import anyio
 import msgspec
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached, NoNeighbors, RateLimited
 from kukuri_sidecar.events import Event
@@ -134,7 +134,7 @@ class Run:
         request = JoinRequest(
             self._topic_id, None, tuple(one.hint for one in known), Mode.SIGNED, 1 << 20, keys=self._keys
         )
-        await process.topics.join(replace(request, history=asdict(ROOMY) if plan.has_history else None))
+        await process.topics.join(replace(request, history=ROOMY.as_named() if plan.has_history else None))
         self._current[member] = process
         self._tell(f"{process.host.name} joins through {[one.host.name for one in known]}")
 

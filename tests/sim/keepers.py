@@ -9,15 +9,18 @@ from random import Random
 from unittest.mock import patch
 
 import anyio
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.proto.history.store import END, Row
 from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.reconcile import Kind
 from sim.nodes import TOPIC, Node
 from sim.quic_net import SimNet
 
@@ -49,7 +52,7 @@ class Member(Node):
 
     async def enter(self, *others: Node, limits: HistoryLimits | None = DAY) -> None:
         request = JoinRequest(TOPIC, None, tuple(other.hint for other in others), Mode.SIGNED, None)
-        await self.topics.join(replace(request, history=limits and asdict(limits)))
+        await self.topics.join(replace(request, history=limits and limits.as_named()))
 
     async def kill(self) -> None:
         """Cut the node off, and stop its history service without a last save."""
@@ -61,9 +64,14 @@ class Member(Node):
     @property
     def kept(self) -> list[bytes]:
         """The payloads in the history, oldest first."""
-        return [parse_envelope(content).payload for _, content in self.history.archive(TOPIC).newest_first()][
-            ::-1
-        ]
+        return [parse_envelope(row.content).payload for row in reversed(self.rows())]
+
+    def rows(self, topic_id: TopicId = TOPIC, kind: int = Kind.MESSAGE) -> list[Row]:
+        """Return the visible rows of a history, newest first."""
+        store, rows = self.history.of(topic_id).store, []
+        while more := store.rows(kind, store.start(), rows[-1].position if rows else END, 1_000):
+            rows += more
+        return rows
 
 
 class Village:

@@ -235,7 +235,12 @@ def _lagged(bucket: _Bucket) -> events.LaggedEvent:
 
 
 def matches(patterns: list[str] | None, kind: str) -> bool:
-    """Return whether event type ``kind`` matches ``patterns``. None matches every type except `log`."""
+    """Return whether event type ``kind`` matches ``patterns``. None matches every type except `log`.
+
+    `topic.entry` repeats `topic.message`, so it needs its full name.
+    """
+    if kind == "topic.entry":
+        return kind in (patterns or ())
     if patterns is None:
         return kind != "log"
     return any(

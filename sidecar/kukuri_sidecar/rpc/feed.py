@@ -149,12 +149,18 @@ class Feed:
         """
         is_wanted = False
         for one in self._subscriptions.values():
-            if one.wants("topic.message", topic_id):
+            if one.wants("topic.message", topic_id) or one.wants("topic.entry", topic_id):
                 # The subscriptions share MAX_BYTES, and one within its equal share never loses an event.
                 if 2 * one.length < MAX_EVENTS and 2 * one.bytes * len(self._subscriptions) < MAX_BYTES:
                     return True
                 is_wanted = True
         return not is_wanted
+
+    def has_spare_room(self, topic_id: str) -> bool:
+        """Return whether a cursor may send stored entries, which leave live ones most of the room."""
+        readers = (one for one in self._subscriptions.values() if one.wants("topic.entry", topic_id))
+        count = len(self._subscriptions)
+        return any(8 * one.length < MAX_EVENTS and 8 * one.bytes * count < MAX_BYTES for one in readers)
 
     def publish(self, event: events.Event, now: float, ts_ms: int) -> None:
         """Queue an event for every matching subscription. Throttling may delay a state-change event."""

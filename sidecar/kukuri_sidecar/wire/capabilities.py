@@ -35,10 +35,11 @@ class Capability(IntFlag):
     # The peer serves the topic's message history. This flag is advertised separately for each topic.
     HISTORY = 8
     DELIVERY = 16  # The peer understands the messages of ``wire.delivery``.
+    RECONCILE = 64  # Beside ``HISTORY``: the peer understands the messages of ``wire.reconcile``.
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES | Capability.DELIVERY
-KNOWN = OURS | Capability.HISTORY
+KNOWN = OURS | Capability.HISTORY | Capability.RECONCILE
 
 
 def encode_capabilities(capabilities: Capability) -> bytes:

@@ -1,4 +1,4 @@
-"""Codec for the history protocol, which fetches a topic's past messages in pages (see docs/history.md)."""
+"""Codec for the history protocol, which fetches past messages by their numbers (docs/wire/history.md)."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES, Envelope
+from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes
 
@@ -79,6 +80,11 @@ def numbering_of(position: bytes) -> tuple[bytes, int]:
     The session id changes when the author restarts.
     """
     return position[TIME_BYTES:-4], int.from_bytes(position[-4:])
+
+
+def retraction_scope(topic_id: TopicId) -> TopicId:
+    """Return the id for which retractions are signed, so that none can pass for a message."""
+    return TopicId(content_hash(b"kukuri-sidecar/retraction/1" + topic_id))
 
 
 def encode_history(message: HistoryRequest | HistoryPage) -> bytes:

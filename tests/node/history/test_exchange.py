@@ -4,10 +4,10 @@ from pathlib import Path
 
 import anyio
 import pytest
+from kukuri_sidecar.proto.history.archive import Archive
 from msgspec.structs import replace
 
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, HistoryExchange
 from kukuri_sidecar.proto.history.fetch import PATIENCE_S
 from kukuri_sidecar.wire.access import TopicAccess
@@ -69,7 +69,7 @@ async def test_history_travels_on_to_members_that_asked_too_early(village: Villa
 async def test_what_gossip_lost_is_fetched_in_the_end(village: Village) -> None:
     a, b, _ = await village.talkers(0)
     content = seal(a.secret, TOPIC, b"lost", ts_ms=a.wall_ms(), session=1, seq=1)
-    a.history._open[TOPIC].record(content, parse_envelope(content))
+    a.history.open[TOPIC].record(content, parse_envelope(content))
     await anyio.sleep(REFRESH_S)
     assert b.received == [b"lost"]
 
@@ -183,4 +183,4 @@ async def test_a_paused_topic_has_no_partners(village: Village) -> None:
     a, b, said = await village.talkers(1)
     await a.topics.leave(TOPIC, forget=False)
     await anyio.sleep(1)
-    assert [(one.kept, one.history._open[TOPIC]._exchange.partners) for one in (a, b)] == [(said, {})] * 2
+    assert [(one.kept, one.history.open[TOPIC].exchange.partners) for one in (a, b)] == [(said, {})] * 2

@@ -24,7 +24,7 @@ def store(member: Member, payload: bytes, seq: int = 1, ahead_ms: int = 0, flags
     """Put a message into the member's history without gossip."""
     ts_ms = member.wall_ms() + ahead_ms
     content = seal(member.secret, TOPIC, payload, ts_ms=ts_ms, session=1, seq=seq, flags=flags)
-    assert member.history._open[TOPIC].record(content, parse_envelope(content))
+    assert member.history.open[TOPIC].record(content, parse_envelope(content))
 
 
 def files(folder: Path) -> list[Path]:
@@ -94,7 +94,7 @@ async def test_an_announced_message_is_saved_at_once_and_fetched(village: Villag
     await reader.enter(author)
     await anyio.sleep(5)
     store(author, b"written alone")
-    author.history._open[TOPIC].announce()
+    author.history.open[TOPIC].announce()
     await anyio.sleep(0.01)
     assert [b"written alone" in file.read_bytes() for file in files(tmp_path)] == [True]
     await anyio.sleep(2)

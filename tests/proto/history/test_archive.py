@@ -3,8 +3,8 @@ from collections import Counter
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-
 from kukuri_sidecar.proto.history.archive import MS_PER_HOUR, Archive
+
 from kukuri_sidecar.proto.history.limits import MAX_HOLES, MAX_MESSAGES, MAX_TOMBSTONES, HistoryLimits
 from kukuri_sidecar.wire.history import MAX_RANGES, HistoryRequest, numbering_of, position_at
 

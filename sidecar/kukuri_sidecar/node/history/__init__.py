@@ -1,4 +1,12 @@
-"""Stores the past messages of topics that enable history, and syncs these messages with neighbours.
+"""Stores the past messages of topics that enable history, and exchanges them with neighbours.
 
-Only the modules ``history`` and ``inbox`` are imported at startup. The others are imported on first use.
+- ``history.py`` is the service, and ``part.py`` hooks it into each topic.
+- ``topic_history.py`` connects one topic's store to delivery and to ``proto.history``.
+- ``store.py`` reads the rows. ``ledger.py`` changes them, ``retention.py`` chooses what goes, and ``sums.py``
+  keeps the sums for reconciliation. ``database.py`` has the SQLite file.
+- ``saver.py`` does what waits for the disk: checkpoints, retries and imports (``old_files.py``).
+- ``cursors.py`` passes stored and live messages to the host, and ``catch_up.py`` reports the progress.
+- ``stream.py`` and ``inbox.py`` pace the frames of all topics.
+
+Only ``history``, ``part``, ``files``, ``stream`` and ``inbox`` are imported at the start.
 """

@@ -1,195 +1,202 @@
-"""An SQLite file that holds one topic's history between runs. Every method blocks: call it in a thread."""
+"""The SQLite file of one topic's history.
+
+Statements run on the event loop. In WAL mode a commit survives a kill without waiting for the disk, so only
+``create`` and ``checkpoint`` block and need a thread.
+"""
 
 from __future__ import annotations
 
-import logging
 import os
 import sqlite3
 import stat
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from itertools import islice
-from pathlib import Path
-from typing import TypeVar
+from typing import Any
 
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.history.files import MAX_OPEN_FILES
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.storage.sqlite_damage import check_pages, is_damage, readable_rows, result_code
+from kukuri_sidecar.node.storage.sqlite_damage import is_damage, result_code
 from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
-from kukuri_sidecar.proto.history.limits import (
-    DEFAULT_LIMITS,
-    LONGEST_HOURS,
-    MAX_BYTES,
-    MAX_MESSAGES,
-    HistoryLimits,
-)
-from kukuri_sidecar.wire.hashes import content_hash
-from kukuri_sidecar.wire.history import time_of
 
-# We wait only briefly for a lock, because the other topics and the shutdown wait behind us.
-LOCK_WAIT_S = 0.05
-# Rows per statement. Each statement hands the interpreter lock to the event loop, at the cost of a switch.
-BATCH_ROWS = 32
+CACHE_KIB = 192  # for each open file; the system's cache holds the rest
+SPARE_PAGES = 1_024  # A file gives back the free pages beyond this many.
 
-_SETUP = """
-PRAGMA secure_delete = ON;
-CREATE TABLE IF NOT EXISTS messages (position BLOB PRIMARY KEY, envelope BLOB, checksum BLOB);
+ERRORS = (sqlite3.Error, OSError, StorageError, ValueError)
+# ``rank`` orders evictions, and is NULL for a row that is never evicted.
+_SCHEMA = """
+BEGIN;
+CREATE TABLE entries (arrival INTEGER PRIMARY KEY, kind INT, position BLOB, flags INT, rank INT,
+    checksum BLOB, envelope BLOB);
+CREATE INDEX by_position ON entries (kind, position);
+CREATE UNIQUE INDEX by_number ON entries (substr(position, 7));
+CREATE INDEX by_rank ON entries (substr(position, 7, 32), rank, position) WHERE rank IS NOT NULL;
+CREATE TABLE blocks (kind INT, start BLOB, count INT, sum BLOB, PRIMARY KEY (kind, start)) WITHOUT ROWID;
+CREATE TABLE sources (source BLOB PRIMARY KEY, low INT, high INT, count INT, time INT, evicted INT,
+    evicted_time INT) WITHOUT ROWID;
+CREATE INDEX sources_by_time ON sources (time);
+CREATE INDEX tombstones ON sources (evicted_time) WHERE evicted > 0;
+CREATE TABLE shares (author BLOB PRIMARY KEY, count INT, bytes INT, oldest INT) WITHOUT ROWID;
+CREATE INDEX shares_by_count ON shares (count DESC, oldest);
+CREATE INDEX shares_by_bytes ON shares (bytes DESC, oldest);
+CREATE TABLE totals (json BLOB);
+INSERT INTO totals VALUES ('{}');
+PRAGMA user_version = 2;
+COMMIT;
 """
-_SELECT = "SELECT position, envelope, checksum FROM messages"
-_ERRORS = (sqlite3.Error, OSError, StorageError, ValueError)
 _TROUBLES: dict[int | None, Trouble] = {
     sqlite3.SQLITE_BUSY: Trouble.BUSY,
     sqlite3.SQLITE_LOCKED: Trouble.BUSY,
     sqlite3.SQLITE_FULL: Trouble.FULL,
 }
 
-_T = TypeVar("_T")
-_log = logging.getLogger(__name__)
+Values = tuple[Any, ...]  # the columns of a row
 
 
-class HistoryDatabase:
-    """Reads and writes the rows of an ``Archive``. It raises no errors; ``trouble`` tells of the last one."""
+class Database:
+    """A connection that opens on demand. Without a profile, the database is in memory."""
 
-    def __init__(self, profile: Profile, name: str) -> None:
+    def __init__(self, profile: Profile | None, name: str, open_files: dict[Database, None]) -> None:
+        """``open_files`` is shared by all databases, and holds the most recently used last."""
+        self.name = name
+        self.trouble: Trouble | None = None  # Why the last statement failed, until ``create`` succeeds.
+        self.damage: str | None = None  # What SQLite has called the damage.
+        self.is_dirty = False  # Whether the log holds pages, perhaps with deleted text.
+        self.is_checkpointing = False
+        self.is_locked = False  # True while a checkpoint keeps us from writing.
+        self.was_used = False
         self._profile = profile
-        self._name = name
-        self._path = profile.path / name
-        self._is_damaged = False  # True while a damaged file still has to be moved aside as ``*.corrupt``.
-        self.is_unread = False  # True after a failed ``load``: a save would delete rows that we never saw.
-        self.trouble: Trouble | None = None
-        self.warning: str | None = None
+        self._open_files = open_files
+        self._connection: sqlite3.Connection | None = None
+        self._is_exclusive = False
 
-    def load(self) -> dict[bytes, bytes]:
-        """Return the saved rows. A damaged file is renamed, and its readable rows go into a new file."""
-        self.is_unread, self.trouble = False, None
+    @property
+    def is_open(self) -> bool:
+        """Whether a connection is open."""
+        return self._connection is not None
+
+    def create(self) -> None:
+        """Make the file if it is missing, and see whether it opens. Blocks; notes a failure."""
         try:
-            if not self._path.exists():
-                return {}
-            with self._connection() as database:
-                check_pages(database)
-                # Use ``fetchall`` so that no cursor keeps the file open after an error. We rename a damaged
-                # file, and Windows cannot rename open files.
-                return dict(map(_checked, database.execute(_SELECT).fetchall()))
-        except _ERRORS as exc:
-            if not is_damage(exc):
-                self.is_unread, self.trouble = True, _trouble(exc)
-                return {}
-            rows = self._salvage()
-            self._note_damage(exc, f"its {sum(map(bool, rows.values()))} intact messages are used")
-        self.save(rows)
-        return rows
+            if self._profile and not os.path.lexists(self._profile.path / self.name):
+                # SQLite would make the file readable by other users.
+                self._profile.write(self.name, b"")
+            self._connect().close()
+        except ERRORS as exc:
+            self.fail(exc)
+        else:
+            self.trouble = None
 
-    def save(self, rows: Mapping[bytes, bytes]) -> bool:
-        """Make the file hold exactly ``rows``, writing only the differences; return True on success."""
-        return self._write(rows, None)
+    def query(self, statement: str, values: Sequence[object] = ()) -> list[Values]:
+        """Return the rows of a statement. Raises ``ERRORS``."""
+        return self._sql().execute(statement, values).fetchall()
 
-    def update(self, added: Mapping[bytes, bytes], removed: Sequence[bytes]) -> bool:
-        """Apply changes in one transaction; return True on success. After a failure, call ``save``."""
-        return os.path.lexists(self._path) and self._write(added, removed)
-
-    def remove(self) -> None:
-        """Delete the file, if that is possible now."""
-        with suppress(OSError):
-            self._path.unlink(missing_ok=True)
-
-    def _write(self, rows: Mapping[bytes, bytes], removed: Sequence[bytes] | None) -> bool:
-        try:
-            if self._is_damaged and os.path.lexists(self._path):
-                self._profile.set_aside(self._name)
-            self._is_damaged = False
-            with self._connection() as database:
-                # Take the lock first, so that no work is wasted while another program reads.
-                database.execute("BEGIN EXCLUSIVE")
-                if removed is None:
-                    saved = dict(database.execute("SELECT position, length(envelope) FROM messages"))
-                    removed = [position for position in saved if position not in rows]
-                    rows = {key: content for key, content in rows.items() if saved.get(key) != len(content)}
-                for batch in _batches(removed):
-                    marks = ",".join("?" * len(batch))
-                    database.execute(f"DELETE FROM messages WHERE position IN ({marks})", batch)  # noqa: S608
-                for pairs in _batches(rows.items()):
-                    marks = ",".join(["(?,?,?)"] * len(pairs))
-                    values = [value for row in pairs for value in (*row, _checksum(*row))]
-                    database.execute(f"REPLACE INTO messages VALUES {marks}", values)  # noqa: S608
-        except _ERRORS as exc:
-            self.trouble = _trouble(exc)
-            if is_damage(exc):
-                self._note_damage(exc, "it is written again from memory")
-            return False
-        self.trouble = None
-        return True
+    def cursor(self, statement: str, values: Sequence[object]) -> closing[sqlite3.Cursor]:
+        """Return the rows of a statement one by one, for a ``with`` block. Raises ``ERRORS``."""
+        return closing(self._sql().execute(statement, values))
 
     @contextmanager
-    def _connection(self) -> Iterator[sqlite3.Connection]:
-        if not self._path.exists():
-            # Create the file ourselves, because SQLite would make it readable by other users.
-            self._profile.write(self._name, b"")
-        if not stat.S_ISREG(self._path.lstat().st_mode):
+    def transaction(self) -> Iterator[sqlite3.Connection]:
+        """Commit all of a block's statements or none. Raises ``ERRORS``."""
+        with self._sql() as sql:
+            sql.execute("BEGIN IMMEDIATE")
+            yield sql
+        self.is_dirty = self._profile is not None
+
+    def fail(self, exc: Exception) -> None:
+        """Note why a statement has failed."""
+        self.trouble = classify(exc)
+        if is_damage(exc):
+            # The error's text could leak a path or a message.
+            self.damage = getattr(exc, "sqlite_errorname", type(exc).__name__)
+
+    @property
+    def can_share(self) -> bool:
+        """Whether ``checkpoint`` may run in a thread, on a connection of its own."""
+        return not self._is_exclusive
+
+    def checkpoint(self, empties_log: bool) -> bool:
+        """Move the log into the file and wait for the disk; return False if another program prevents it.
+
+        Blocks, and raises ``ERRORS``. Nobody can write while it ``empties_log``.
+        """
+        if self._is_exclusive:
+            return _checkpoint(self._sql(), empties_log)
+        with closing(self._connect()) as sql:
+            return _checkpoint(sql, empties_log)
+
+    def close(self) -> None:
+        """Close the file, which also empties its log. The next statement opens it again."""
+        if self._connection and self._profile:
+            self._open_files.pop(self, None)
+            with suppress(sqlite3.Error):
+                self._connection.close()
+            self._connection = None
+
+    def _sql(self) -> sqlite3.Connection:
+        self.was_used = True
+        if self._connection is None:
+            self._connection = self._connect()
+        if self._profile:
+            files = self._open_files
+            files.pop(self, None)
+            if len(files) >= MAX_OPEN_FILES:
+                next(other for other in files if not other.is_checkpointing).close()
+            files[self] = None
+        return self._connection
+
+    def _connect(self) -> sqlite3.Connection:
+        if self._profile is None:
+            return _open(":memory:", is_exclusive=False)
+        path = self._profile.path / self.name
+        if not stat.S_ISREG(path.lstat().st_mode):
             raise sqlite3.DatabaseError("not a regular file")
-        with closing(sqlite3.connect(self._path, timeout=LOCK_WAIT_S)) as database, database:
-            database.executescript(_SETUP)
-            yield database
-
-    def _salvage(self) -> dict[bytes, bytes]:
-        rows = []
-        with suppress(OSError):
-            if stat.S_ISREG(self._path.lstat().st_mode):
-                for row in readable_rows(self._path, "messages", "rowid"):
-                    with suppress(sqlite3.DatabaseError):
-                        rows.append(_checked(row))
-        return dict(rows)
-
-    def _note_damage(self, exc: Exception, outcome: str) -> None:
-        # The error's text could leak a path or a message.
-        cause = getattr(exc, "sqlite_errorname", type(exc).__name__)
-        self.warning = (
-            f"a topic's history file is damaged ({cause}) and is kept as history-*.corrupt; {outcome}"
-        )
-        _log.warning("%s", self.warning)
-        self._is_damaged = True
+        try:
+            return _open(str(path), is_exclusive=self._is_exclusive)
+        except sqlite3.OperationalError as exc:
+            if self._connection or result_code(exc) not in (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN):
+                raise
+        # A full disk and some file systems have no shared memory, which a sole user does not need.
+        self._is_exclusive = True
+        return _open(str(path), is_exclusive=True)
 
 
-def limits_to_hold(path: Path, wall_ms: int) -> HistoryLimits | None:
-    """Guess the limits of a file from its content, rather too high than too low; None if it is unreadable."""
-    columns = "count(*), sum(length(envelope)), min(position), max(position)"
-    query = f"SELECT {columns} FROM messages WHERE length(envelope)"  # noqa: S608
-    try:
-        with closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True, timeout=LOCK_WAIT_S)) as database:
-            count, size, oldest, newest = database.execute(query).fetchone()
-        # A node that stays alone can hold messages of twice its window.
-        hours = count and (time_of(newest) - time_of(oldest)) // 3_600_000 // 2
-    except (*_ERRORS, TypeError):
-        return None
-    least = DEFAULT_LIMITS
-    if not count or (count <= least.max_messages and size <= least.max_bytes and hours < least.hours):
-        return least
-    return HistoryLimits(
-        min(LONGEST_HOURS, max(least.hours, 2 * (wall_ms - time_of(oldest)) // 3_600_000)),
-        min(MAX_MESSAGES, max(least.max_messages, 2 * count)),
-        min(MAX_BYTES, max(least.max_bytes, 2 * size)),
-    )
-
-
-def _batches(items: Iterable[_T]) -> Iterator[list[_T]]:
-    remaining = iter(items)
-    while batch := list(islice(remaining, BATCH_ROWS)):
-        yield batch
-
-
-def _checksum(position: bytes, envelope: bytes) -> bytes:
-    return content_hash(position + envelope)[:8]
-
-
-def _checked(row: tuple[object, ...]) -> tuple[bytes, bytes]:
-    """Return the row's (position, envelope), or raise DatabaseError if the checksum is wrong.
-
-    SQLite does not detect corrupt values, and peers would ban us for sending a corrupt message.
-    """
-    match row:
-        case (bytes(position), bytes(envelope), checksum) if checksum == _checksum(position, envelope):
-            return position, envelope
-    raise sqlite3.DatabaseError("wrong checksum")
-
-
-def _trouble(exc: Exception) -> Trouble:
+def classify(exc: Exception) -> Trouble:
+    """Tell a lock and a full disk from other failures."""
     return _TROUBLES.get(result_code(exc)) or trouble_of(exc)
+
+
+def _open(path: str, *, is_exclusive: bool) -> sqlite3.Connection:
+    sql = sqlite3.connect(
+        path, timeout=0, isolation_level=None, check_same_thread=False, cached_statements=40
+    )
+    try:
+        sql.executescript(
+            f"PRAGMA locking_mode = {'EXCLUSIVE' if is_exclusive else 'NORMAL'}; PRAGMA secure_delete = ON;"
+            f"PRAGMA cache_size = -{CACHE_KIB}; PRAGMA wal_autocheckpoint = 0; PRAGMA temp_store = MEMORY;"
+            "PRAGMA synchronous = NORMAL"
+        )
+        if sql.execute("PRAGMA user_version").fetchall() == [(0,)]:
+            sql.executescript(f"PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; {_SCHEMA}")
+    except BaseException:
+        sql.close()
+        raise
+    return sql
+
+
+def _checkpoint(sql: sqlite3.Connection, empties_log: bool) -> bool:
+    if not empties_log:
+        sql.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+        return True
+    try:
+        if sql.execute("PRAGMA freelist_count").fetchall()[0][0] > SPARE_PAGES:
+            sql.executescript(f"PRAGMA incremental_vacuum({SPARE_PAGES})")
+        if sql.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()[0][0]:
+            return False
+        # The first write to an empty log waits for the disk, which must not happen on the event loop.
+        sql.execute("PRAGMA user_version = 2")
+    except sqlite3.OperationalError as exc:
+        if classify(exc) is not Trouble.BUSY:
+            raise
+        return False
+    return True

@@ -1,42 +1,47 @@
-"""Loads, saves and deletes the past messages of the topics that have history enabled."""
+"""Opens, saves and deletes the histories of all topics, and passes them the frames of the history stream."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from math import inf
 from typing import TYPE_CHECKING
 
 import anyio
 from anyio.abc import TaskStatus
 
-from kukuri_sidecar.common_types import NeighborDownReason
-from kukuri_sidecar.errors import DecodeError, ModeMismatch
-from kukuri_sidecar.node.history.files import all_names, file_name
+from kukuri_sidecar.errors import DecodeError, ModeMismatch, StorageError
+from kukuri_sidecar.node.history.files import MAX_OPEN_FILES, MAX_UNSAVED_BYTES, all_names, file_name
+from kukuri_sidecar.node.history.following import MAX_CURSORS, Following
 from kukuri_sidecar.node.history.inbox import HistoryInbox
+from kukuri_sidecar.node.history.part import HistoryPart
 from kukuri_sidecar.node.history.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.settings import TopicSettings
-from kukuri_sidecar.node.topics.streams import Told
-from kukuri_sidecar.node.topics.topic import Part, Topic
+from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.node.topics.topics import Topics
-from kukuri_sidecar.proto.history.limits import MAX_BYTES, MAX_MESSAGES, MAX_TOMBSTONES, HistoryLimits
+from kukuri_sidecar.proto.history.limits import (
+    FOREVER_BYTES,
+    MAX_BYTES,
+    MAX_MESSAGES,
+    MAX_TOMBSTONES,
+    HistoryLimits,
+)
 from kukuri_sidecar.proto.score import Fault
-from kukuri_sidecar.wire.capabilities import Capability
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.database import Database
     from kukuri_sidecar.node.history.saver import Saver
+    from kukuri_sidecar.node.history.store import HistoryStore
     from kukuri_sidecar.node.history.topic_history import TopicHistory
-    from kukuri_sidecar.proto.history.archive import Archive
 
-SAVE_S = 0.25  # New messages are batched for this long before the history is written to disk.
-RETRY_S = 2.0  # A failed read or write is tried again after this long.
+CHECKPOINT_S = 1.0  # Changes reach the disk itself at this interval, and failures are tried again.
+CLOSE_S = 30.0  # A file that was not used for this long is closed, which frees its cache.
 
 
 class History(Service, StreamHandler):
@@ -46,24 +51,18 @@ class History(Service, StreamHandler):
     """
 
     def __init__(
-        self,
-        context: NodeContext,
-        peers: PeerPool,
-        topics: Topics,
-        profile: Profile | None,
+        self, context: NodeContext, peers: PeerPool, topics: Topics, profile: Profile | None
     ) -> None:
         self.sender = HistorySender(context, peers)
+        self.following = Following()
+        self.open: dict[TopicId, TopicHistory] = {}
         self._context = context
         self._topics = topics
         self._peers = peers
         self._profile = profile
-        self._open: dict[TopicId, TopicHistory] = {}
-        self._savers: dict[TopicId, Saver] = {}
-        self._inherited: dict[TopicId, Archive] = {}
-        self._unsaved: dict[TopicId, None] = {}
-        self._retry_at: dict[TopicId, float] = {}  # Holds the topics whose last save had trouble.
+        self._inherited: dict[TopicId, tuple[HistoryStore, Saver | None]] = {}
+        self._files: dict[Database, None] = {}
         self._has_changed = anyio.Event()
-        self._is_urgent = anyio.Event()
         self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame, self._restart)
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
         peers.links.serve(HISTORY_STREAM, self)
@@ -73,39 +72,89 @@ class History(Service, StreamHandler):
     @property
     def warnings(self) -> list[str]:
         """One warning for each topic whose database of past messages was found to be corrupt."""
-        return [saver.warning for saver in self._savers.values() if saver.warning]
+        return [one.saver.warning for one in self.open.values() if one.saver and one.saver.warning]
+
+    @property
+    def is_nearly_full(self) -> bool:
+        """Whether a history that is kept for ever has begun to roll."""
+        stores = (one.store for one in self.open.values())
+        return any(
+            one.limits.forever_bytes and one.size_bytes >= one.limits.permanent_bytes for one in stores
+        )
 
     def adopt(self, predecessor: History) -> None:
-        """Take over the stored messages of ``predecessor`` when the node restarts with a new key."""
-        self._inherited = {topic_id: one.archive for topic_id, one in predecessor._open.items()}
+        """Take over the stores and cursors of ``predecessor`` when the node restarts with a new key."""
+        self._inherited = {topic_id: (one.store, one.saver) for topic_id, one in predecessor.open.items()}
+        self._files, predecessor.open = predecessor._files, {}
+        self.following.adopt(predecessor.following)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Keep saving changes until cancelled."""
+        """Keep the disk up to date until cancelled."""
         task_status.started()
-        while True:
-            await self._has_changed.wait()
-            with anyio.move_on_after(SAVE_S):
-                await self._is_urgent.wait()
-            self._has_changed, self._is_urgent = anyio.Event(), anyio.Event()
-            await self._save(is_last=False)
+        try:
+            while True:
+                await self._has_changed.wait()
+                await anyio.sleep(CHECKPOINT_S)
+                self._has_changed = anyio.Event()
+                for history in list(self.open.values()):
+                    await self._save(history)
+        finally:
+            for history in self.open.values():
+                history.close()
 
     async def stop(self, deadline: float) -> None:
         """Write any unsaved history to disk before shutdown."""
-        if self._savers:
-            await self._save(is_last=True)
+        for history in self.open.values():
+            history.store.flush()
+        for history in list(self.open.values()):
+            await self._save(history)
+            history.close()
 
-    async def load(self, topic: Topic, limits: HistoryLimits) -> tuple[Archive, Saver | None, bool]:
-        """Return the topic's archive, its saver, and whether a save is due."""
+    # --- for each topic's part -----------------------------------------------------------------------------
+
+    def within_memory(self, limits: HistoryLimits) -> HistoryLimits:
+        """Return the limits that this node can keep: without a profile, a history is in memory."""
+        return (
+            limits if self._profile or not limits.forever_bytes else HistoryLimits.forever(limits.max_bytes)
+        )
+
+    async def load(self, topic: Topic, limits: HistoryLimits) -> tuple[HistoryStore, Saver | None]:
+        """Open a topic's store, and move the files of released sidecars into it."""
+        await anyio.to_thread.run_sync(_import_modules)
+        from kukuri_sidecar.node.history.database import Database
+        from kukuri_sidecar.node.history.saver import Saver
+        from kukuri_sidecar.node.history.store import HistoryStore
+
+        if inherited := self._inherited.pop(topic.topic_id, None):
+            return inherited
+        database = Database(self._profile, file_name(topic.topic_id, topic.keys is not None), self._files)
+        store = HistoryStore(database, self.within_memory(limits), self._context.wall_ms)
+        if self._profile is None:
+            store.load()
+            return store, None
+        saver = Saver(self._profile, store)
         async with self._lock:
-            return await anyio.to_thread.run_sync(
-                self._read, topic.topic_id, topic.keys is not None, limits, anyio.current_time()
-            )
+            await saver.save()
+        return store, saver
+
+    def attach(self, topic: Topic, store: HistoryStore, saver: Saver | None) -> TopicHistory:
+        """Start keeping what ``load`` has returned."""
+        from kukuri_sidecar.node.history.topic_history import TopicHistory
+
+        history = TopicHistory(topic, store, saver, self.sender, self._changed, self._peers.hellos.ahead_s)
+        self.open[topic.topic_id] = history
+        if cursors := self.following.topics.get(topic.topic_id):
+            cursors.watch(history)
+        return history
+
+    def resume_cursors(self, topic: Topic) -> None:
+        """Open the cursors that the topic had before the node's key was replaced."""
+        self.following.resume(topic, self.open.get(topic.topic_id))
 
     async def erase(self, topic: Topic) -> None:
-        """Delete a topic's stored messages. Raises StorageError."""
-        if history := self._open.pop(topic.topic_id, None):
-            history.close()
-            self._savers.pop(topic.topic_id, None)
+        """Delete a topic's history and end its cursors. Raises StorageError."""
+        self.following.end(topic.topic_id)
+        await self.release(topic.topic_id)
         # Delete the file even if history is off now, because an earlier run may have created it.
         if self._profile and topic.settings.mode is Mode.SIGNED:
             name = file_name(topic.topic_id, topic.keys is not None)
@@ -113,46 +162,82 @@ class History(Service, StreamHandler):
                 self._profile.report(name, None)
                 await anyio.to_thread.run_sync(self._profile.remove, *all_names(name))
 
-    def archive(self, topic_id: TopicId) -> Archive:
-        """Return the messages of a joined or paused topic. Raises UnknownTopic or ModeMismatch."""
-        if history := self._open.get(topic_id):
-            history.trim()
-            return history.archive
+    async def release(self, topic_id: TopicId) -> None:
+        """Close a topic's history, and leave its file as it is."""
+        if history := self.open.pop(topic_id, None):
+            async with self._lock:
+                history.store.flush()
+                history.close()
+                history.store.is_readable = False  # A late call must not open the file again.
+
+    # --- for the host --------------------------------------------------------------------------------------
+
+    def of(self, topic_id: TopicId) -> TopicHistory:
+        """Return the history of a joined or paused topic. Raises UnknownTopic or ModeMismatch."""
         self._topics.require(topic_id)
+        if history := self.open.get(topic_id):
+            history.save()
+            return history
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
+
+    async def retract(self, history: TopicHistory, name: MessageId) -> None:
+        """Take one of our messages back, and erase its text. Raises UnknownMessage or StorageError."""
+        from kukuri_sidecar.node.history.retraction import retract
+
+        await retract(history, name)
+        await self._save(history)
+        trouble = self._profile and self._profile.troubles.get(history.store.database.name)
+        if isinstance(trouble, Trouble) and history.store.database.trouble:
+            raise StorageError(f"the text is still on the disk, as {trouble}", operation="write")
+
+    # --- frames --------------------------------------------------------------------------------------------
 
     def max_frame_bytes(self, header: TopicId) -> int:
         """Return the size of the largest page."""
-        return HISTORY_FRAME_BYTES if self._open else super().max_frame_bytes(header)
+        return HISTORY_FRAME_BYTES if self.open else super().max_frame_bytes(header)
 
     def frames(self, link: Link, header: TopicId, bodies: list[bytes]) -> None:
         """Queue the frames of a peer's history stream for decoding and verification."""
-        for body in bodies if self._open else ():
+        for body in bodies if self.open else ():
             self._inbox.add(link.peer, body)
 
     def _restart(self, peer: EndpointId) -> None:
-        for topic_id, history in self._open.items():
+        for topic_id, history in self.open.items():
             if self._topics.knows(topic_id, peer):
                 history.neighbor_up(peer)
 
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
         """Decode a history frame and pass it to its topic. Penalize the peer for an invalid frame."""
         from kukuri_sidecar.wire.history import decode_history
+        from kukuri_sidecar.wire.reconcile import decode_reconcile
 
         try:
-            message = decode_history(body)
-            if message and (history := self._open.get(message.topic_id)):
+            message = decode_reconcile(body) or decode_history(body)
+            if message and (history := self.open.get(message.topic_id)):
                 history.receive(peer, message)
         except DecodeError:
             self._peers.reputation.report(peer, Fault.FALSE_HISTORY)
 
+    # --- reports -------------------------------------------------------------------------------------------
+
     def fill(self) -> Fill:
         """Return (used, maximum) for each limit. ``used`` is the highest usage of any one topic or peer."""
-        archives = [history.archive for history in self._open.values()]
+        stores = [history.store for history in self.open.values()]
+        bounded = [store for store in stores if not store.limits.forever_bytes]
+        forever = [(one.size_bytes, one.limits.forever_bytes) for one in stores if one.limits.forever_bytes]
         return {
-            "history_messages": (max(map(len, archives), default=0), MAX_MESSAGES),
-            "history_bytes": (max((one.size_bytes for one in archives), default=0), MAX_BYTES),
-            "history_tombstones": (max((len(one.tombstones) for one in archives), default=0), MAX_TOMBSTONES),
+            "history_messages": (min(MAX_MESSAGES, max(map(len, bounded), default=0)), MAX_MESSAGES),
+            "history_bytes": (min(MAX_BYTES, max((one.size_bytes for one in bounded), default=0)), MAX_BYTES),
+            "history_forever_bytes": max(
+                forever, key=lambda one: one[0] / one[1], default=(0, FOREVER_BYTES)
+            ),
+            "history_tombstones": (max((one.totals.tombstones for one in stores), default=0), MAX_TOMBSTONES),
+            "history_unsaved_bytes": (
+                max((one.unsaved_bytes for one in stores), default=0),
+                MAX_UNSAVED_BYTES,
+            ),
+            "history_files": (len(self._files), MAX_OPEN_FILES),
+            "cursors": (len(self.following), MAX_CURSORS),
             **self._inbox.fill(),
         }
 
@@ -160,118 +245,50 @@ class History(Service, StreamHandler):
         """Return a line of the privacy report for each topic with history."""
         places = ("unencrypted on disk", "encrypted on disk") if self._profile else ("in memory", "in memory")
         return [
-            f"up to {one.limits.max_messages} messages of the last {one.limits.hours} h of topic "
-            f"{topic_id.hex()} are kept {places[one.is_private]}; every neighbour in that topic, also one "
-            "that joins later, may ask for them and learns which ones we have"
-            for topic_id, one in self._open.items()
+            f"{_extent(one.limits)} of topic {topic_id.hex()} are kept {places[one.topic.keys is not None]}; "
+            "every neighbour in that topic, also one that joins later, may ask for them and learns which "
+            "ones we have"
+            for topic_id, one in self.open.items()
         ]
 
-    def _read(
-        self, topic_id: TopicId, is_private: bool, limits: HistoryLimits, now: float
-    ) -> tuple[Archive, Saver | None, bool]:
-        """Import the modules that history needs, and read the topic's file. Blocks: call it in a thread."""
-        import kukuri_sidecar.node.history.topic_history  # noqa: F401
-        from kukuri_sidecar.proto.history.archive import Archive
+    # --- saving --------------------------------------------------------------------------------------------
 
-        archive, saver, is_due = Archive(limits), None, False
+    def _changed(self) -> None:
         if self._profile:
-            from kukuri_sidecar.node.history.saver import Saver
-
-            saver = Saver(self._profile, file_name(topic_id, is_private), archive, self._context.wall_ms)
-            is_due = saver.load(now)
-        if topic_id in self._inherited:
-            archive.merge(self._inherited.pop(topic_id).rows, now, self._context.wall_ms())
-            is_due = True
-        return archive, saver, is_due
-
-    def attach(self, topic: Topic, archive: Archive, saver: Saver | None, is_due: bool) -> TopicHistory:
-        """Start keeping what ``load`` has returned."""
-        from kukuri_sidecar.node.history.topic_history import TopicHistory
-
-        topic_id = topic.topic_id
-        history = TopicHistory(topic, self.sender, archive, self._changed, self._peers.hellos.ahead_s)
-        self._open[topic_id] = history
-        if saver:
-            self._savers[topic_id] = saver
-            if saver.is_unread:
-                history.wait_for_file()
-        if is_due:
-            self._changed(topic_id, is_urgent=True)
-        return history
-
-    def _changed(self, topic_id: TopicId, is_urgent: bool) -> None:
-        if self._profile and topic_id not in self._unsaved:
-            self._unsaved[topic_id] = None
             self._has_changed.set()
-        if is_urgent:
-            self._is_urgent.set()
 
-    async def _save(self, *, is_last: bool) -> None:
-        """Save the topics that have changed, and retry those that had trouble if their time has come."""
+    async def _save(self, history: TopicHistory) -> None:
+        saver = history.saver
+        if saver is None or not saver.is_due:
+            return
         async with self._lock:
-            for topic_id in self._unsaved | self._retry_at:
-                self._unsaved.pop(topic_id, None)
-                retry_at, now = self._retry_at.pop(topic_id, -inf), anyio.current_time()
-                if saver := self._savers.get(topic_id):
-                    was_unread, is_retry = saver.is_unread, is_last or now >= retry_at
-                    if not await saver.save(is_retry=is_retry):
-                        self._retry_at[topic_id] = now + RETRY_S if is_retry else retry_at
-                    if was_unread and not saver.is_unread and topic_id in self._open:
-                        self._open[topic_id].file_was_read()
-            due_at = min(self._retry_at.values(), default=inf)
-            self._context.timer_queue.set("save history", due_at, lambda _: self._has_changed.set())
+            if history.is_closed:
+                return
+            imports, was_ready = saver.imports, history.is_whole and not history.store.database.trouble
+            await saver.save()
+        if saver.imports != imports:
+            history.imported()
+        elif not was_ready:
+            history.save()
+            history.wake()
+        if saver.is_due:
+            self._changed()
+        self._context.timer_queue.set(self, anyio.current_time() + CLOSE_S, self._close_unused)
+
+    def _close_unused(self, now: float) -> None:
+        for database in list(self._files):
+            if not (database.was_used or database.is_dirty or database.is_checkpointing):
+                database.close()
+            database.was_used = False
+        if self._files:
+            self._context.timer_queue.set(self, now + CLOSE_S, self._close_unused)
 
 
-class HistoryPart(Part):
-    """Passes a topic's events to its history, once it has one."""
+def _import_modules() -> None:
+    import kukuri_sidecar.node.history.topic_history  # noqa: F401
 
-    def __init__(self, topic: Topic, service: History) -> None:
-        super().__init__(topic)
-        self._service = service
-        self._loaded: tuple[Archive, Saver | None, bool] | None = None
-        self._history: TopicHistory | None = None
 
-    async def load(self, settings: TopicSettings) -> None:
-        """Read the topic's file."""
-        if settings.history and self._history is None:
-            self._loaded = await self._service.load(self.topic, settings.history)
-
-    def apply(self, before: TopicSettings | None) -> None:
-        """Start the history or change its limits, and tell the neighbours."""
-        if self._loaded:
-            self.topic.recorder = self._history = self._service.attach(self.topic, *self._loaded)
-            self._loaded = None
-        history, limits = self._history, self.topic.settings.history
-        if history and limits and not (before and before.history == limits):
-            history.archive.limits = limits
-            history.trim()
-            for peer in self.topic.join.neighbors:
-                history.neighbor_up(peer)
-
-    def close(self) -> None:
-        """End the exchanges. The history of a paused topic stays readable."""
-        for peer in self.topic.join.neighbors:
-            self.neighbor_down(peer, "left")
-
-    async def erase(self) -> None:
-        """Delete the history."""
-        await self._service.erase(self.topic)
-
-    def neighbor_up(self, peer: EndpointId) -> None:
-        """Start the exchange with a neighbour."""
-        if self._history:
-            self._history.neighbor_up(peer)
-
-    def reconnected(self, peer: EndpointId) -> None:
-        """Start the exchange again."""
-        self.neighbor_up(peer)
-
-    def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
-        """End the exchange with a neighbour."""
-        if self._history:
-            self._history.neighbor_down(peer)
-
-    def told(self, peer: EndpointId, message: Told) -> None:
-        """Take a neighbour's offer."""
-        if self._history and isinstance(message, Capability) and Capability.HISTORY in message:
-            self._history.receive(peer, None)
+def _extent(limits: HistoryLimits) -> str:
+    if limits.forever_bytes:
+        return "all messages"
+    return f"up to {limits.max_messages} messages of the last {limits.hours} h"

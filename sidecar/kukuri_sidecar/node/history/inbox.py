@@ -18,7 +18,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 # Capacity of each peer's queue, in frames. This is enough for ten seconds of traffic from an honest peer.
 MAX_INBOX_FRAMES = 1_024
 MAX_INBOX_BYTES = 512 * 1024  # Size limit of each peer's queue, enough for 1,000 messages of 400 bytes.
-PAUSE_S = 0.002  # The pause after each history frame leaves the event loop free for other work.
+PAUSE_S = 0.001  # The pause after each history frame leaves the event loop free for other work.
 HOST_POLL_S = 0.05  # While pages wait for a slow host, we check at this interval whether it has room.
 
 
@@ -71,7 +71,7 @@ class HistoryInbox:
         }
 
     def _is_ready(self, body: bytes) -> bool:
-        is_page = body.startswith(b"\x01") and len(body) > 32
+        is_page = body.startswith((b"\x01", b"\x05")) and len(body) > 32
         return not is_page or self._topics.host_has_room(TopicId(body[1:33]))
 
     def _handle_next(self, now: float) -> None:

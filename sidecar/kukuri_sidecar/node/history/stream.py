@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from itertools import islice
 from weakref import WeakKeyDictionary
 
 import anyio
+from msgspec import Struct, field
 
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -16,39 +19,94 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # The header of the history stream has this value in place of a topic id.
 HISTORY_STREAM = TopicId(b"kukuri-sidecar/history/1".ljust(32, b"\0"))
-HISTORY_FRAME_BYTES = MAX_KEPT_ENVELOPE_BYTES + 64
-# We send each peer past messages at up to this rate, which is a tenth of a peer's default receive limit.
+HISTORY_FRAME_BYTES = MAX_KEPT_ENVELOPE_BYTES + 128
+# Frames that the peer has not asked for one by one take at most a tenth of its default receive limit.
 FRAMES_PER_S = 100.0
+ASKED_FRAMES_PER_S = 400.0
 # We pause the transfer of message history while a connection has this many unacknowledged bytes.
 BUSY_BYTES = 32 * 1024
+ROWS_PER_S = 200_000.0  # Reading this many rows for one peer takes about a quarter of a core.
+FETCHING_TOPICS = 3  # So many topics fetch from one peer at once, and their answers fit into its inbox.
+
+
+class _Pace(Struct):
+    frames: TokenBucket = field(default_factory=lambda: TokenBucket(FRAMES_PER_S, 2))
+    asked_frames: TokenBucket = field(default_factory=lambda: TokenBucket(ASKED_FRAMES_PER_S, 16))
+    rows: TokenBucket = field(default_factory=lambda: TokenBucket(ROWS_PER_S, 2 * ROWS_PER_S))
 
 
 class HistorySender:
-    """Writes offers, requests and pages of history to peers."""
+    """Writes offers, questions and answers to peers."""
 
     def __init__(self, context: NodeContext, peers: PeerPool) -> None:
+        self.links = peers.links
+        self.queues: dict[EndpointId, dict[TopicLines, None]] = {}  # The topics that want to fetch.
         self._context = context
         self._peers = peers
-        self._links = peers.links
-        self._rates: WeakKeyDictionary[Link, TokenBucket] = WeakKeyDictionary()
+        self._paces: WeakKeyDictionary[Link, _Pace] = WeakKeyDictionary()
 
-    def take_turn(self, peer: EndpointId) -> bool:
-        """Return whether we may send the peer more message history now; if so, take a rate limit token."""
-        link, now = self._links.get(peer), anyio.current_time()
-        if link is None or link.held.size or link.connection.backlog() >= BUSY_BYTES:
-            return False
-        rate = self._rates.setdefault(link, TokenBucket(FRAMES_PER_S, 2))
-        return not self._links.bandwidth.up_wait_s(now) and rate.take(now)
+    def pace(self, link: Link) -> _Pace:
+        """Return the rate limits of a connection."""
+        return self._paces.get(link) or self._paces.setdefault(link, _Pace())
 
     def offer(self, peer: EndpointId, topic_id: TopicId) -> None:
         """Tell the peer that we store the topic's past messages. Rust iroh nodes are not told."""
         if self._context.config.gossip.announce_capabilities and self._peers.is_sidecar(peer):
-            self._write(peer, topic_id, control_body(OURS | Capability.HISTORY))
+            self._write(peer, topic_id, control_body(OURS | Capability.HISTORY | Capability.RECONCILE))
 
     def send(self, peer: EndpointId, body: bytes) -> None:
         """Send a frame to a peer that has offered or requested history."""
         self._write(peer, HISTORY_STREAM, body)
 
     def _write(self, peer: EndpointId, stream: TopicId, body: bytes) -> None:
-        if link := self._links.get(peer):
+        if link := self.links.get(peer):
             link.write(stream, body)
+
+
+class TopicLines:
+    """One topic's view of the connections; implements ``Lines``. Calls ``wake`` when its turn has come."""
+
+    def __init__(self, sender: HistorySender, wake: Callable[[], None]) -> None:
+        self._sender = sender
+        self._wake = wake
+
+    def may_send(self, peer: EndpointId, *, is_asked: bool) -> bool:
+        """Return whether the connection has room for another frame; if so, count the frame."""
+        links, now = self._sender.links, anyio.current_time()
+        link = links.get(peer)
+        if link is None or link.held.size or link.connection.backlog() >= BUSY_BYTES:
+            return False
+        pace = self._sender.pace(link)
+        return not links.bandwidth.up_wait_s(now) and (pace.asked_frames if is_asked else pace.frames).take(
+            now
+        )
+
+    def may_receive(self, peer: EndpointId) -> bool:
+        """Return whether more entries would leave room for live messages within our limit on the peer."""
+        link = self._sender.links.get(peer)
+        return link is not None and link.intake.has_room(anyio.current_time())
+
+    def may_work(self, peer: EndpointId, done: int) -> bool:
+        """Count ``done`` rows that were read on the peer's behalf; return whether we may read more."""
+        link = self._sender.links.get(peer)
+        return link is not None and not self._sender.pace(link).rows.charge(anyio.current_time(), done)
+
+    def take_turn(self, peer: EndpointId) -> bool:
+        """Queue up for fetching from the peer, and return whether it is this topic's turn."""
+        queue = self._sender.queues.setdefault(peer, {})
+        queue.setdefault(self)
+        return self in islice(queue, FETCHING_TOPICS)
+
+    def end_turn(self, peer: EndpointId) -> None:
+        """Leave that queue."""
+        queues = self._sender.queues
+        if self in (queue := queues.get(peer, {})):
+            del queue[self]
+            for other in islice(queue, FETCHING_TOPICS):
+                other._wake()
+            if not queue:
+                del queues[peer]
+
+    def is_contended(self, peer: EndpointId) -> bool:
+        """Return whether another topic waits for its turn."""
+        return len(self._sender.queues.get(peer, ())) > FETCHING_TOPICS

@@ -1,175 +1,315 @@
-"""Connects one topic's history state machine to the peer connections, the timers and the application."""
+"""Connects one topic's store to delivery, to the exchange with neighbours, and to timers."""
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from math import inf
 
 import anyio
 
-from kukuri_sidecar.node.history.stream import HistorySender
+from kukuri_sidecar.events import TopicPublishedEvent, TopicRetractedEvent
+from kukuri_sidecar.node.history.catch_up import CatchUp
+from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES
+from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, SORTED
+from kukuri_sidecar.node.history.saver import Saver
+from kukuri_sidecar.node.history.store import HistoryStore
+from kukuri_sidecar.node.history.stream import HistorySender, TopicLines
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.history.archive import Archive
-from kukuri_sidecar.proto.history.exchange import HistoryExchange
-from kukuri_sidecar.proto.history.limits import HistoryLimits
-from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.proto.history.exchange import HistoryExchange, HistoryMessage, Synced
+from kukuri_sidecar.proto.history.limits import MS_PER_HOUR, HistoryLimits
+from kukuri_sidecar.proto.history.store import Row
+from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope
+from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_of
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId
+from kukuri_sidecar.wire.reconcile import Kind, encode_reconcile
 
-POLL_S = 0.005  # While syncing history with a neighbour, we poll for outgoing frames at this interval.
-STALLED_POLL_S = 0.25  # The polling interval grows up to this limit while nothing can be sent.
+SAVE_S = 0.05  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
+SAVE_BYTES = 256 << 10
+FOLLOWED_SAVE_S = 0.005  # Saves are at least this far apart while a cursor waits for them.
+BURST_S = 2.0  # Cursors get fetched messages, sorted, when the fetch ends and at the latest after this long.
+POLL_S = 0.002  # While a frame is blocked, we try again at this interval.
+STALLED_POLL_S = 0.25  # The interval grows up to this limit while nothing can be sent.
 EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
 CLOCK_KNOWN_S = 3.0  # They are also deleted this long after a neighbour came, when we know its clock.
-# While our own file cannot be read, we put off fetching for this long, as the host has had its messages.
-UNREAD_WAIT_S = 60.0
+MARKS = 256  # We know to this fraction of the window for how long we have held a message.
+
+
+class Watcher:
+    """What a topic's cursors learn of its store."""
+
+    def retracted(self, row: Row) -> None:
+        """Handle a new retraction."""
+
+    def wake(self) -> None:
+        """Handle a save, or the end of a burst."""
 
 
 class TopicHistory:
-    """Stores a topic's messages and syncs them with neighbours.
+    """Implements ``Recorder``. Calls ``changed`` when the saver has work.
 
-    Calls ``changed(topic_id, is_urgent)`` when a save is needed. ``ahead_s`` returns our clock's lead over
-    each connected peer's.
+    ``ahead_s`` returns our clock's lead over each connected peer's.
     """
 
     def __init__(
         self,
         topic: Topic,
+        store: HistoryStore,
+        saver: Saver | None,
         sender: HistorySender,
-        archive: Archive,
-        changed: Callable[[TopicId, bool], None],
+        changed: Callable[[], None],
         ahead_s: Callable[[], Sequence[float]],
     ) -> None:
-        self.is_private = topic.keys is not None
-        self.archive = archive
-        self._context = topic.context
-        self._topic = topic
+        context, now = topic.context, anyio.current_time()
+        self.topic, self.store, self.saver = topic, store, saver
+        self.catch_up = CatchUp(topic.topic_id.hex(), context.emit)
+        self.exchange = HistoryExchange(topic.access, store, context.rng, TopicLines(sender, self.wake))
+        self.watcher: Watcher | None = None
+        self.newest: Row | None = None  # The row that was recorded last.
+        # Arrival numbers: the last row that a save has tried, the last to be sorted, the end of a burst.
+        self.saved = self.last_sorted = self.burst_end = store.last
+        self._context = context
         self._sender = sender
-        self._topic_id = topic.topic_id
         self._changed = changed
-        self._exchange = HistoryExchange(topic.access, archive, topic.context.rng)
         self._ahead_s = ahead_s
-        self._expire_at = anyio.current_time() + EXPIRY_S
-        self._sent_at = anyio.current_time()
-        self._wake()
+        self._burst_until = inf
+        self._burst_sources: dict[bytes, None] = {}
+        self._marks = deque([(now, store.last)])  # (time, highest arrival number at that time)
+        self._expire_at = now + EXPIRY_S
+        self._sent_at, self._saved_at, self._save_at = now, -inf, inf
+        self.is_closed = False
+        self.wake()
 
     @property
     def limits(self) -> HistoryLimits:
         """The limits on the age, number and size of stored messages."""
-        return self.archive.limits
+        return self.store.limits
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether reads find all that is stored."""
+        return self.store.is_readable and not (self.saver and self.saver.is_importing)
+
+    def limit(self, limits: HistoryLimits) -> None:
+        """Change the limits."""
+        self.store.limits, self.store.is_untrimmed = limits, True
+        self.save()
 
     def close(self) -> None:
-        """Cancel the timer that drives history transfers and message expiry."""
-        self._context.timer_queue.cancel(self)
+        """Stop the timers and close the file, without saving."""
+        self.is_closed = True
+        for key in (self, self.store):
+            self._context.timer_queue.cancel(key)
+        self.catch_up.release()
+        self.store.database.close()
 
-    def trim(self) -> None:
-        """Hide the messages that are too old, and evict those that exceed the count or size limit."""
-        count = len(self.archive)
-        self.archive.trim(self._context.wall_ms())
-        if len(self.archive) != count:
-            self._changed(self._topic_id, False)
-
-    def wait_for_file(self) -> None:
-        """Put off fetching until ``file_was_read``, for at most ``UNREAD_WAIT_S``."""
-        self._exchange.fetch_from = anyio.current_time() + UNREAD_WAIT_S
-
-    def file_was_read(self) -> None:
-        """Resume fetching, and offer the messages that were in the file."""
-        self._exchange.fetch_from = anyio.current_time()
-        self.offer()
+    # --- for delivery and the publisher --------------------------------------------------------------------
 
     def can_store(self, size: int) -> bool:
-        """Return whether an envelope of ``size`` bytes is small enough to be stored."""
-        return size <= self._largest_bytes
+        """Return whether an envelope of ``size`` bytes is small enough, and a failing disk has left room."""
+        return size <= self._largest_bytes and self.store.unsaved_bytes + size <= MAX_UNSAVED_BYTES
 
-    def record(self, content: bytes, envelope: Envelope) -> bool:
-        """Add a verified message to the topic's history; return False if the message is a duplicate.
-
-        Oversize messages are not stored, but the result is still True.
-        """
+    def record(self, content: bytes, envelope: Envelope, flags: int = 0) -> bool:
+        """Add a verified message; return False for a duplicate, and True also if it cannot be stored."""
         if not self.can_store(len(content)):
             return True
-        self._changed(self._topic_id, False)
-        return self.archive.add(position_of(envelope), content, anyio.current_time(), self._context.wall_ms())
+        if envelope.session_key in self._burst_sources:  # Earlier numbers of its source wait to be sorted.
+            flags |= SORTED
+        self.newest = self._add(Kind.MESSAGE, envelope, content, flags)
+        return self.newest is not None
+
+    def record_alone(self, content: bytes, envelope: Envelope) -> None:
+        """Save a message of ours that no neighbour has, at once."""
+        self.record(content, envelope, ALONE)
+        self._book_save(anyio.current_time())
+        self.offer()
+
+    def record_sent(self, content: bytes, envelope: Envelope) -> None:
+        """Note that a message of ours has left the queue."""
+        position = position_of(envelope)
+        if not self.record(content, envelope, HEARD):
+            for row in self.store.rows(Kind.MESSAGE, position, position + b"\0", 1):
+                self.store.shared(row)
+            self._book_save(anyio.current_time() + SAVE_S)
 
     def holds(self, source: bytes, seq: int) -> bool:
-        """Return whether the message is stored now."""
-        return self.archive.holds(source, seq)
+        """Return whether the message or its retraction is stored now."""
+        return seq <= 0xFFFFFFFF and self.store.kind_of(source + seq.to_bytes(4)) is not None
 
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
         """Yield (seq, envelope) for the messages of ``source`` from ``first`` to ``last``, ascending."""
-        self.trim()
-        return self.archive.numbered(source, first, last)
+        return self.store.numbered(source, first, last)
 
     def offer(self) -> None:
         """Invite the neighbours to fetch what they lack."""
-        self._exchange.offer_again(anyio.current_time())
-        self._wake()
+        self.exchange.offer_again(anyio.current_time())
+        self.wake()
 
-    def announce(self) -> None:
-        """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
-        self.offer()
-        self._changed(self._topic_id, True)
+    def add_retraction(self, envelope: Envelope, content: bytes) -> bool:
+        """Replace a message by its verified retraction; return whether that is new."""
+        row = self._add(Kind.RETRACTION, envelope, content, 0)
+        if row and self.watcher:
+            self.watcher.retracted(row)
+        return row is not None
+
+    # --- neighbours ----------------------------------------------------------------------------------------
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Start or restart exchanging history with a neighbour."""
-        self._exchange.neighbor_up(peer, anyio.current_time())
+        self.exchange.neighbor_up(peer, anyio.current_time())
+        self.catch_up.synced = None
         self._expire_at = min(self._expire_at, anyio.current_time() + CLOCK_KNOWN_S)
-        self._wake()
+        self.wake()
 
     def neighbor_down(self, peer: EndpointId) -> None:
         """Stop exchanging history with a peer that is no longer a neighbour."""
-        self._exchange.neighbor_down(peer)
-        self._wake()
+        self.exchange.neighbor_down(peer)
+        if not self.exchange.partners:
+            self.catch_up.update(None, is_alone=True)
+        self.wake()
 
-    def receive(self, peer: EndpointId, message: HistoryRequest | HistoryPage | None) -> None:
-        """Handle a neighbour's request for past messages, or one page of its response to our request.
+    def on_offer(self, peer: EndpointId, *, reconciles: bool) -> None:
+        """Handle a neighbour's word that it stores past messages."""
+        self.exchange.on_offer(peer, anyio.current_time(), reconciles=reconciles)
+        self.wake()
 
-        ``message`` is None if the neighbour only announces that it stores past messages. Raises DecodeError
-        if the response is invalid.
-        """
-        if peer not in self._topic.join.neighbors:
-            return
-        now = anyio.current_time()
-        self._wake()
-        if message is None:
-            self._exchange.on_offer(peer, now)
-        elif isinstance(message, HistoryRequest):
-            self._exchange.on_request(peer, message, now)
+    def receive(self, peer: EndpointId, message: HistoryMessage) -> None:
+        """Handle a neighbour's frame. Raises DecodeError if it is a false answer."""
+        now, store = anyio.current_time(), self.store
+        self._sent_at = now
+        self.wake()
+        count = size = 0
+        for kind, envelope, content in self.exchange.receive(peer, message, now):
+            if self._take(peer, kind, envelope, content):
+                count, size = count + 1, size + len(content)
+        if count:
+            self.exchange.on_news(peer, size, now)
+            self.catch_up.fetched(count, self.exchange.expected, now)
+        if not store.is_saved:
+            self._book_save(now + SAVE_S)
+
+    def _take(self, peer: EndpointId, kind: int, envelope: Envelope, content: bytes) -> bool:
+        topic, position = self.topic, position_of(envelope)
+        if not self.store.wants(kind, position):
+            return False
+        if kind == Kind.RETRACTION:
+            if self.add_retraction(envelope, content) and (name := topic.access.open(envelope)):
+                numbers = (envelope.author.hex(), envelope.session, envelope.seq)
+                self._context.emit(TopicRetractedEvent(topic.topic_id.hex(), name[:32].hex(), *numbers))
+            return True
+        if envelope.flags & FLAG_LIVE_ONLY:  # Released sidecars store these all the same.
+            self.store.bury([position])
+            return False
+        delivery = topic.part(Delivery)
+        standing = delivery.standing(envelope)
+        if standing == "due":
+            self._burst_sources[envelope.session_key] = None
+        self._add(kind, envelope, content, {"heard": HEARD, "due": SORTED, "late": SORTED | LATE}[standing])
+        delivery.deliver_late(peer, envelope, content)
+        return True
+
+    # --- saving --------------------------------------------------------------------------------------------
+
+    def _add(self, kind: int, envelope: Envelope, content: bytes, flags: int) -> Row | None:
+        row, now = self.store.add(kind, position_of(envelope), content, flags), anyio.current_time()
+        if row is None:
+            return None
+        if flags & SORTED:
+            self.last_sorted, self._burst_until = row.arrival, min(self._burst_until, now + BURST_S)
+        if self.store.unsaved_bytes >= SAVE_BYTES:
+            self._book_save(now)
+        elif self.watcher and not flags & SORTED:
+            self._book_save(self._saved_at + FOLLOWED_SAVE_S)
         else:
-            for envelope, content in self._exchange.on_page(peer, message, now, self._context.wall_ms()):
-                self._changed(self._topic_id, False)
-                self._topic.part(Delivery).deliver_late(peer, envelope, content)
+            self._book_save(now + SAVE_S)
+        return row
+
+    def _book_save(self, at: float) -> None:
+        if at < self._save_at and not self.is_closed:
+            self._save_at = at
+            self._context.timer_queue.set(self.store, at, lambda _: self.save())
+
+    def save(self) -> None:
+        """Commit the new rows, and let the cursors pass them on."""
+        store, now = self.store, anyio.current_time()
+        self._save_at, self._saved_at = inf, now
+        store.flush()
+        if store.database.is_locked or not (store.is_saved or store.database.trouble):
+            self._book_save(now + POLL_S)
+        if not store.database.is_locked:
+            self.saved = store.last
+        for content in store.lost:
+            self._report_lost(message_id(content))
+        store.lost.clear()
+        self._changed()
+        if self.watcher:
+            self.watcher.wake()
+
+    def imported(self) -> None:
+        """Take up the rows that the saver has added."""
+        self.last_sorted = self.burst_end = self.store.last
+        self.save()
+        self.offer()
+
+    def _report_lost(self, name: MessageId) -> None:
+        if not self.topic.queue.withdraw(name, "expired"):
+            self._context.emit(TopicPublishedEvent(self.topic.topic_id.hex(), name.hex(), "expired", 0))
+
+    # --- timers --------------------------------------------------------------------------------------------
 
     @property
     def _largest_bytes(self) -> int:
-        topic_limit = self._topic.settings.max_message_bytes
-        return min(topic_limit, MAX_KEPT_ENVELOPE_BYTES, self.limits.max_bytes)
+        return min(self.topic.settings.max_message_bytes, MAX_KEPT_ENVELOPE_BYTES, self.limits.capacity_bytes)
 
-    def _wake(self) -> None:
-        self._context.timer_queue.set(self, anyio.current_time(), self._poll)
+    def wake(self) -> None:
+        """Look at the exchange in the next iteration of the event loop."""
+        if not self.is_closed:
+            self._context.timer_queue.set(self, anyio.current_time(), self._poll)
 
     def _expire(self, now: float) -> None:
-        self._expire_at, count = now + EXPIRY_S, len(self.archive.rows)
+        store, marks, window_s = self.store, self._marks, self.limits.hours * MS_PER_HOUR / 1000
+        self._expire_at = now + EXPIRY_S
+        if store.last > marks[-1][1] and now >= marks[-1][0] + window_s / MARKS:
+            marks.append((now, store.last))
+        while len(marks) > 1 and now >= marks[1][0] + window_s:
+            marks.popleft()
         wall_ms, leads_s = self._context.wall_ms(), sorted(self._ahead_s())
         # This is the latest time that our clock and the clocks of most peers have reached.
         confirmed_ms = wall_ms - round(1000 * max(0, leads_s[len(leads_s) // 2])) if leads_s else None
-        self.archive.expire(now, wall_ms, confirmed_ms)
-        if len(self.archive.rows) != count:
-            self._changed(self._topic_id, False)
+        store.expire(confirmed_ms, marks[0][1] if now >= marks[0][0] + window_s else 0)
 
     def _poll(self, now: float) -> None:
-        self.trim()
+        store, exchange, topic = self.store, self.exchange, self.topic
         if now >= self._expire_at:
             self._expire(now)
-        sender, exchange = self._sender, self._exchange
+        is_failing = store.database.trouble is not None or not self.is_whole
+        # Until an old file is read, fetching would give the host its messages a second time.
+        may_fetch = not is_failing and not (self.saver and self.saver.has_unread)
+        has_room = topic.part(Delivery).has_room()
         exchange.largest_bytes = self._largest_bytes
-        for peer, message in exchange.poll(now, self._context.wall_ms(), sender.take_turn):
+        wall_ms = self._context.wall_ms()
+        for peer, message in exchange.poll(
+            now, wall_ms, may_fetch=may_fetch and has_room, may_serve=self.is_whole
+        ):
             self._sent_at = now
             if message is None:
-                sender.offer(peer, self._topic_id)
+                self._sender.offer(peer, topic.topic_id)
+            elif not self.is_whole:
+                continue  # The answer has found damage, and is false.
+            elif isinstance(message, HistoryRequest | HistoryPage):
+                self._sender.send(peer, encode_history(message))
             else:
-                sender.send(peer, encode_history(message))
+                self._sender.send(peer, encode_reconcile(message))
+        if self._burst_until < inf and (now >= self._burst_until or not exchange.is_fetching):
+            self._burst_until, self._burst_sources, self.burst_end = inf, {}, store.last
+            self.save()
+        elif not store.is_saved or store.lost or store.database.trouble:
+            self._book_save(now + SAVE_S)
+        synced = exchange.synced(now) if may_fetch or not exchange.partners else Synced(False, False)
+        self.catch_up.update(synced, is_alone=not exchange.partners)
         pause_s = min(STALLED_POLL_S, max(POLL_S, (now - self._sent_at) / 4))
-        due_at = min(max(exchange.deadline(), now + pause_s), self._expire_at)
+        due_at = min(max(exchange.deadline(now), now + pause_s), self._expire_at, self._burst_until)
         self._context.timer_queue.set(self, due_at, self._poll)

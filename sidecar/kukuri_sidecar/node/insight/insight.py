@@ -41,6 +41,7 @@ from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.discovery.rechecks import Rechecks
+from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.health import Facts, HealthWatch
 from kukuri_sidecar.node.insight.rates import MINUTE_S, Rates
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -89,6 +90,7 @@ class NodeView(Protocol):
     rendezvous: Rendezvous
     peers: PeerPool
     topics: Topics
+    history: History
 
 
 class Insight(Service):
@@ -210,6 +212,7 @@ class Insight(Service):
             has_profile=profile is not None,
             writes=profile.writes if profile else 0,
             trouble=(profile.worst_trouble() or profile.last_trouble) if profile else None,
+            is_history_full=services.history.is_nearly_full,
             backups=profile.backups if profile else 0,
         )
 

@@ -87,7 +87,7 @@ async def keep(
         request = accept(source, node.context.config) if isinstance(source, Invitation) else source
         limits = overridden((request.invited and request.invited.history) or defaults, overrides)
         try:
-            await node.topics.join(replace(request, history=asdict(limits)))
+            await node.topics.join(replace(request, history=limits.as_named()))
         except SidecarError as exc:
             raise InvalidConfig(f"{topic.label}: {exc.message}") from None
         joined[request.topic_id] = None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
@@ -30,10 +30,13 @@ def check_pages(database: sqlite3.Connection) -> None:
         raise sqlite3.DatabaseError("a page is damaged")
 
 
-def readable_rows(path: Path, table: str, key: str) -> Iterator[tuple[Any, ...]]:
+def readable_rows(path: Path, table: str, key: str) -> Generator[tuple[Any, ...]]:
     """Yield the rows before the first and after the last damaged page. They may repeat or be damaged."""
     for order in ("ASC", "DESC"):
-        with suppress(sqlite3.Error, ValueError), closing(sqlite3.connect(path)) as database:
+        with (
+            suppress(sqlite3.Error, ValueError),
+            closing(sqlite3.connect(path, check_same_thread=False)) as database,
+        ):
             # With this setting, SQLite also opens a file that is cut short.
             database.execute("PRAGMA writable_schema = ON")
             database.text_factory = bytes

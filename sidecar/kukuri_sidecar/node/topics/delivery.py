@@ -11,7 +11,7 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.streams import Told
 from kukuri_sidecar.node.topics.topic import Part, Topic
-from kukuri_sidecar.proto.delivery.intake import Undecided
+from kukuri_sidecar.proto.delivery.intake import Standing, Undecided
 from kukuri_sidecar.proto.delivery.log import Logged
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.delivery import Confirm, Flaw, Verdicts
@@ -94,6 +94,14 @@ class Delivery(Part):
                     driver.core.receive(peer, message, now)
                 finally:
                     driver.arm(now)
+
+    def has_room(self) -> bool:
+        """Return whether the application keeps up with the topic's messages."""
+        return self._around.has_room(self.topic.topic_id.hex())
+
+    def standing(self, envelope: Envelope) -> Standing:
+        """Return what ``deliver_late`` will make of a message."""
+        return self.driver.core.intake.standing(envelope, anyio.current_time())
 
     def deliver_late(self, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
         """Deliver a verified message that our history has just fetched from a neighbour's."""

@@ -14,7 +14,7 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.receipts import PeerClocks, Receipts
 from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.node.topics.swarm import Swarm
-from kukuri_sidecar.node.topics.topic import Topic, TopicTotals
+from kukuri_sidecar.node.topics.topic import Heard, Topic, TopicTotals
 from kukuri_sidecar.node.topics.verdicts import RecentVerdicts
 from kukuri_sidecar.proto.delivery.log import Log, Logged, Session
 from kukuri_sidecar.proto.delivery.state import TopicState
@@ -158,14 +158,17 @@ class DeliveryDriver:
         counters.last_received_ms = topic.last_received_ms = self.wall_ms()
         if topic.latest is not None and not message.is_late:
             topic.latest.append(tracker_message_hash(message.content))
+        name, hops = message.id or message_id(message.content), None if message.is_late else message.round
+        if topic.on_heard:
+            topic.on_heard(Heard(name, payload, envelope, False, message.is_late, message.sender, hops))
         self._around.context.emit(
             TopicMessageEvent(
                 self._topic_hex,
-                (message.id or message_id(message.content)).hex(),
+                name.hex(),
                 payload,
                 message.sender.hex(),
                 "neighbors" if message.is_for_neighbors else "swarm",
-                None if message.is_late else message.round,
+                hops,
                 envelope.author.hex() if envelope else None,
                 envelope is not None,
                 envelope.session if envelope else None,

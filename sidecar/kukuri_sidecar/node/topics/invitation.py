@@ -23,10 +23,14 @@ from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
 PREFIX = "kukuritopic"
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
-# Every invitation has the first; that of a member or a keeper has one of the others too, behind the prefix.
-_MARKS = (
-    f"{PREFIX}tqa",
-    *(encode_base32(b"\x9c\x01" + msgspec.msgpack.encode(one))[:14] for one in ("private", "keeper")),
+# An invitation begins with an array of 12 or 13 items and its access, which shows even without the prefix.
+_MARKS = tuple(
+    mark
+    for head in (b"\x9c\x01", b"\x9d\x01")
+    for mark in (
+        PREFIX + encode_base32(head)[:3],
+        *(encode_base32(head + msgspec.msgpack.encode(one))[:14] for one in ("private", "keeper")),
+    )
 )
 
 
@@ -45,6 +49,7 @@ class Invitation(Struct, frozen=True, array_like=True):
     schemes: Annotated[list[Scheme], Meta(max_length=3)] | None
     rendezvous_secret: Annotated[bytes, Meta(min_length=1, max_length=256)] | None
     members: Annotated[list[bytes], Meta(max_length=16)]  # tickets, without prefix and base32
+    forever_bytes: int = 0  # Released sidecars ignore it, and keep what ``history`` says.
 
     def __repr__(self) -> str:
         return f"Invitation({self.access})"
@@ -85,7 +90,8 @@ def member_of(ticket: str) -> bytes:
 
 def encode_invitation(invitation: Invitation) -> str:
     """Return the string that people pass on."""
-    body = msgspec.msgpack.encode(invitation)
+    items = msgspec.structs.astuple(invitation)
+    body = msgspec.msgpack.encode(items if invitation.forever_bytes else items[:-1])
     return PREFIX + encode_base32(body + _checksum(body))
 
 

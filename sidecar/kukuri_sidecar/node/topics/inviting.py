@@ -61,6 +61,7 @@ def invite(topic: Topic, own_ticket: str, peers: PeerPool, *, for_keeper: bool) 
                 member_of(own_ticket),
                 *(member_of(_ticket(one, peers.book)) for one in others[: MEMBERS - 1]),
             ],
+            forever_bytes=limits.forever_bytes if limits else 0,
         )
     )
 
@@ -70,7 +71,13 @@ def accept(invitation: Invitation, config: Config) -> JoinRequest:
     keys, limits, plan = invitation.keys, None, None
     if invitation.history:
         try:
-            values = dict(zip(HistoryLimits.__struct_fields__, invitation.history, strict=True))
+            values = dict(
+                zip(
+                    HistoryLimits.__struct_fields__,
+                    (*invitation.history, invitation.forever_bytes),
+                    strict=True,
+                )
+            )
             limits = msgspec.convert(values, HistoryLimits)
         except msgspec.ValidationError:
             raise DecodeError("invitation", 0, "its history exceeds the limits of this version") from None

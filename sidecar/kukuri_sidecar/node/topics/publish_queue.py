@@ -16,6 +16,7 @@ from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 
 MAX_QUEUED_MESSAGES = 64  # Limit on a topic's queued messages that are not in its history.
+MAX_STORED_BYTES = 4 << 20  # Limit on those that are in a history for ever.
 
 
 class QueuedMessage(Struct, frozen=True):
@@ -63,6 +64,11 @@ class Queue:
 
     def require_room_in(self, limits: HistoryLimits, size: int) -> None:
         """Raise LimitReached if storing ``size`` more bytes would evict a message that nobody else has."""
+        if limits.forever_bytes and self._stored_bytes + size <= limits.permanent_bytes:
+            # Such a history has room for more than memory should hold, and supplies the oldest by itself.
+            while self._stored >= limits.max_messages or self._stored_bytes >= MAX_STORED_BYTES:
+                self.withdraw(next(one.message_id for one in self._messages if one.is_stored), "stored")
+            return
         for name, used, most in (
             ("messages", self._stored + 1, limits.max_messages),
             ("bytes", self._stored_bytes + size, limits.max_bytes),
@@ -95,6 +101,15 @@ class Queue:
         if not self._messages:
             self._arm(inf)
         return message
+
+    def withdraw(self, name: MessageId, state: Literal["expired", "failed", "stored"]) -> bool:
+        """Remove a message and report ``state``; return False if it is not queued."""
+        for index, message in enumerate(self._messages):
+            if message.message_id == name:
+                del self._messages[index]
+                self._end(message, state)
+                return True
+        return False
 
     def fail_all(self, *, keeps_history: bool = False) -> None:
         """Report the fate of every waiting message, because the topic is being left."""

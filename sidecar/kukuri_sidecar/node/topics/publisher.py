@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from math import ceil, inf
+from math import inf
 from typing import Literal
 
 import anyio
@@ -18,7 +18,7 @@ from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Series
 from kukuri_sidecar.node.topics.publish_queue import QueuedMessage
 from kukuri_sidecar.node.topics.receipts import Receipts
 from kukuri_sidecar.node.topics.swarm import Swarm
-from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
@@ -116,6 +116,10 @@ class Publisher:
             name, envelope = message_id(content), parse_envelope(content)
         if message.confirm:
             self._receipts.open(topic.topic_id, name, envelope.ts_ms if envelope else None)
+        if envelope and topic.recorder and message.series is Series.KEPT:
+            topic.recorder.record(content, envelope)
+        if topic.on_heard:
+            topic.on_heard(Heard(name, payload, envelope, is_own=True))
         self._broadcast(topic, name, content, envelope, message.series, now)
         return Published(name, "accepted", takers, envelope)
 
@@ -176,10 +180,10 @@ class Publisher:
             )
         name, envelope = message_id(content), parse_envelope(content) if is_signed else None
         if recorder and envelope:
-            recorder.record(content, envelope)
-            recorder.announce()
-            # Whole minutes let a long queue expire in a few steps.
-            expires_at = 60.0 * ceil(now / 60 + 60 * recorder.limits.hours)
+            recorder.record_alone(content, envelope)
+            expires_at = inf  # The history says when it is gone.
+        if topic.on_heard:
+            topic.on_heard(Heard(name, message.payload, envelope, is_own=True))
         topic.queue.add(
             QueuedMessage(name, content, message.series, expires_at, is_stored=recorder is not None)
         )
@@ -204,8 +208,10 @@ class Publisher:
         )
         if message.is_stored and signed_ms and self._context.wall_ms() - signed_ms > 1000 * MAX_WAIT_S:
             topic.messages_out += 1  # It is too old to go live, so the neighbours fetch it as history.
-        else:
-            self._broadcast(topic, name, content, envelope, message.series, now)
+            return
+        if envelope and topic.recorder and message.series is Series.KEPT:
+            topic.recorder.record_sent(content, envelope)
+        self._broadcast(topic, name, content, envelope, message.series, now)
 
     def _takers(self, topic: Topic, now: float) -> int:
         """Return the number of neighbours that can take a message now, or 0 if we must wait for one."""
@@ -249,8 +255,6 @@ class Publisher:
         neighbors_only = series is Series.NEIGHBORS
         if envelope:
             topic.part(Delivery).published(envelope, content, now, neighbors_only=neighbors_only)
-            if topic.recorder and series is Series.KEPT:
-                topic.recorder.record(content, envelope)
         broadcast = Broadcast(topic.topic_id, content, name, neighbors_only)
         is_busy, self._sent_at = now < self._sent_at + BATCH_S, now
         if topic.settings.mode is Mode.SIGNED and is_busy and len(content) <= BATCHED_BYTES:

@@ -20,7 +20,7 @@ class Recorder(Protocol):
         """The limits on the age, number and size of stored messages."""
 
     def can_store(self, size: int) -> bool:
-        """Return whether an envelope of ``size`` bytes is small enough to be stored."""
+        """Return whether an envelope of ``size`` bytes can be stored."""
 
     def record(self, content: bytes, envelope: Envelope) -> bool:
         """Store a verified message that was just published or received; ``envelope`` is ``content``, parsed.
@@ -37,5 +37,8 @@ class Recorder(Protocol):
     def offer(self) -> None:
         """Invite the neighbours to fetch what they lack."""
 
-    def announce(self) -> None:
-        """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
+    def record_alone(self, content: bytes, envelope: Envelope) -> None:
+        """Save a message of ours at once. If it is deleted before a neighbour has it, the host is told."""
+
+    def record_sent(self, content: bytes, envelope: Envelope) -> None:
+        """Note that a message of ours has left the queue."""

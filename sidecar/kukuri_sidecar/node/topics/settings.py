@@ -8,12 +8,12 @@ from msgspec import Struct
 from msgspec.structs import astuple, replace
 
 from kukuri_sidecar.common_types import Access
-from kukuri_sidecar.errors import AccessMismatch, ModeMismatch
+from kukuri_sidecar.errors import AccessMismatch, InvalidParams, ModeMismatch
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.traces import Trace
-from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, HistoryLimits
+from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, FOREVER_BYTES, MAX_BYTES, HistoryLimits
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -61,7 +61,7 @@ class JoinRequest(Struct, frozen=True):
     author_per_s: int | None = None
     keys: TopicKeys | None = None  # These make a new topic private. A topic that has keys keeps them.
     presence: bytes | None = None  # Empty keeps our state, or starts with an empty one.
-    history: Mapping[str, int] | None = None  # Those fields of ``HistoryLimits`` that the host has named.
+    history: Mapping[str, int] | None = None  # What the host has named: ``forever`` and the three limits.
     invited: TopicSettings | None = None
     access: Access | None = None  # What the host expects.
 
@@ -110,7 +110,14 @@ def _history(
     if named is None and present is None:
         return None
     floors = (astuple(one) for one in (present, stored, None if named is None else DEFAULT_LIMITS) if one)
-    return replace(HistoryLimits(*map(max, zip(*floors, strict=True))), **named or {})
+    floor, named = HistoryLimits(*map(max, zip(*floors, strict=True))), dict(named or {})
+    is_forever = named.pop("forever", floor.forever_bytes and not named.keys() & {"hours", "max_messages"})
+    if is_forever:
+        return HistoryLimits.forever(named.get("max_bytes") or floor.forever_bytes or FOREVER_BYTES)
+    if named.get("max_bytes", 0) > MAX_BYTES:
+        reason = f"at most {MAX_BYTES}, unless `forever` is true"
+        raise InvalidParams(f"history.max_bytes: {reason}", path="history.max_bytes", reason=reason)
+    return replace(floor, forever_bytes=0, **named)
 
 
 def _defaults(request: JoinRequest, config: Config) -> TopicSettings:

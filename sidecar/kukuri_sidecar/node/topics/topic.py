@@ -19,6 +19,7 @@ from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.streams import Told
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.access import access_to
+from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -36,6 +37,18 @@ class TopicTotals(Struct):
     delivered: int = 0  # Messages delivered to the application.
     limited: int = 0  # Publish calls that were refused with ``RateLimited``.
     last_received_ms: int | None = None  # Unix time at which the last message was received.
+
+
+class Heard(Struct):
+    """A message for the application, ours or another's. ``envelope`` is None if it is not signed."""
+
+    message_id: bytes
+    payload: bytes
+    envelope: Envelope | None
+    is_own: bool = False
+    is_late: bool = False
+    sender: EndpointId | None = None
+    round: int | None = None
 
 
 class Part:
@@ -112,6 +125,7 @@ class Topic:
         # DHT. None until the topic uses that scheme.
         self.latest: deque[bytes] | None = None
         self.recorder: Recorder | None = None  # None if the topic keeps no history.
+        self.on_heard: Callable[[Heard], None] | None = None  # Set while the topic has cursors.
         self.own_rate: TokenBucket | None = None  # Holds our own messages to ``author_per_s``.
         self._adopt(settings)
         self.parts = [make(self) for make in parts]

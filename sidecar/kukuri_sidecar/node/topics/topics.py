@@ -159,9 +159,10 @@ class Topics(Service):
 
     # --- methods called on behalf of the application and by other services -----------------------------
 
-    async def join(self, request: JoinRequest) -> Joined:
+    async def join(self, request: JoinRequest, on_open: Callable[[Topic], None] | None = None) -> Joined:
         """Join a topic, resume a paused topic, or add peers to a joined topic; never waits for the network.
 
+        ``on_open`` runs before the topic can get a message.
         Raises the errors of ``settle``, and LimitReached if the join would exceed ``limits.topics``.
         """
         async with self._lock_of(request.topic_id):
@@ -171,6 +172,8 @@ class Topics(Service):
             topic = await self._load(known, settings)
             topic.is_forgotten = request.remember is False
             self._open(topic, settings, request.bootstrap, is_new_plan=request.rendezvous is not None)
+            if on_open:
+                on_open(topic)
             await topic.save()
             is_namesake = not settings.keys and bool(settings.name and self.traces.has_private(settings.name))
             return Joined(

@@ -64,5 +64,5 @@ def _oldest(topic: TopicState, session: Session, first: int) -> int:
         [max(first, session.needed_from), *(number for number in session.messages if number > first)]
     )
     if store := topic.driver.store:
-        return next((number for number, _ in store.numbered(session.key, first, oldest)), oldest)
+        return next((number for number, kept in store.numbered(session.key, first, oldest) if kept), oldest)
     return oldest

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from math import inf
+from typing import Literal
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.buckets import BucketPerKey
@@ -25,6 +26,8 @@ class Undecided:
 
 UNDECIDED = Undecided()  # The verdict on a message that waits for its author's clock.
 Verdict = Flaw | Undecided | None
+# A fetched message was delivered before, is delivered in its turn, or is delivered at once as late.
+Standing = Literal["heard", "due", "late"]
 
 
 class Intake:
@@ -68,6 +71,14 @@ class Intake:
             asked.has_helped |= verdict is None
             if verdict is not Flaw.REPLAYED and not isinstance(verdict, Undecided):
                 self._topic.driver.judged(message, verdict)
+
+    def standing(self, envelope: Envelope, now: float) -> Standing:
+        """Return what ``take_stored`` will make of a message."""
+        session = self._topic.log.find(self._topic.topic_id, envelope.session_key)
+        if session and envelope.seq in session.delivered:
+            return "late" if envelope.seq <= session.left_at else "heard"
+        is_due = session and 0 < session.next <= envelope.seq and self._is_due(session, envelope, now)
+        return "due" if is_due else "late"
 
     def take_stored(self, envelope: Envelope, message: Logged, now: float) -> None:
         """Deliver a verified message that the history has just fetched, unless this membership has."""

@@ -36,7 +36,7 @@ class Store(Protocol):
         """Return whether a message is stored."""
 
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
-        """Yield (number, envelope) of the stored messages in a range, ascending."""
+        """Yield (number, envelope) of the stored messages in a range, ascending; empty if retracted."""
 
     def offer(self) -> None:
         """Invite the neighbours to fetch what they lack."""

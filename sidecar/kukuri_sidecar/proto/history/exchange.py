@@ -1,190 +1,354 @@
-"""Decides when to offer, request and send the history of one topic.
+"""Decides when to offer, fetch and serve the history of one topic.
 
-An offer tells a neighbour that we store past messages. We send an offer to each new neighbour, and again
-after fetching new messages from another peer. When we receive offers, we request history from one neighbour
-at a time, so that each message is transferred once.
+An offer tells a neighbour that we store past messages. We send one to each new neighbour, and again when we
+have something that gossip did not carry. We fetch from one neighbour at a time, so that each message is
+transferred once: by a ``Pull``, or by a ``Fetch`` if the neighbour is a released sidecar or has more than
+our limits take.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from math import inf
+from typing import NamedTuple, Protocol, TypeAlias
 
 from msgspec import Struct, field
 
+from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.history.archive import Archive
+from kukuri_sidecar.proto.history import answers
 from kukuri_sidecar.proto.history.fetch import Fetch
 from kukuri_sidecar.proto.history.limits import AHEAD_MS
+from kukuri_sidecar.proto.history.pull import MAX_OPEN_SURVEYS, Pull
+from kukuri_sidecar.proto.history.store import Store
 from kukuri_sidecar.wire.access import TopicAccess
-from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope
-from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryRequest, position_of
+from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest
 from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.reconcile import (
+    POSITION_BYTES,
+    Entries,
+    Get,
+    Kind,
+    Outline,
+    ReconcileMessage,
+    Survey,
+)
 
-# History responses are split into pages of this size, so that new gossip messages never queue behind more
-# than three packets of history.
-PAGE_BYTES = 3_500
-# We send a neighbour at most one history offer, one request and one response per interval of this length.
+# We send a neighbour at most one offer, start one fetch and answer one request per interval of this length.
 REPEAT_S = 1.0
-# We request history from each neighbour at this interval, to recover messages that gossip missed.
+# At this interval we offer what has arrived meanwhile, or ask a released sidecar, in case gossip lost some.
 REFRESH_S = 300.0
-SILENCE_S = 5.0  # A history request may be retried after this long without a response.
+OFFER_WAIT_S = 3.0  # A neighbour that has made no offer by then is taken to keep no history.
+PATIENCE_S = 1.5  # If a neighbour brings nothing new for this long, we also ask the next one.
+SLOW_BYTES_PER_S = 32_768  # And so we do if it stays below this rate.
+TURN_S = 10.0  # After this long a pull gives way to others, so that nobody can keep us busy for ever.
+SILENCE_S = 5.0  # A neighbour that does not answer for this long has failed.
+RETRY_S = 30.0
+STEP_PAUSE_S = 0.02  # Each step of a pull that brought nothing puts off the next pull by this long.
+
+HistoryMessage: TypeAlias = HistoryRequest | HistoryPage | ReconcileMessage
+
+
+class Lines(Protocol):
+    """The connections to the neighbours, which all topics share."""
+
+    def may_send(self, peer: EndpointId, *, is_asked: bool) -> bool:
+        """Return whether the connection has room for a frame, which may go faster if it ``is_asked``."""
+
+    def may_receive(self, peer: EndpointId) -> bool:
+        """Return whether more entries would stay within our limit on the peer's rate."""
+
+    def may_work(self, peer: EndpointId, done: int) -> bool:
+        """Count ``done`` rows that were read on the peer's behalf; return whether we may read more."""
+
+    def take_turn(self, peer: EndpointId) -> bool:
+        """Queue up for fetching from the peer, and return whether it is this topic's turn."""
+
+    def end_turn(self, peer: EndpointId) -> None:
+        """Leave that queue."""
+
+    def is_contended(self, peer: EndpointId) -> bool:
+        """Return whether another topic waits for its turn."""
+
+
+class Synced(NamedTuple):
+    """How catching up has ended."""
+
+    complete: bool
+    older: bool
 
 
 class _Partner(Struct):
-    """Tracks the exchange of past messages with one neighbour.
+    """The exchange with one neighbour. In times, ``inf`` means "not scheduled" and ``-inf`` "never"."""
 
-    In the ``*_at`` fields, ``inf`` means "not scheduled" and ``-inf`` means "has never happened".
-    """
-
+    came_at: float
     offer_at: float
     offered_at: float = -inf
-    request_at: float = inf
-    requested_at: float = -inf
+    offered_last: int = 0  # Our highest arrival number at that time.
+    has_history: bool = False
+    reconciles: bool = False
+    fetch_at: float = inf
+    rest_until: float = -inf
+    pull: Pull | None = None
     fetch: Fetch | None = None
-    # ``request`` is the history request that we are answering, or None. ``unsent`` lists the keys of the
-    # messages still to send, or is None if the response has not started.
-    request: HistoryRequest | None = None
-    unsent: deque[bytes] | None = None
-    answered_at: float = -inf
+    started_at: float = -inf
+    heard_at: float = -inf
+    overdue_at: float = -inf
+    has_helped: bool = False
+    result: Synced | None = None  # None while we have an offer to follow up.
+    questions: deque[Survey | Get] = field(default_factory=deque)
+    answer: Iterator[Entries] | None = None
+    pages: Iterator[HistoryPage] | None = None
+    pages_at: float = -inf  # When the answer to a request by numbers may begin.
+    paged_at: float = -inf
 
     @property
-    def answer_at(self) -> float:
-        if self.request is None:
-            return inf
-        return self.answered_at + (REPEAT_S if self.unsent is None else 0.0)
+    def is_fetching(self) -> bool:
+        return self.pull is not None or self.fetch is not None
 
 
 class HistoryExchange(Struct):
     """Exchanges one topic's past messages with our neighbours in that topic, and ignores other peers."""
 
     access: TopicAccess
-    archive: Archive
+    store: Store
     rng: Rng
+    lines: Lines
     largest_bytes: int = 0  # The size of the largest signed message that we accept.
-    fetch_from: float = -inf  # We request nothing before this time.
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
+    refresh_at: float = inf
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
         """Reset our state for ``peer``, and schedule a message that invites it to fetch our history."""
-        self.partners[peer] = _Partner(offer_at=now)
+        self.lines.end_turn(peer)
+        self.partners[peer] = _Partner(came_at=now, offer_at=now)
+        self.refresh_at = min(self.refresh_at, now + REFRESH_S)
 
     def neighbor_down(self, peer: EndpointId) -> None:
         """Stop exchanging history with a peer that is no longer a neighbour."""
+        self.lines.end_turn(peer)
         self.partners.pop(peer, None)
 
-    def offer_again(self, now: float) -> None:
+    def offer_again(self, now: float, but: EndpointId | None = None) -> None:
         """Schedule an offer to each neighbour that keeps history, because we have something new."""
-        for partner in self.partners.values():
-            if partner.request_at < inf:
+        for peer, partner in self.partners.items():
+            if partner.has_history and peer != but:
                 partner.offer_at = min(partner.offer_at, max(now, partner.offered_at + REPEAT_S))
 
-    def on_offer(self, peer: EndpointId, now: float) -> None:
-        """Schedule a history request to ``peer``, which has told us that it stores past messages."""
+    def on_offer(self, peer: EndpointId, now: float, *, reconciles: bool) -> None:
+        """Schedule a fetch from ``peer``, which has told us that it stores past messages."""
         if partner := self.partners.get(peer):
-            partner.request_at = min(partner.request_at, max(now, partner.requested_at + REPEAT_S))
+            partner.has_history, partner.reconciles = True, reconciles
+            partner.fetch_at = min(partner.fetch_at, max(now, partner.rest_until))
+            if partner.result and partner.result.complete:
+                partner.result = None
 
-    def on_request(self, peer: EndpointId, request: HistoryRequest, now: float) -> None:
-        """Start answering the history request of ``peer``, abandoning any earlier request from that peer.
-
-        The request shows that ``peer`` keeps its own archive, which may have messages that we lack. So we
-        schedule a request to ``peer`` too, unless one is already scheduled.
-        """
-        if partner := self.partners.get(peer):
-            partner.request, partner.unsent = request, None
-            if partner.request_at == inf:
-                partner.request_at = now
-
-    def on_page(
-        self, peer: EndpointId, page: HistoryPage, now: float, wall_ms: int
-    ) -> Iterator[tuple[Envelope, bytes]]:
-        """Store the messages in one page of a history response, and yield those that are new to us.
-
-        Each is yielded before the next is stored, so the archive holds none that the caller has not seen.
-        An unsolicited page is ignored. Raises DecodeError if the page is invalid.
-        """
+    def receive(
+        self, peer: EndpointId, message: HistoryMessage, now: float
+    ) -> list[tuple[int, Envelope, bytes]]:
+        """Handle a frame; return (kind, envelope, content) of its verified entries. Raises DecodeError."""
         partner = self.partners.get(peer)
-        if partner is None or partner.fetch is None or partner.fetch.request.number != page.number:
-            return
-        # Clear ``partner.fetch`` first, so that the fetch is abandoned if ``check`` raises.
-        fetch, partner.fetch = partner.fetch, None
-        has_news = False
-        for envelope, content in fetch.check(page, now):
-            position = position_of(envelope)
-            if not self.archive.wants(position, wall_ms):
-                continue
-            # Released sidecars store live-only messages all the same.
-            if envelope.flags & FLAG_LIVE_ONLY:
-                self.archive.decline(position)
-            elif self.archive.add(position, content, now, wall_ms):
-                has_news = True
-                yield envelope, content
-        if not page.is_last:
-            partner.fetch = fetch
-        for other in self.partners.values():
-            if has_news and other is not partner and other.request_at < inf:
-                other.offer_at = min(other.offer_at, now + REPEAT_S)
+        if partner is None:
+            return []
+        if isinstance(message, HistoryRequest | Survey | Get):
+            self._on_question(peer, partner, message, now)
+            return []
+        try:
+            return self._on_answer(peer, partner, message, now)
+        except DecodeError:
+            self._end(peer, partner, Synced(False, False), now)
+            raise
 
-    def deadline(self) -> float:
-        """Return the deadline for the next ``poll``.
+    def on_news(self, peer: EndpointId, size_bytes: int, now: float) -> None:
+        """Note that a neighbour's entries of this size were new to us."""
+        partner = self.partners[peer]
+        partner.has_helped = True
+        partner.overdue_at = min(partner.overdue_at + size_bytes / SLOW_BYTES_PER_S, now + PATIENCE_S)
+        self.offer_again(now + REPEAT_S, but=peer)
 
-        The deadline stays in the past while congestion blocks a send. The caller must pause between polls to
-        avoid a busy loop.
-        """
-        times = (min(one.offer_at, self._request_at(one), one.answer_at) for one in self.partners.values())
-        return min(times, default=inf)
-
-    def poll(
-        self, now: float, wall_ms: int, may_send: Callable[[EndpointId], bool]
-    ) -> Iterator[tuple[EndpointId, HistoryRequest | HistoryPage | None]]:
-        """Yield (neighbour, message) for each history request, response page or offer that is due.
-
-        An offer invites the neighbour to fetch our history, and is yielded as (neighbour, None). A neighbour
-        is skipped while ``may_send(neighbour)`` is false.
-        """
-        # Visit the neighbours in order of their request deadlines, so that none is starved.
-        for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):
-            if now >= partner.offer_at and may_send(peer):
-                partner.offered_at, partner.offer_at = now, inf
-                yield peer, None
-            if now >= self._request_at(partner) and may_send(peer):
-                partner.requested_at, partner.request_at = now, now + REFRESH_S
-                partner.fetch = Fetch(self._request(wall_ms), now, self.access)
-                yield peer, partner.fetch.request
-            if partner.request and now >= partner.answer_at and may_send(peer):
-                yield peer, self._next_page(partner, partner.request, now)
-
-    def _request_at(self, partner: _Partner) -> float:
-        overdue = (one.fetch.overdue_at for one in self.partners.values() if one.fetch)
-        silent_at = partner.fetch.heard_at + SILENCE_S if partner.fetch else -inf
-        return max(partner.request_at, silent_at, self.fetch_from, *overdue)
-
-    def _request(self, wall_ms: int) -> HistoryRequest:
-        return HistoryRequest(
-            topic_id=self.access.topic_id,
-            number=self.rng.getrandbits(32),
-            after=self.archive.floor(wall_ms),
-            until_ms=wall_ms + AHEAD_MS,
-            max_messages=self.archive.limits.max_messages,
-            max_bytes=self.archive.limits.max_bytes,
-            max_envelope_bytes=self.largest_bytes,
-            held=self.archive.ranges(),
+    def synced(self, now: float) -> Synced | None:
+        """Return how catching up has ended; None while it goes on, or without a neighbour."""
+        partners = self.partners.values()
+        if not partners or any(
+            one.result is None and (one.has_history or now < one.came_at + OFFER_WAIT_S) for one in partners
+        ):
+            return None
+        results = [one.result for one in partners if one.result]
+        return Synced(
+            bool(results) and all(one.complete for one in results), any(one.older for one in results)
         )
 
-    def _next_page(self, partner: _Partner, request: HistoryRequest, now: float) -> HistoryPage:
-        if partner.unsent is None:
-            partner.unsent, partner.answered_at = deque(self.archive.missing(request)), now
-        unsent, size = partner.unsent, 0
-        contents: list[bytes] = []
-        while unsent and len(contents) < MAX_PAGE_MESSAGES:
-            # Skip messages that were evicted after the response started.
-            if content := self.archive.rows.get(unsent[0]):
-                size += len(content)
-                if contents and size > PAGE_BYTES:
-                    break
-                contents.append(content)
-            unsent.popleft()
-        if not unsent:
-            partner.request = None
-        return HistoryPage(self.access.topic_id, request.number, not unsent, tuple(contents))
+    @property
+    def is_fetching(self) -> bool:
+        """Whether more entries are likely to come soon."""
+        return any(one.is_fetching and one.result is None for one in self.partners.values())
+
+    @property
+    def expected(self) -> int:
+        """An estimate of the entries that are still to come."""
+        return max((one.pull.expected for one in self.partners.values() if one.pull), default=0)
+
+    def deadline(self, now: float) -> float:
+        """Return when to ``poll``. It stays in the past while a send is blocked, so pause between polls."""
+        times = [self.refresh_at]
+        for one in self.partners.values():
+            times += (one.offer_at, self._fetch_at(one), one.pages_at if one.pages else inf)
+            if one.questions or one.answer or (one.pull and one.pull.wants_entries):
+                times.append(now)
+            if one.is_fetching and one.result is None:
+                times.append(one.heard_at + SILENCE_S)
+            if not one.has_history and now < one.came_at + OFFER_WAIT_S:
+                times.append(one.came_at + OFFER_WAIT_S)
+        return min(times)
+
+    def poll(
+        self, now: float, wall_ms: int, *, may_fetch: bool, may_serve: bool
+    ) -> Iterator[tuple[EndpointId, HistoryMessage | None]]:
+        """Yield (neighbour, message) for what is due and can be sent; None stands for an offer."""
+        if now >= self.refresh_at:
+            self.refresh_at = now + REFRESH_S if self.partners else inf
+            for partner in self.partners.values():
+                if partner.reconciles and partner.offered_last != self.store.last:
+                    partner.offer_at = min(partner.offer_at, now)
+        # Visit the neighbours in order of their deadlines, so that none is starved.
+        for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].fetch_at):
+            if now >= partner.offer_at and self.lines.may_send(peer, is_asked=False):
+                partner.offered_at, partner.offer_at, partner.offered_last = now, inf, self.store.last
+                yield peer, None
+            if may_fetch:
+                yield from ((peer, one) for one in self._ask(peer, partner, now, wall_ms))
+            else:
+                partner.heard_at = now
+                self.lines.end_turn(peer)
+            if may_serve:
+                yield from ((peer, one) for one in self._serve(peer, partner, now))
+
+    # --- fetching ------------------------------------------------------------------------------------------
+
+    def _fetch_at(self, partner: _Partner) -> float:
+        if partner.is_fetching and partner.result is None:
+            return inf
+        return max([partner.fetch_at, *(one.overdue_at for one in self.partners.values() if one.is_fetching)])
+
+    def _ask(self, peer: EndpointId, partner: _Partner, now: float, wall_ms: int) -> Iterator[HistoryMessage]:
+        if now >= self._fetch_at(partner):
+            if not self.lines.take_turn(peer):
+                return
+            partner.fetch_at, partner.has_helped, partner.result = inf, False, None
+            partner.started_at = partner.heard_at = now
+            partner.overdue_at, partner.pull, partner.fetch = now + PATIENCE_S, None, None
+            if partner.reconciles:
+                partner.pull = Pull(self.store, self.access, self.rng, wall_ms + AHEAD_MS, self.largest_bytes)
+            else:
+                yield self._request(partner, wall_ms)
+        elif not partner.is_fetching:
+            self.lines.end_turn(peer)
+        pull = partner.pull
+        if partner.fetch and partner.fetch.is_done:
+            self._end(peer, partner, Synced(True, pull is not None and pull.has_older()), now)
+        elif pull and not partner.fetch:
+            if not pull.is_waiting:
+                partner.heard_at = now
+            yield from pull.questions(may_get=self.lines.may_receive(peer))
+            if pull.is_done and pull.is_too_large:
+                yield self._request(partner, wall_ms)
+            elif pull.is_done or pull.is_exhausted:
+                self._end(peer, partner, Synced(pull.is_done, pull.is_done and pull.has_older()), now)
+            elif partner.has_helped and now >= partner.started_at + TURN_S and self._is_awaited(peer, now):
+                self._end(peer, partner, None, now)
+        if partner.is_fetching and partner.result is None and now >= partner.heard_at + SILENCE_S:
+            # A late answer is still taken, until the next attempt begins.
+            partner.result, partner.fetch_at = Synced(False, False), min(partner.fetch_at, now + RETRY_S)
+            self.lines.end_turn(peer)
+
+    def _is_awaited(self, peer: EndpointId, now: float) -> bool:
+        others = (one for other, one in self.partners.items() if other != peer)
+        return self.lines.is_contended(peer) or any(now >= one.fetch_at for one in others)
+
+    def _request(self, partner: _Partner, wall_ms: int) -> HistoryRequest:
+        store = self.store
+        request = HistoryRequest(
+            topic_id=self.access.topic_id,
+            number=self.rng.getrandbits(32),
+            after=store.floor(Kind.MESSAGE).ljust(POSITION_BYTES, b"\0"),
+            until_ms=wall_ms + AHEAD_MS,
+            max_messages=store.limits.max_messages,
+            max_bytes=store.limits.max_bytes,
+            max_envelope_bytes=self.largest_bytes,
+            held=store.held(),
+        )
+        partner.fetch = Fetch(request, self.access)
+        return request
+
+    def _on_answer(
+        self, peer: EndpointId, partner: _Partner, answer: HistoryPage | Outline | Entries, now: float
+    ) -> list[tuple[int, Envelope, bytes]]:
+        pull, fetch = partner.pull, partner.fetch
+        news: list[tuple[int, Envelope, bytes]] | None = None
+        if isinstance(answer, HistoryPage):
+            if fetch and not fetch.is_done and fetch.request.number == answer.number:
+                news = [(Kind.MESSAGE, *one) for one in fetch.check(answer)]
+                fetch.is_done = answer.is_last
+        elif pull and isinstance(answer, Outline):
+            news = [] if pull.on_outline(answer) else None
+        elif pull and isinstance(answer, Entries):
+            news = pull.on_entries(answer)
+        if news is not None:
+            partner.heard_at, partner.result = now, None
+        return news or []
+
+    def _end(self, peer: EndpointId, partner: _Partner, result: Synced | None, now: float) -> None:
+        """End a fetch; without a ``result`` it goes on after the others have had their turn."""
+        steps = partner.pull.steps if partner.pull and not partner.has_helped else 0
+        partner.rest_until = max(partner.started_at + REPEAT_S, now + STEP_PAUSE_S * steps)
+        partner.pull = partner.fetch = None
+        partner.result = result
+        if result is None:
+            partner.fetch_at = now
+        elif partner.fetch_at < inf:  # It has made another offer meanwhile.
+            partner.fetch_at = max(partner.fetch_at, partner.rest_until)
+        elif not (result.complete and partner.reconciles):
+            partner.fetch_at = now + REFRESH_S
+        self.lines.end_turn(peer)
+
+    # --- serving -------------------------------------------------------------------------------------------
+
+    def _on_question(
+        self, peer: EndpointId, partner: _Partner, question: HistoryRequest | Survey | Get, now: float
+    ) -> None:
+        if not partner.has_history:  # Its offer came before it was our neighbour.
+            self.on_offer(peer, now, reconciles=not isinstance(question, HistoryRequest))
+        if isinstance(question, HistoryRequest):
+            page_bytes = answers.PAGE_BYTES // 2 if partner.reconciles else answers.RELEASED_PAGE_BYTES
+            partner.pages = answers.pages(self.store, question, page_bytes)
+            partner.pages_at = max(now, partner.paged_at + REPEAT_S)
+            return
+        if len(partner.questions) > 2 * MAX_OPEN_SURVEYS:  # The oldest are those of an abandoned pull.
+            partner.questions.popleft()
+        partner.questions.append(question)
+
+    def _serve(self, peer: EndpointId, partner: _Partner, now: float) -> Iterator[HistoryMessage]:
+        store, lines = self.store, self.lines
+        has_pages = partner.pages is not None and now >= partner.pages_at
+        # One step for each poll, as a step can read thousands of rows.
+        if not (partner.questions or partner.answer or has_pages) or not lines.may_work(peer, 0):
+            return
+        if not lines.may_send(peer, is_asked=not has_pages):
+            return
+        work = store.work
+        if partner.questions:
+            question = partner.questions.popleft()
+            if isinstance(question, Survey):
+                yield answers.outline(store, question)
+            else:
+                partner.answer = answers.entries(store, question)
+        if partner.answer:
+            yield (entries := next(partner.answer))
+            partner.answer = None if entries.is_last else partner.answer
+        elif partner.pages and has_pages:
+            partner.paged_at = max(partner.paged_at, partner.pages_at)
+            yield (page := next(partner.pages))
+            partner.pages = None if page.is_last else partner.pages
+        lines.may_work(peer, store.work - work)

@@ -1,4 +1,4 @@
-"""Checks a neighbour's answer against our request for history."""
+"""Checks a neighbour's answer against our request by numbers."""
 
 from __future__ import annotations
 
@@ -6,10 +6,6 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, position_at, position_of
-
-PATIENCE_S = 1.5  # If a history response stalls for this long, we also ask the next neighbour.
-# A history response counts as stalled if its transfer rate stays below this value.
-SLOW_BYTES_PER_S = 32_768
 
 
 class Fetch:
@@ -19,22 +15,17 @@ class Fetch:
     invalidate an honest response.
     """
 
-    def __init__(self, request: HistoryRequest, now: float, access: TopicAccess) -> None:
+    def __init__(self, request: HistoryRequest, access: TopicAccess) -> None:
         self._access = access
         self.request = request
-        self.heard_at = now
-        self.overdue_at = now + PATIENCE_S
+        self.is_done = False
         self._before = position_at(request.until_ms + 1)
         self._count = 0
         self._size_bytes = 0
 
-    def check(self, page: HistoryPage, now: float) -> list[tuple[Envelope, bytes]]:
+    def check(self, page: HistoryPage) -> list[tuple[Envelope, bytes]]:
         """Return (parsed envelope, raw bytes) for each message. Raises DecodeError if any is invalid."""
-        checked = [(self._check(content), content) for content in page.contents]
-        self.heard_at = now
-        earned_s = sum(map(len, page.contents)) / SLOW_BYTES_PER_S
-        self.overdue_at = min(self.overdue_at + earned_s, now + PATIENCE_S)
-        return checked
+        return [(self._check(content), content) for content in page.contents]
 
     def _check(self, content: bytes) -> Envelope:
         request = self.request

@@ -7,21 +7,51 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 LONGEST_HOURS = 8_760
-# Limit on stored messages per topic. Each history request scans them all, which blocks the event loop.
+# A history that is not kept for ever has at most these limits, which released sidecars accept too.
 MAX_MESSAGES = 10_000
-MAX_BYTES = 64 << 20  # The size is capped because a topic's whole history is held in memory.
+MAX_BYTES = 64 << 20
+FOREVER_BYTES, MAX_FOREVER_BYTES = 1 << 30, 1 << 40
 MAX_TOMBSTONES = 10_000  # We remember the evicted messages of this many sources.
-MAX_HOLES = 16  # Among the evicted numbers of a source, we remember this many ranges that never arrived.
 # We fetch messages that are dated this far ahead: clocks may differ by a day, and an hour is slack.
 AHEAD_MS = 25 * 3_600_000
+MS_PER_HOUR = 3_600_000
 
 
-class HistoryLimits(Struct, frozen=True):
-    """Retention limits for one topic's message history."""
+class HistoryLimits(Struct, frozen=True, omit_defaults=True):
+    """Retention limits for one topic's message history.
+
+    If ``forever_bytes`` is set, it is the only limit, and the other three are what released sidecars see.
+    """
 
     hours: Annotated[int, Meta(ge=1, le=LONGEST_HOURS)]
     max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES)]
     max_bytes: Annotated[int, Meta(ge=1, le=MAX_BYTES)]
+    forever_bytes: Annotated[int, Meta(ge=0, le=MAX_FOREVER_BYTES)] = 0
+
+    @classmethod
+    def forever(cls, size_bytes: int = FOREVER_BYTES) -> HistoryLimits:
+        """Return the limits of a history that is kept for ever."""
+        return cls(LONGEST_HOURS, MAX_MESSAGES, min(size_bytes, MAX_BYTES), size_bytes)
+
+    @property
+    def capacity_bytes(self) -> int:
+        """The most that all messages may take."""
+        return self.forever_bytes or self.max_bytes
+
+    @property
+    def permanent_bytes(self) -> int:
+        """How much is never evicted. The rest rolls, so that a full history still carries the news."""
+        return self.forever_bytes * 9 // 10
+
+    def as_named(self) -> dict[str, int]:
+        """Return the fields with which a join asks for exactly these limits."""
+        if self.forever_bytes:
+            return {"forever": True, "max_bytes": self.forever_bytes}
+        return {"hours": self.hours, "max_messages": self.max_messages, "max_bytes": self.max_bytes}
+
+    def start_ms(self, wall_ms: int) -> int:
+        """Return the time of the oldest message that is not too old."""
+        return 0 if self.forever_bytes else max(0, wall_ms - self.hours * MS_PER_HOUR)
 
 
 DEFAULT_LIMITS = HistoryLimits(hours=24, max_messages=1_000, max_bytes=4 << 20)

@@ -1,18 +1,28 @@
-"""The `topic.history` method, and the `history` param of `topic.join`."""
+"""The methods on a topic's history, and the `history` param of `topic.join`."""
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta
 from msgspec.structs import asdict
 
-from kukuri_sidecar.common_types import EndpointIdHex, MessageIdHex, Params, Result, TopicIdText
-from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
-from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_MESSAGES
+from kukuri_sidecar.common_types import (
+    MAX_TIMEOUT_MS,
+    EndpointIdHex,
+    MessageIdHex,
+    Params,
+    Result,
+    TopicIdText,
+)
+from kukuri_sidecar.errors import DecodeError, ModeMismatch, StorageError, UnknownMessage, UnknownTopic
+from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_FOREVER_BYTES, MAX_MESSAGES, HistoryLimits
 from kukuri_sidecar.rpc.call import Call
-from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
+from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 PAGE_MESSAGES = 64
 # Size limit of one page of `topic.history` results. After base64, a page still fits into a JSON-RPC frame.
@@ -36,15 +46,35 @@ class HistoryParams(Params):
         Meta(description="Maximum number of messages. Default: 1,000."),
     ] = None
     max_bytes: Annotated[
-        Annotated[int, Meta(ge=1, le=MAX_BYTES)] | None,
+        Annotated[int, Meta(ge=1, le=MAX_FOREVER_BYTES)] | None,
         Meta(
             description="Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. "
-            "Default: 4 MiB."
+            "Default: 4 MiB, at most 64. With `forever` the default is 1 GiB, and a node without a "
+            "profile keeps at most 64 MiB."
+        ),
+    ] = None
+    forever: Annotated[
+        bool | None,
+        Meta(
+            description="true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; "
+            "then health warns, and only the last tenth rolls. null: keep the setting, unless `hours` or "
+            "`max_messages` is given."
         ),
     ] = None
 
+    @classmethod
+    def of(cls, limits: HistoryLimits) -> HistoryParams:
+        """Return the params that ask for exactly these limits."""
+        if limits.forever_bytes:
+            return cls(max_bytes=limits.forever_bytes, forever=True)
+        return cls(limits.hours, limits.max_messages, limits.max_bytes, forever=False)
+
     def named(self) -> dict[str, int]:
-        """Return the limits that are not left out."""
+        """Return the limits that are not left out. Raises InvalidParams."""
+        if self.forever and (self.hours or self.max_messages):
+            raise invalid(
+                "history.forever", "it has no limit of age or count: leave out hours and max_messages"
+            )
         return {name: value for name, value in asdict(self).items() if value is not None}
 
 
@@ -83,6 +113,41 @@ class TopicHistoryResult(Result):
     ]
 
 
+class TopicSyncParams(Params):
+    """Params of `topic.sync`."""
+
+    topic_id: TopicIdText
+    timeout_ms: Annotated[
+        int, Meta(ge=0, le=MAX_TIMEOUT_MS, description="How long to wait, in milliseconds.")
+    ] = 30_000
+
+
+class TopicSyncResult(Result):
+    """Result of `topic.sync`."""
+
+    state: Annotated[
+        Literal["synced", "syncing", "alone"],
+        Meta(
+            description="`synced`: catching up has ended. After the time-out, `syncing`: it goes on; "
+            "`alone`: the topic has no neighbour, so nobody knows what is missing."
+        ),
+    ]
+    complete: Annotated[bool, Meta(description="As in `topic.synced`; false unless `state` is `synced`.")]
+    older: Annotated[bool, Meta(description="As in `topic.synced`.")]
+    messages: Annotated[int, Meta(description="Number of messages in this node's history.")]
+
+
+class TopicRetractParams(Params):
+    """Params of `topic.retract`."""
+
+    topic_id: TopicIdText
+    message_id: Annotated[str, Meta(max_length=256, description="Id of a stored message of this node.")]
+
+
+class TopicRetractResult(Result):
+    """Result of `topic.retract`."""
+
+
 @rpc("topic.history", errors=(UnknownTopic, ModeMismatch))
 def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
     """Read the stored messages of a joined or paused topic, including those that this node sent.
@@ -95,28 +160,75 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
     cursor is null. A page with fewer than `limit` messages need not be the last, because pages also have a
     size limit.
     """
+    from kukuri_sidecar.proto.history.store import END
     from kukuri_sidecar.wire.envelope import parse_envelope
     from kukuri_sidecar.wire.hashes import message_id
+    from kukuri_sidecar.wire.reconcile import Kind
 
-    topic_id = read_topic_id(params.topic_id, "topic_id")
-    archive, access = (
-        call.server.node.history.archive(topic_id),
-        call.server.node.topics.require(topic_id).access,
-    )
-    if access.name == "keeper":
-        raise ModeMismatch("a keeper cannot read: join with a member's invitation")
+    history = _readable(call, params.topic_id)
+    store, access = history.store, history.topic.access
     messages: list[HistoryMessage] = []
-    size, last = 0, b""
-    for position, content in archive.newest_first(None if params.before is None else _cursor(params.before)):
-        size += len(content)
-        if len(messages) == params.limit or size > PAGE_BYTES:
-            return TopicHistoryResult(messages, last.hex())
-        last = position
-        one = parse_envelope(content)
-        if one and (payload := access.open(one)) is not None:
-            name = message_id(content).hex()
-            messages.append(HistoryMessage(name, payload, one.author.hex(), one.session, one.seq, one.ts_ms))
+    size, last = 0, END if params.before is None else _cursor(params.before)
+    while rows := store.rows(Kind.MESSAGE, store.start(), last, params.limit + 1 - len(messages)):
+        for row in rows:
+            size += len(row.content)
+            if len(messages) == params.limit or size > PAGE_BYTES:
+                return TopicHistoryResult(messages, last.hex())
+            last, one = row.position, parse_envelope(row.content)
+            if one and (payload := access.open(one)) is not None:
+                name = message_id(row.content).hex()
+                messages.append(
+                    HistoryMessage(name, payload, one.author.hex(), one.session, one.seq, one.ts_ms)
+                )
     return TopicHistoryResult(messages, None)
+
+
+@rpc("topic.sync", errors=(UnknownTopic, ModeMismatch), waits=True)
+async def topic_sync(call: Call, params: TopicSyncParams) -> TopicSyncResult:
+    """Wait until this node has caught up with its neighbours' histories, which it does by itself.
+
+    The call answers at once if it has. An empty room has `state` `synced` and no `messages`; one in which
+    nobody is online has `alone`.
+    """
+    import anyio
+
+    from kukuri_sidecar.proto.history.store import END
+    from kukuri_sidecar.wire.reconcile import Kind
+
+    topic_id, service = read_topic_id(params.topic_id, "topic_id"), call.server.node.history
+    with anyio.move_on_after(params.timeout_ms / MS_PER_S):
+        while (catch_up := service.of(topic_id).catch_up).synced is None:
+            await catch_up.changed()
+    history = service.of(topic_id)
+    count = history.store.sums(Kind.MESSAGE, [history.store.start(), END])[0][0]
+    if synced := history.catch_up.synced:
+        return TopicSyncResult("synced", synced.complete, synced.older, count)
+    return TopicSyncResult("syncing" if history.topic.join.neighbors else "alone", False, False, count)
+
+
+@rpc("topic.retract", errors=(UnknownTopic, ModeMismatch, UnknownMessage, StorageError))
+async def topic_retract(call: Call, params: TopicRetractParams) -> TopicRetractResult:
+    """Take back a stored message of this node. It works alone too, and repeating it does no harm.
+
+    The text is erased here before the answer. Members and keepers with `history` erase it when they next have
+    a neighbour that knows, and their hosts get `topic.retracted`. Sidecars from before this method keep it.
+    """
+    from kukuri_sidecar.wire.ids import MessageId
+    from kukuri_sidecar.wire.pasted import clean_id
+
+    try:
+        name = MessageId.from_hex(clean_id(params.message_id))
+    except DecodeError:
+        raise invalid("message_id", "64 hex digits expected: copy all of it") from None
+    await call.server.node.history.retract(_readable(call, params.topic_id), name)
+    return TopicRetractResult()
+
+
+def _readable(call: Call, topic_id: str) -> TopicHistory:
+    history = call.server.node.history.of(read_topic_id(topic_id, "topic_id"))
+    if history.topic.access.name == "keeper":
+        raise ModeMismatch("a keeper can neither read nor write: join with a member's invitation")
+    return history
 
 
 def _cursor(text: str) -> bytes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta, field
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import (
     MAX_PEER_TEXT_CHARS,
@@ -27,6 +27,7 @@ from kukuri_sidecar.errors import (
     ModeMismatch,
 )
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.cursors import FollowParams, TopicFollowResult, follow
 from kukuri_sidecar.rpc.methods.history import HistoryParams
 from kukuri_sidecar.rpc.methods.invitations import read_invitation, read_key, read_password
 from kukuri_sidecar.rpc.methods.members import PresenceParams
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.config.fields import Config
     from kukuri_sidecar.node.rendezvous.search import Plan
     from kukuri_sidecar.node.topics.settings import JoinRequest
+    from kukuri_sidecar.node.topics.topic import Topic
     from kukuri_sidecar.node.topics.topics import Joined
     from kukuri_sidecar.wire.ids import TopicId
 
@@ -188,6 +190,10 @@ class TopicJoinParams(Params):
             "the error is `access_mismatch`. Pass it whenever you join again. null: no check."
         ),
     ] = None
+    follow: Annotated[
+        FollowParams | None,
+        Meta(description="Also open a cursor as `topic.follow` does, before the first message can arrive."),
+    ] = None
 
 
 class TopicJoinResult(Result):
@@ -225,6 +231,9 @@ class TopicJoinResult(Result):
     ]
     history: Annotated[HistoryParams | None, Meta(description="The limits in use; null: no history.")]
     presence: Annotated[PresenceParams | None, Meta(description="The state in use; null: no presence.")]
+    follow: Annotated[
+        TopicFollowResult | None, Meta(description="The cursor; null without `follow`, and for a keeper.")
+    ]
 
 
 @rpc("topic.join", errors=(InvalidPeer, ModeMismatch, AccessMismatch))
@@ -260,9 +269,17 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         "history": params.history and params.history.named(),
         "access": params.access,
     }
-    joined = await node.topics.join(
-        replace(base, **{name: one for name, one in options.items() if one is not None})
-    )
+    request = replace(base, **{name: one for name, one in options.items() if one is not None})
+    cursors: list[TopicFollowResult] = []
+
+    def on_open(topic: Topic) -> None:
+        if params.follow and topic.access.name != "keeper":
+            cursors.append(follow(call, topic, params.follow))
+
+    if params.follow:  # A cursor that cannot be opened must not leave the topic joined.
+        params.follow.position()
+        node.history.following.require_room(request.topic_id, params.follow.name)
+    joined = await node.topics.join(request, on_open)
     settings = joined.settings
     unsaved = joined.unsaved if node.autosave else "this node has no profile"
     is_typed = params.topic and params.derive != "folded" and base.invited is None
@@ -276,8 +293,9 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         name=settings.name,
         access=settings.access,
         remembered=settings.remember and not unsaved,
-        history=HistoryParams(**asdict(settings.history)) if settings.history else None,
+        history=HistoryParams.of(settings.history) if settings.history else None,
         presence=PresenceParams(state_of(settings.presence)) if settings.presence else None,
+        follow=cursors[0] if cursors else None,
     )
 
 

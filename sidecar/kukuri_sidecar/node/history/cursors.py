@@ -1,0 +1,289 @@
+"""Passes a topic's stored and then its live messages to the host, once each, from a position.
+
+Live messages go in the order of their arrival. Fetched ones arrive newest first, so each burst of them is
+sorted by time. A position says how far a cursor is in both.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Callable
+from typing import Literal
+
+import anyio
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.events import TopicEntryEvent
+from kukuri_sidecar.node.history.ledger import HEARD, LATE, SORTED
+from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
+from kukuri_sidecar.node.topics.topic import Heard, Topic
+from kukuri_sidecar.proto.history.store import END, Row
+from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.hashes import message_id
+from kukuri_sidecar.wire.reconcile import Kind
+
+STEP_ROWS = 64
+SORTED_ROWS = 10_000  # A burst is sorted in portions of this size.
+MAX_WAITING_BYTES = 1 << 20  # Live entries beyond this do not wait for a save or for the stored ones.
+ENTRY_BYTES = 400  # What a waiting entry takes besides its payload.
+PAUSE_S, HOST_POLL_S = 0.001, 0.02
+
+_POSITION = r"(\d{1,18})\.(\d{1,18})(?:\.([pb])([1-9]\d{0,17})\.((?:[0-9a-f]{92})?))?"
+
+
+class Position(Struct):
+    """How far a cursor is, in arrival numbers."""
+
+    live: int = 0
+    sorted: int = 0
+    # While ``until`` is set, the rows after ``sorted`` up to it are being passed by time, and those up to the
+    # position ``at`` are done. These are all rows if ``is_past``, and otherwise the sorted ones.
+    until: int = 0
+    at: bytes = b""
+    is_past: bool = False
+
+    def __str__(self) -> str:
+        if not self.until:
+            return f"{self.live}.{self.sorted}"
+        return f"{self.live}.{self.sorted}.{'p' if self.is_past else 'b'}{self.until}.{self.at.hex()}"
+
+    @classmethod
+    def parse(cls, text: str) -> Position:
+        """Reverse ``str``. Raises DecodeError."""
+        match = re.fullmatch(_POSITION, text.strip().strip("\"'").lower(), re.ASCII)
+        if match is None:
+            raise DecodeError("position", 0, "not a position of ours: pass that of a `topic.entry`")
+        return cls(
+            int(match[1]), int(match[2]), int(match[4] or 0), bytes.fromhex(match[5] or ""), match[3] == "p"
+        )
+
+
+class Cursor(Struct, eq=False):
+    """One reader. Live rows up to ``stored_until`` are read from the store, and later ones wait here."""
+
+    number: int
+    name: str | None
+    position: Position
+    stored_until: int
+    waiting: deque[tuple[int, TopicEntryEvent]]  # with their arrival numbers, or 0
+    waiting_bytes: int = 0
+    burst: list[tuple[bytes, int]] | None = None  # (position, arrival) of the rest of a burst, newest first
+
+
+class TopicCursors(Watcher):
+    """The cursors of one topic. ``has_room`` says whether the host can take stored entries."""
+
+    def __init__(self, topic: Topic, history: TopicHistory | None, has_room: Callable[[str], bool]) -> None:
+        self.cursors: dict[int, Cursor] = {}
+        self._topic = topic
+        self._topic_hex = topic.topic_id.hex()
+        self._context = topic.context
+        self._has_room = has_room
+        self._history: TopicHistory | None = None
+        topic.on_heard = self._heard
+        if history:
+            self.watch(history)
+
+    def watch(self, history: TopicHistory) -> None:
+        """Read from this history, which a later join may have added."""
+        self._history, history.watcher = history, self
+        for cursor in self.cursors.values():
+            cursor.position.live = cursor.position.sorted = cursor.stored_until = history.store.last
+
+    def add(self, number: int, name: str | None, after: Position | None, *, past: bool) -> Position:
+        """Open a cursor, and return its position."""
+        history, last = self._history, 0
+        if history:
+            history.save()
+            last = history.store.last
+        if after is None:
+            burst_from = (
+                min(last, history.burst_end) if history and history.last_sorted > history.burst_end else last
+            )
+            after = Position(last, 0, last, is_past=True) if past and last else Position(last, burst_from)
+        if history:  # The position may stem from rows that a restored backup lacks.
+            history.store.number_after(max(after.live, after.sorted, after.until))
+        self.cursors[number] = Cursor(number, name, replace(after), last, deque())
+        self._book(0.0)
+        return after
+
+    def close(self) -> None:
+        """Stop listening."""
+        self._topic.on_heard = None
+        if self._history:
+            self._history.watcher = None
+        self._context.timer_queue.cancel(self)
+
+    # --- live entries --------------------------------------------------------------------------------------
+
+    def _heard(self, heard: Heard) -> None:
+        history, envelope, arrival = self._history, heard.envelope, 0
+        if history and envelope:
+            row = history.newest
+            if row and row.content.endswith(envelope.signature) and not row.flags & SORTED:
+                arrival = row.arrival
+            elif history.holds(envelope.session_key, envelope.seq):
+                return  # It comes with its burst, or was retracted.
+        self._queue(arrival, self._event(heard, "message", is_stored=bool(arrival)))
+
+    def retracted(self, row: Row) -> None:
+        """Pass a retraction on."""
+        if event := self._read(row):
+            self._queue(row.arrival, event)
+
+    def _queue(self, arrival: int, event: TopicEntryEvent) -> None:
+        for cursor in self.cursors.values():
+            cursor.waiting.append((arrival, event))
+            cursor.waiting_bytes += len(event.payload_b64) + ENTRY_BYTES
+            is_full = cursor.waiting_bytes > MAX_WAITING_BYTES
+            if is_full or not self._is_behind(cursor):
+                self._pass_waiting(cursor, is_forced=is_full)
+
+    def _pass_waiting(self, cursor: Cursor, *, is_forced: bool = False) -> None:
+        """Pass the entries that are saved, so that a kill cannot bring them again under a new number."""
+        history, position, waiting = self._history, cursor.position, cursor.waiting
+        reads_store = position.is_past or position.live < cursor.stored_until
+        while waiting and (is_forced or not history or waiting[0][0] <= history.saved):
+            arrival, event = waiting.popleft()
+            cursor.waiting_bytes -= len(event.payload_b64) + ENTRY_BYTES
+            if arrival and reads_store:
+                cursor.stored_until = arrival
+                continue
+            if arrival:
+                position.live = arrival
+                if history and history.last_sorted <= position.sorted and not position.until:
+                    position.sorted = arrival
+            self._emit(cursor, event)
+
+    # --- stored entries ------------------------------------------------------------------------------------
+
+    def wake(self) -> None:
+        """Pass on what a save or the end of a burst has made ready."""
+        for cursor in self.cursors.values():
+            if not self._is_behind(cursor):
+                self._pass_waiting(cursor)
+        if any(map(self._has_stored, self.cursors.values())):
+            self._book(0.0)
+
+    def _has_stored(self, cursor: Cursor) -> bool:
+        history, position = self._history, cursor.position
+        if history is None:
+            return False
+        has_burst = position.sorted < min(history.last_sorted, history.burst_end)
+        return bool(position.until) or position.live < cursor.stored_until or has_burst
+
+    def _is_behind(self, cursor: Cursor) -> bool:
+        """Return whether live entries must wait. They do not wait for the bursts of a long fetch."""
+        history, position = self._history, cursor.position
+        if history is None or not self._has_stored(cursor):
+            return False
+        return position.is_past or position.live < cursor.stored_until or not history.exchange.is_fetching
+
+    def _book(self, wait_s: float) -> None:
+        self._context.timer_queue.set(self, anyio.current_time() + wait_s, self._step)
+
+    def _step(self, _: float) -> None:
+        history, is_blocked = self._history, False
+        for cursor in self.cursors.values():
+            if history and self._has_stored(cursor):
+                is_blocked = not (history.is_whole and self._has_room(self._topic_hex))
+                if not is_blocked:
+                    self._pass_stored(cursor, history)
+            if not self._is_behind(cursor):
+                self._pass_waiting(cursor)
+        if any(map(self._has_stored, self.cursors.values())):
+            self._book(HOST_POLL_S if is_blocked else PAUSE_S)
+
+    def _pass_stored(self, cursor: Cursor, history: TopicHistory) -> None:
+        """Take one step. A read that has found damage moves nothing, and is repeated after the repair."""
+        position, store = cursor.position, history.store
+        if position.is_past:
+            low = max(position.at + b"\0", store.start())
+            rows = store.rows(Kind.MESSAGE, low, END, STEP_ROWS, ascending=True)
+            for row in rows if history.is_whole else ():
+                position.at = row.position
+                if row.arrival <= position.until:
+                    self._pass_row(cursor, row)
+            if not rows and history.is_whole:
+                _end_burst(cursor)
+        elif position.live < cursor.stored_until:
+            rows = store.arrived(position.live, cursor.stored_until, STEP_ROWS)
+            for row in rows if history.is_whole else ():
+                position.live = row.arrival
+                if not row.flags & (SORTED | HEARD) or row.kind == Kind.RETRACTION:
+                    self._pass_row(cursor, row)
+            if not rows and history.is_whole:
+                position.live = cursor.stored_until
+        elif cursor.burst is None:
+            stubs = store.stubs(position.sorted, position.until or history.burst_end, SORTED_ROWS)
+            if history.is_whole:
+                position.until = position.until or (stubs[-1][0] if stubs else history.burst_end)
+                rest = ((at, arrival) for arrival, flags, at in stubs if flags & SORTED and at > position.at)
+                cursor.burst = sorted(rest, reverse=True)
+        else:
+            self._pass_burst(cursor, cursor.burst, history)
+
+    def _pass_burst(self, cursor: Cursor, burst: list[tuple[bytes, int]], history: TopicHistory) -> None:
+        for _ in range(STEP_ROWS):
+            if not burst:
+                _end_burst(cursor)
+                return
+            at, arrival = burst[-1]
+            rows = history.store.arrived(arrival - 1, arrival, 1)
+            if not (history.is_whole and self._has_room(self._topic_hex)):
+                return
+            cursor.position.at = at
+            burst.pop()
+            for row in rows:
+                if row.kind == Kind.MESSAGE and row.position >= history.store.start():
+                    self._pass_row(cursor, row)
+
+    def _pass_row(self, cursor: Cursor, row: Row) -> None:
+        if event := self._read(row):
+            self._emit(cursor, event)
+
+    # --- events --------------------------------------------------------------------------------------------
+
+    def _read(self, row: Row) -> TopicEntryEvent | None:
+        envelope = parse_envelope(row.content)
+        if envelope is None or (payload := self._topic.access.open(envelope)) is None:
+            return None
+        is_own = envelope.author == self._context.secret.endpoint_id
+        if row.kind == Kind.RETRACTION:
+            return self._event(Heard(payload[:32], b"", envelope, is_own), "retraction", is_stored=True)
+        heard = Heard(message_id(row.content), payload, envelope, is_own, bool(row.flags & LATE))
+        return self._event(heard, "message", is_stored=True)
+
+    def _event(
+        self, heard: Heard, kind: Literal["message", "retraction"], *, is_stored: bool
+    ) -> TopicEntryEvent:
+        envelope = heard.envelope
+        return TopicEntryEvent(
+            topic_id=self._topic_hex,
+            cursor=0,
+            position="",
+            kind=kind,
+            message_id=heard.message_id.hex(),
+            payload_b64=heard.payload,
+            author=envelope.author.hex() if envelope else None,
+            author_session=envelope.session if envelope else None,
+            author_seq=envelope.seq if envelope else None,
+            author_time_ms=envelope.ts_ms if envelope else None,
+            own=heard.is_own,
+            late=heard.is_late,
+            stored=is_stored,
+            delivered_from=heard.sender.hex() if heard.sender else None,
+            round=heard.round,
+        )
+
+    def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:
+        self._context.emit(replace(event, cursor=cursor.number, position=str(cursor.position)))
+
+
+def _end_burst(cursor: Cursor) -> None:
+    position = cursor.position
+    position.sorted, position.until, position.at, position.is_past = position.until, 0, b"", False
+    cursor.burst = None

@@ -1,0 +1,92 @@
+"""The cursors of all topics, by their numbers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import count
+from typing import TYPE_CHECKING
+
+from kukuri_sidecar.errors import LimitReached, ModeMismatch
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.wire.ids import TopicId
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.cursors import Cursor, Position, TopicCursors
+    from kukuri_sidecar.node.history.topic_history import TopicHistory
+
+MAX_CURSORS = 256
+
+
+class Following:
+    """Opens and closes cursors. ``has_room(topic id in hex)`` says whether the host takes stored entries."""
+
+    def __init__(self) -> None:
+        self.has_room: Callable[[str], bool] = lambda _topic_id: True
+        self.topics: dict[TopicId, TopicCursors] = {}
+        self._numbers = count(1)
+        self._inherited: dict[TopicId, list[Cursor]] = {}
+
+    def __len__(self) -> int:
+        return sum(len(one.cursors) for one in self.topics.values())
+
+    def require_room(self, topic_id: TopicId, name: str | None) -> None:
+        """Raise LimitReached unless another cursor fits, or replaces the one that has its name."""
+        if len(self) >= MAX_CURSORS and not self._named(topic_id, name):
+            raise LimitReached(
+                "as many cursors as allowed are open: end one with topic.unfollow",
+                limit="cursors",
+                max=MAX_CURSORS,
+                retry_at_ms=None,
+            )
+
+    def follow(
+        self,
+        topic: Topic,
+        history: TopicHistory | None,
+        name: str | None,
+        after: Position | None,
+        *,
+        past: bool,
+    ) -> tuple[int, str]:
+        """Open a cursor, and return its number and position. Raises ModeMismatch or LimitReached."""
+        if topic.access.name == "keeper":
+            raise ModeMismatch("a keeper cannot read: join with a member's invitation")
+        self.require_room(topic.topic_id, name)
+        for old in self._named(topic.topic_id, name):
+            self.unfollow(old)
+        number = next(self._numbers)
+        return number, str(self._of(topic, history).add(number, name, after, past=past))
+
+    def unfollow(self, number: int) -> None:
+        """End a cursor, if it is open."""
+        for topic_id, one in list(self.topics.items()):
+            if one.cursors.pop(number, None) and not one.cursors:
+                self.end(topic_id)
+
+    def end(self, topic_id: TopicId) -> None:
+        """End all cursors of a topic."""
+        if one := self.topics.pop(topic_id, None):
+            one.close()
+
+    def adopt(self, predecessor: Following) -> None:
+        """Take over the cursors of a node whose key is replaced."""
+        self._numbers = predecessor._numbers
+        self._inherited = {
+            topic_id: list(one.cursors.values()) for topic_id, one in predecessor.topics.items()
+        }
+
+    def resume(self, topic: Topic, history: TopicHistory | None) -> None:
+        """Open a topic's adopted cursors."""
+        for old in self._inherited.pop(topic.topic_id, ()):
+            self._of(topic, history).add(old.number, old.name, old.position, past=False)
+
+    def _named(self, topic_id: TopicId, name: str | None) -> list[int]:
+        cursors = self.topics[topic_id].cursors.values() if topic_id in self.topics else ()
+        return [one.number for one in cursors if name is not None and one.name == name]
+
+    def _of(self, topic: Topic, history: TopicHistory | None) -> TopicCursors:
+        from kukuri_sidecar.node.history.cursors import TopicCursors
+
+        if topic.topic_id not in self.topics:
+            self.topics[topic.topic_id] = TopicCursors(topic, history, lambda one: self.has_room(one))
+        return self.topics[topic.topic_id]

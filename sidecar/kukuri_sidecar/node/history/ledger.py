@@ -1,0 +1,210 @@
+"""Inserts and deletes a history's rows in one transaction, and keeps the tables that summarise them right."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from sqlite3 import Connection
+from typing import NamedTuple
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import astuple
+
+from kukuri_sidecar.node.history.database import Values
+from kukuri_sidecar.node.history.sums import Query, update_blocks
+from kukuri_sidecar.proto.history.store import Row
+from kukuri_sidecar.wire.hashes import content_hash
+from kukuri_sidecar.wire.history import TIME_BYTES, time_of
+from kukuri_sidecar.wire.reconcile import Kind
+
+# The flags of a row.
+SORTED = 1  # Cursors pass it in the order of time, together with its burst.
+LATE = 2
+ALONE = 4  # It is ours, and no neighbour has been sent it.
+HEARD = 8  # Cursors have passed it before it was stored.
+
+STUB = "SELECT arrival, kind, position, flags, rank, length(envelope) FROM entries"
+OF_NUMBERS = "substr(position, 7) BETWEEN ? AND ?"
+OF_SHARE = "rank IS NOT NULL AND substr(position, 7, 32) = ?"
+_LAST_NUMBER = b"\xff" * 4
+
+
+class Totals(Struct):
+    """What a history's file says of itself. Rolling rows are those that can be evicted."""
+
+    count: int = 0
+    size_bytes: int = 0
+    rolling_count: int = 0
+    rolling_bytes: int = 0
+    last: int = 0  # The highest arrival number.
+    oldest_ms: int = 0  # No row is dated earlier.
+    tombstones: int = 0
+    floor_ms: int = 0  # Nothing earlier is fetched. It stands for evictions that have no tombstone.
+    forever_bytes: int = 0  # The limit under which the rows were last evicted.
+
+
+class Source(Struct):
+    """The stored numbers of an author's session. Those up to ``evicted`` are refused: its tombstone."""
+
+    low: int = 0
+    high: int = 0
+    count: int = 0
+    time_ms: int = 0
+    evicted: int = 0
+    evicted_ms: int = 0
+
+    @property
+    def is_unbroken(self) -> bool:
+        """Whether all numbers from ``low`` to ``high`` are stored."""
+        return self.count == self.high - self.low + 1
+
+
+class Stub(NamedTuple):
+    """A row without its content."""
+
+    arrival: int
+    kind: int
+    position: bytes
+    flags: int
+    rank: int | None
+    size: int
+
+
+def read_source(query: Query, name: bytes) -> Source:
+    """Return what the file knows of a source."""
+    rows = query(
+        "SELECT low, high, count, time, evicted, evicted_time FROM sources WHERE source = ?", (name,)
+    )
+    return Source(*rows[0]) if rows else Source()
+
+
+def checksum(kind: int, position: bytes, content: bytes) -> bytes:
+    """Return what shows damage to a row, which SQLite does not notice. For a message it begins its id."""
+    digest = content_hash(content)
+    return digest[:8] + content_hash(bytes([kind]) + position)[:2]
+
+
+class Ledger:
+    """The changes of one transaction. Call ``settle`` before reading a summary table, and ``close`` last."""
+
+    def __init__(self, sql: Connection, totals: Totals) -> None:
+        self.sql = sql
+        self.totals = totals
+        self.sources: dict[bytes, Source] = {}  # Those that have changed.
+        self.lost: list[bytes] = []  # The deleted messages that nobody else has.
+        self._shares: dict[bytes, list[int]] = {}
+        self._changes: list[tuple[int, bytes, int]] = []
+        self._has_deleted = False
+
+    def query(self, statement: str, values: Iterable[object] = ()) -> list[Values]:
+        """Return the rows of a statement."""
+        return self.sql.execute(statement, tuple(values)).fetchall()
+
+    def stubs(self, condition: str, *values: object) -> list[Stub]:
+        """Return the rows that meet an SQL condition."""
+        return list(map(Stub._make, self.sql.execute(f"{STUB} WHERE {condition}", values)))
+
+    def source(self, name: bytes) -> Source:
+        """Return a source, to be changed."""
+        if name not in self.sources:
+            self.sources[name] = read_source(self.query, name)
+        return self.sources[name]
+
+    def insert(self, rows: Iterable[Row], permanent_bytes: int, wall_ms: int) -> None:
+        """Store the rows that are new. A retraction takes the place of its message."""
+        totals, values = self.totals, []
+        for arrival, kind, position, flags, content in rows:
+            number, size, time_ms = position[TIME_BYTES:], len(content), time_of(position)
+            source, seq = self.source(number[:-4]), int.from_bytes(number[-4:])
+            old = self.stubs(OF_NUMBERS, number, number) if source.low <= seq <= source.high else []
+            if old and kind <= old[0].kind:
+                continue
+            self.delete([one._replace(flags=0) for one in old])
+            is_permanent = totals.size_bytes - totals.rolling_bytes + size <= permanent_bytes
+            # A date in the future must not let a message outlast those that arrive after it.
+            rank = None if is_permanent else min(time_ms, wall_ms)
+            values.append((arrival, kind, position, flags, rank, checksum(kind, position, content), content))
+            totals.oldest_ms = min(totals.oldest_ms, time_ms) if totals.count else time_ms
+            totals.last, source.time_ms = max(totals.last, arrival), max(source.time_ms, time_ms)
+            self._count(Stub(arrival, kind, position, flags, rank, size), source, 1)
+        self.sql.executemany("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?)", values)
+
+    def delete(self, stubs: list[Stub]) -> None:
+        """Delete rows, without a tombstone."""
+        for stub in stubs:
+            self._has_deleted = True
+            self._count(stub, self.source(stub.position[TIME_BYTES:-4]), -1)
+            if stub.flags & ALONE:
+                read = "SELECT envelope FROM entries WHERE arrival = ?"
+                self.lost.append(self.sql.execute(read, (stub.arrival,)).fetchone()[0])
+        if stubs:
+            self.sql.executemany("DELETE FROM entries WHERE arrival = ?", [stub[:1] for stub in stubs])
+
+    def bury(self, position: bytes) -> None:
+        """Refuse a source's numbers up to that of ``position`` from now on."""
+        source, time_ms = self.source(position[TIME_BYTES:-4]), time_of(position)
+        self.totals.tombstones += not source.evicted
+        source.evicted = max(source.evicted, int.from_bytes(position[-4:]))
+        source.evicted_ms, source.time_ms = max(source.evicted_ms, time_ms), max(source.time_ms, time_ms)
+
+    def rerank(self, stub: Stub, rank: int | None) -> None:
+        """Make a row permanent, or a permanent one rolling."""
+        self._share(stub, 1 if stub.rank is None else -1)
+        self.sql.execute("UPDATE entries SET rank = ? WHERE arrival = ?", (rank, stub.arrival))
+
+    def settle(self) -> None:
+        """Write the changed shares."""
+        sql = self.sql
+        for author, (count, size) in self._shares.items():
+            for old_count, old_size in self.query(
+                "SELECT count, bytes FROM shares WHERE author = ?", (author,)
+            ):
+                count, size = count + old_count, size + old_size
+            if count > 0:
+                oldest = f"(SELECT min(rank) FROM entries WHERE {OF_SHARE})"  # noqa: S608 - constants
+                sql.execute(f"REPLACE INTO shares VALUES (?, ?, ?, {oldest})", (author, count, size, author))  # noqa: S608
+            else:
+                sql.execute("DELETE FROM shares WHERE author = ?", (author,))
+        self._shares.clear()
+
+    def write_sources(self) -> None:
+        """Write the changed sources."""
+        for name, source in self.sources.items():
+            source.low, source.high = (self._edge(name, order) for order in ("ASC", "DESC"))
+            if source.count > 0 or source.evicted:
+                self.sql.execute(
+                    "REPLACE INTO sources VALUES (?, ?, ?, ?, ?, ?, ?)", (name, *astuple(source))
+                )
+            else:
+                self.sql.execute("DELETE FROM sources WHERE source = ?", (name,))
+
+    def close(self) -> None:
+        """Write all summaries."""
+        self.settle()
+        self.write_sources()
+        update_blocks(self.sql, self._changes)
+        if self._has_deleted:
+            read = "SELECT min(position) FROM entries WHERE kind = ?"
+            oldest = (self.sql.execute(read, (kind,)).fetchone()[0] for kind in Kind)
+            self.totals.oldest_ms = time_of(min(filter(None, oldest), default=b""))
+        self.sql.execute("UPDATE totals SET json = ?", (msgspec.json.encode(self.totals),))
+
+    def _edge(self, name: bytes, order: str) -> int:
+        read = f"SELECT position FROM entries WHERE {OF_NUMBERS} ORDER BY substr(position, 7) {order} LIMIT 1"  # noqa: S608
+        row = self.sql.execute(read, (name, name + _LAST_NUMBER)).fetchone()
+        return int.from_bytes(row[0][-4:]) if row else 0
+
+    def _count(self, stub: Stub, source: Source, sign: int) -> None:
+        source.count += sign
+        self.totals.count += sign
+        self.totals.size_bytes += sign * stub.size
+        self._changes.append((stub.kind, stub.position, sign))
+        if stub.rank is not None:
+            self._share(stub, sign)
+
+    def _share(self, stub: Stub, sign: int) -> None:
+        share = self._shares.setdefault(stub.position[TIME_BYTES : TIME_BYTES + 32], [0, 0])
+        share[0] += sign
+        share[1] += sign * stub.size
+        self.totals.rolling_count += sign
+        self.totals.rolling_bytes += sign * stub.size

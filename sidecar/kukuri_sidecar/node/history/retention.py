@@ -1,0 +1,142 @@
+"""Holds a history to its limits: whoever takes most of the rolling rows loses its oldest one first."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from heapq import heappop, heappush
+from math import inf
+
+from kukuri_sidecar.node.history.ledger import OF_SHARE, Ledger, Stub
+from kukuri_sidecar.proto.history.limits import MAX_TOMBSTONES, HistoryLimits
+from kukuri_sidecar.wire.history import position_at, time_of
+
+STEP_ROWS = 1_000  # One transaction changes about this many rows, so that it blocks for a few ms at most.
+
+
+class Retention:
+    """Applies ``limits`` in one transaction. ``is_unfinished`` then says that another one must follow."""
+
+    def __init__(self, ledger: Ledger, limits: HistoryLimits, wall_ms: int) -> None:
+        self.is_unfinished = False
+        self._ledger = ledger
+        self._totals = ledger.totals
+        self._limits = limits
+        self._wall_ms = wall_ms
+
+    def rebalance(self, below: int) -> int:
+        """Follow changed limits. Rows before the arrival number ``below`` are rolling; return the new one."""
+        ledger, totals, limits = self._ledger, self._totals, self._limits
+        if limits.forever_bytes > totals.forever_bytes:  # There is room for what was evicted.
+            ledger.sql.execute("UPDATE sources SET evicted = 0, evicted_time = 0 WHERE evicted > 0")
+            totals.tombstones = totals.floor_ms = 0
+        totals.forever_bytes = limits.forever_bytes
+        if self._permanent_room() < 0:
+            stubs = ledger.stubs("arrival >= ? ORDER BY arrival LIMIT ?", below, STEP_ROWS)
+            for stub in stubs:
+                if stub.rank is None and self._permanent_room() < 0:
+                    ledger.rerank(stub, min(time_of(stub.position), self._wall_ms))
+            self.is_unfinished = bool(stubs) and self._permanent_room() < 0
+            return stubs[-1].arrival + 1 if self.is_unfinished else 0
+        if totals.rolling_count and limits.forever_bytes:
+            # This order reads the index of rolling rows.
+            for stub in ledger.stubs("rank IS NOT NULL ORDER BY substr(position, 7, 32) LIMIT ?", STEP_ROWS):
+                if stub.size > self._permanent_room():
+                    return 0
+                ledger.rerank(stub, None)
+            self.is_unfinished = totals.rolling_count > 0
+        return 0
+
+    def evict(self) -> None:
+        """Delete what exceeds the limits. Eviction leaves a tombstone, so that nothing comes again."""
+        totals = self._totals
+        start_ms = self._limits.start_ms(self._wall_ms)
+        if self._is_over() and totals.oldest_ms < start_ms:
+            for stub in self._older(start_ms):
+                if self._is_over():
+                    self._ledger.delete([stub])
+        for by_bytes in (False, True):
+            if self._excess(by_bytes) > 0:
+                self._evict_shares(by_bytes)
+        self.is_unfinished |= self._is_over() and totals.rolling_count > 0
+        if totals.tombstones > MAX_TOMBSTONES:
+            newest_ms = self._drop_tombstones(inf, totals.tombstones - MAX_TOMBSTONES)
+            totals.floor_ms = max(totals.floor_ms, min(newest_ms, self._wall_ms) + 1)
+
+    def expire(self, before_ms: int, held_arrival: int) -> None:
+        """Delete the hidden rows that are dated before ``before_ms``, or have arrived by ``held_arrival``.
+
+        Age leaves no tombstone, because our date may be wrong.
+        """
+        start_ms = self._limits.start_ms(self._wall_ms)
+        stubs = self._older(
+            start_ms, "AND (position < ? OR arrival <= ?)", position_at(before_ms), held_arrival
+        )
+        self._ledger.delete(stubs)
+        self.is_unfinished |= len(stubs) == STEP_ROWS
+        if self._totals.tombstones:
+            self._drop_tombstones(before_ms, STEP_ROWS)
+
+    def _permanent_room(self) -> int:
+        return self._limits.permanent_bytes - (self._totals.size_bytes - self._totals.rolling_bytes)
+
+    def _excess(self, by_bytes: bool) -> int:
+        totals, limits = self._totals, self._limits
+        if by_bytes:
+            room = limits.capacity_bytes - limits.permanent_bytes + max(0, self._permanent_room())
+            return totals.rolling_bytes - room
+        return 0 if limits.forever_bytes else totals.rolling_count - limits.max_messages
+
+    def _is_over(self) -> bool:
+        return self._excess(False) > 0 or self._excess(True) > 0
+
+    def _older(self, start_ms: int, also: str = "", *values: object) -> list[Stub]:
+        condition = f"kind IN (0, 1) AND position < ? {also} ORDER BY kind, position LIMIT ?"
+        return self._ledger.stubs(condition, position_at(start_ms), *values, STEP_ROWS)
+
+    def _evict_shares(self, by_bytes: bool) -> None:
+        ledger, excess, column = self._ledger, self._excess(by_bytes), "bytes" if by_bytes else "count"
+        ledger.settle()
+        most = STEP_ROWS if by_bytes else min(excess, STEP_ROWS)
+        read = f"SELECT -{column}, oldest, author FROM shares ORDER BY {column} DESC, oldest LIMIT ?"  # noqa: S608
+        heap = sorted(ledger.sql.execute(read, (most,)))
+        lines: dict[bytes, tuple[Iterator[Stub], Stub | None]] = {}
+        victims: list[Stub] = []
+        while heap and excess > 0 and len(victims) < most:
+            weight, _, author = heappop(heap)
+            line, stub = lines.get(author) or (line := self._oldest_first(author), next(line, None))
+            if stub is None:
+                raise ValueError("a share without rows")
+            victims.append(stub)
+            amount, following = stub.size if by_bytes else 1, next(line, None)
+            excess -= amount
+            if following:
+                lines[author] = (line, following)
+                heappush(heap, (weight + amount, following.rank, author))
+        ledger.delete(victims)
+        for stub in victims:
+            ledger.bury(stub.position)
+            if (
+                self._limits.forever_bytes
+            ):  # Comparing what both sides have evicted differently would not end.
+                self._totals.floor_ms = max(self._totals.floor_ms, stub.rank or 0)
+
+    def _oldest_first(self, author: bytes) -> Iterator[Stub]:
+        skipped, count = 0, 16
+        condition = f"{OF_SHARE} ORDER BY rank, position LIMIT ? OFFSET ?"
+        while stubs := self._ledger.stubs(condition, author, count, skipped):
+            yield from stubs
+            skipped, count = skipped + count, 4 * count
+
+    def _drop_tombstones(self, before_ms: float, most: int) -> int:
+        """Drop the oldest tombstones, and return the latest time that they stood for."""
+        ledger = self._ledger
+        ledger.write_sources()
+        read = (
+            "SELECT source FROM sources WHERE evicted > 0 AND evicted_time < ? ORDER BY evicted_time LIMIT ?"
+        )
+        newest_ms = 0
+        for (name,) in ledger.sql.execute(read, (before_ms, most)).fetchall():
+            source = ledger.source(name)
+            newest_ms, source.evicted, source.evicted_ms = source.evicted_ms, 0, 0
+            self._totals.tombstones -= 1
+        return newest_ms

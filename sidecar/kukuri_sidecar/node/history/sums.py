@@ -1,0 +1,82 @@
+"""Keeps the count and the sum of each block of entries, so that a fingerprint reads few rows."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable, Sequence
+from sqlite3 import Connection
+
+from kukuri_sidecar.node.history.database import Values
+from kukuri_sidecar.proto.history.store import END
+from kukuri_sidecar.wire.reconcile import MAX_PARTS, SUM_MODULUS, bound_between, term_of
+
+BLOCK_ROWS = 512  # A larger block is split into blocks of half this size.
+
+Query = Callable[[str, Sequence[object]], list[Values]]
+
+_POSITIONS = (
+    "SELECT position FROM entries WHERE kind = ? AND position >= ? AND position < ? ORDER BY position"
+)
+_BLOCK_AT = "SELECT start, count, sum FROM blocks WHERE kind = ? AND start <= ? ORDER BY start DESC LIMIT 1"
+_BLOCKS_IN = "SELECT start, count, sum FROM blocks WHERE kind = ? AND start > ? AND start < ? ORDER BY start"
+_NEXT_START = "SELECT min(start) FROM blocks WHERE kind = ? AND start > ?"
+
+
+def update_blocks(sql: Connection, changes: list[tuple[int, bytes, int]]) -> None:
+    """Follow the rows that were inserted or deleted: (kind, position, 1 or -1)."""
+    changes.sort()
+    index = 0
+    while index < len(changes):
+        kind, first, _ = changes[index]
+        start, count, raw = sql.execute(_BLOCK_AT, (kind, first)).fetchone() or (b"", 0, b"")
+        end, total = sql.execute(_NEXT_START, (kind, start)).fetchone()[0] or END, int.from_bytes(raw)
+        while index < len(changes) and changes[index] < (kind, end):
+            _, position, sign = changes[index]
+            count, total, index = count + sign, total + sign * term_of(position), index + 1
+        blocks = [(start, count, total)] if count > 0 else []
+        if count > BLOCK_ROWS:
+            blocks = _halves(start, [row[0] for row in sql.execute(_POSITIONS, (kind, start, end))])
+        if not blocks:
+            sql.execute("DELETE FROM blocks WHERE kind = ? AND start = ?", (kind, start))
+        rows = [(kind, low, size, (one % SUM_MODULUS).to_bytes(32)) for low, size, one in blocks]
+        sql.executemany("REPLACE INTO blocks VALUES (?, ?, ?, ?)", rows)
+
+
+def sums(query: Query, kind: int, bounds: Sequence[bytes], unsaved: list[bytes]) -> list[tuple[int, int]]:
+    """Return (count, sum) for the range between each two of the ascending ``bounds``."""
+    low, high = bounds[0], bounds[-1]
+    counts, totals = [0] * (len(bounds) - 1), [0] * (len(bounds) - 1)
+    loose = unsaved[:]
+    blocks = query(_BLOCK_AT, (kind, low)) + query(_BLOCKS_IN, (kind, low, high))
+    for (start, count, raw), (end, *_) in zip(blocks, [*blocks[1:], (END,)], strict=False):
+        part = bisect_right(bounds, start) - 1
+        if 0 <= part < len(counts) and end <= bounds[part + 1]:
+            counts[part] += count
+            totals[part] += int.from_bytes(raw)
+        else:
+            loose += (row[0] for row in query(_POSITIONS, (kind, max(start, low), min(end, high))))
+    for position in loose:
+        part = bisect_right(bounds, position) - 1
+        counts[part] += 1
+        totals[part] += term_of(position)
+    return list(zip(counts, totals, strict=True))
+
+
+def split(query: Query, kind: int, low: bytes, high: bytes, unsaved: list[bytes]) -> list[bytes]:
+    """Return bounds inside a range. With several blocks these are their starts, which need no rows."""
+    starts = [row[0] for row in query(_BLOCKS_IN, (kind, low, high))]
+    if len(starts) >= 3:
+        return list(dict.fromkeys(starts[part * len(starts) // MAX_PARTS] for part in range(1, MAX_PARTS)))
+    positions = sorted({*unsaved, *(row[0] for row in query(_POSITIONS, (kind, low, high)))})
+    cuts = dict.fromkeys(part * len(positions) // MAX_PARTS for part in range(1, MAX_PARTS))
+    return [bound_between(positions[cut - 1], positions[cut]) for cut in cuts if cut]
+
+
+def _halves(start: bytes, positions: list[bytes]) -> list[tuple[bytes, int, int]]:
+    count = max(1, len(positions) // (BLOCK_ROWS // 2))
+    blocks = []
+    for number in range(count):
+        first, end = number * len(positions) // count, (number + 1) * len(positions) // count
+        low = bound_between(positions[first - 1], positions[first]) if first else start
+        blocks.append((low, end - first, sum(map(term_of, positions[first:end]))))
+    return blocks

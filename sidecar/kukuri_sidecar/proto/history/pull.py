@@ -1,0 +1,183 @@
+"""Finds and fetches what one neighbour's history has and ours lacks, newest first.
+
+We ask for an outline of a range, and go on into the parts whose fingerprints differ from ours.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.history.store import Store
+from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
+from kukuri_sidecar.wire.history import position_at, position_of, retraction_scope
+from kukuri_sidecar.wire.reconcile import MAX_GET_RANGES, Entries, Get, Kind, Outline, Survey, fingerprint
+
+MAX_OPEN_SURVEYS = 8
+LOOKAHEAD = 64  # Only the newest open ranges are surveyed, which bounds their number.
+# A neighbour may take this many steps, one more for every 4 entries that we have, and 8 for each new one.
+# Honest ones need fewer, as a range is split only if they have more than 32 entries in it.
+FREE_STEPS, ENTRIES_PER_STEP, STEPS_PER_ENTRY = 2_048, 4, 8
+
+
+class _Range(Struct, eq=False):
+    kind: int
+    low: bytes
+    high: bytes
+    expected: int | None = None  # How many entries we lack in it; None while that is to be found out.
+    is_whole: bool = False
+    number: int = 0  # of our open question
+
+
+class Pull:
+    """One pass over a neighbour's history."""
+
+    def __init__(
+        self, store: Store, access: TopicAccess, rng: Rng, until_ms: int, largest_bytes: int
+    ) -> None:
+        self.is_too_large = False  # The neighbour has more messages than we take, so they are left out.
+        self.steps = 0
+        self.expected = 0  # An estimate of the entries that are still to come.
+        self._store = store
+        self._access = access
+        self._largest_bytes = largest_bytes
+        self._number = rng.getrandbits(30)
+        self._high = position_at(until_ms + 1).rstrip(b"\0")
+        # Retractions come first, so that we never fetch what was taken back.
+        self._lows = {kind: store.floor(kind) for kind in (Kind.RETRACTION, Kind.MESSAGE)}
+        self._todo = [_Range(kind, low, self._high, is_whole=True) for kind, low in self._lows.items()]
+        self._credit = FREE_STEPS
+        self._their_count = 0
+        self._has_older = False
+
+    @property
+    def is_done(self) -> bool:
+        """Whether no range is left."""
+        return not self._todo
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether the neighbour has taken more steps than an honest one needs."""
+        return self.steps > self._credit
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a question of ours is open."""
+        return any(one.number for one in self._todo[:LOOKAHEAD])
+
+    @property
+    def wants_entries(self) -> bool:
+        """Whether the next question is a ``Get``."""
+        return bool(self._todo) and self._todo[0].expected is not None and not self._todo[0].number
+
+    def has_older(self) -> bool:
+        """Return whether the neighbour holds entries that our limits do not take. Ask at the end."""
+        ours = sum(self._store.sums(kind, [low, self._high])[0][0] for kind, low in self._lows.items())
+        return self._has_older or ours < self._their_count
+
+    def questions(self, *, may_get: bool) -> Iterator[Survey | Get]:
+        """Yield what to ask now."""
+        store, todo, topic_id = self._store, self._todo, self._access.topic_id
+        # A store that has filled up meanwhile takes nothing older.
+        floors = {kind.value: store.floor(kind) for kind in Kind}
+        todo[:] = [one for one in todo if one.number or one.is_whole or floors[one.kind] < one.high]
+        surveys = [one for one in todo[:LOOKAHEAD] if one.expected is None]
+        room = MAX_OPEN_SURVEYS - sum(bool(one.number) for one in todo if one.expected is None)
+        for one in [one for one in surveys if not one.number][:room]:
+            self._number = one.number = self._number + 1
+            yield Survey(topic_id, one.number, one.kind, one.low, one.high)
+        if may_get and self.wants_entries:
+            self._number += 1
+            ranges = []
+            for one in todo[:MAX_GET_RANGES]:
+                if one.expected is None or one.kind != todo[0].kind:
+                    break
+                one.number = self._number
+                ranges.append((max(one.low, floors[one.kind]), one.high))
+            yield Get(topic_id, self._number, todo[0].kind, self._largest_bytes, tuple(ranges))
+
+    def on_outline(self, outline: Outline) -> bool:
+        """Take an answer; return False if we have not asked. Raises DecodeError if it leaves the range."""
+        asked = next((one for one in self._todo if one.number == outline.number), None)
+        if asked is None or not outline.number or asked.expected is not None:
+            return False
+        bounds = [part.low for part in outline.parts] or outline.positions
+        if bounds and not (asked.low <= bounds[-1] and bounds[0] < asked.high):
+            raise DecodeError("history", 0, "outside the requested range")
+        self.steps += 1
+        ranges = self._differing(asked, outline) if outline.parts else self._lacking(asked, outline.positions)
+        if asked.is_whole and not self._takes_all(asked, outline) and ranges:
+            self.is_too_large, ranges = True, []
+        self.expected += sum(one.expected or 0 for one in ranges)
+        index = self._todo.index(asked)
+        self._todo[index : index + 1] = ranges
+        return True
+
+    def on_entries(self, page: Entries) -> list[tuple[int, Envelope, bytes]] | None:
+        """Return (kind, envelope, content) of what is new; None if we did not ask. Raises DecodeError."""
+        asked = [one for one in self._todo if one.number == page.number and one.expected is not None]
+        if not (asked and page.number):
+            return None
+        kind, below, index, news = asked[0].kind, asked[0].high, 0, []
+        scope = retraction_scope(self._access.topic_id) if kind == Kind.RETRACTION else None
+        for content in page.contents:
+            envelope = parse_envelope(content)
+            if envelope is None or not envelope.seq or len(content) > self._largest_bytes:
+                raise DecodeError("history", 0, "not a message of this topic")
+            position = position_of(envelope)
+            while index < len(asked) and position < asked[index].low:
+                index += 1
+            if index == len(asked) or not page.rest <= position < min(below, asked[index].high):
+                raise DecodeError("history", 0, "out of order, or outside the requested range")
+            below = position
+            if self._store.wants(kind, position):
+                if not self._access.admit(envelope, scope):
+                    raise DecodeError("history", 0, "bad signature")
+                news.append((kind, envelope, content))
+        self.steps += 1 + (len(page.contents) - len(news)) // 16
+        self._credit += STEPS_PER_ENTRY * len(news)
+        self.expected = max(0, self.expected - len(page.contents))
+        for one in asked:
+            one.high, one.number = min(one.high, page.rest), 0 if page.is_last else one.number
+        self._todo[:] = [one for one in self._todo if one.low < one.high]
+        return news
+
+    def _takes_all(self, whole: _Range, outline: Outline) -> bool:
+        """Note the totals of a kind, and return whether they fit into our limits."""
+        limits, count = (
+            self._store.limits,
+            sum(part.entries for part in outline.parts) + len(outline.positions),
+        )
+        self._their_count += count
+        self._has_older |= outline.has_older
+        if whole.kind != Kind.MESSAGE or limits.forever_bytes:
+            return True
+        return count <= limits.max_messages and outline.size_bytes <= limits.max_bytes
+
+    def _differing(self, asked: _Range, outline: Outline) -> list[_Range]:
+        bounds = [asked.high, *(part.low for part in outline.parts)]
+        ours = self._store.sums(asked.kind, bounds[::-1])[::-1]
+        if asked.is_whole:
+            self._credit += sum(count for count, _ in ours) // ENTRIES_PER_STEP
+        ranges = []
+        for high, part, (count, total) in zip(bounds, outline.parts, ours, strict=False):
+            if part.entries and part.fingerprint != fingerprint(count, total):
+                takes_all = not count and not self._store.has_evicted
+                ranges.append(_Range(asked.kind, part.low, high, part.entries if takes_all else None))
+        return ranges
+
+    def _lacking(self, asked: _Range, positions: tuple[bytes, ...]) -> list[_Range]:
+        ranges: list[_Range] = []
+        is_run = False
+        for position in positions:
+            is_wanted = self._store.wants(asked.kind, position)
+            if is_wanted and is_run:
+                ranges[-1].low, ranges[-1].expected = position, (ranges[-1].expected or 0) + 1
+            elif is_wanted:
+                ranges.append(_Range(asked.kind, position, position + b"\0", 1))
+            is_run = is_wanted
+        return ranges

@@ -1,0 +1,70 @@
+"""What the exchange of histories needs of a store; ``node.history`` implements it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol
+
+from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.wire.history import SeqRange
+
+END = b"\xff" * 47  # A bound above every position.
+
+
+class Row(NamedTuple):
+    """A stored entry. ``arrival`` numbers the entries in the order in which they came to this node.
+
+    ``content`` is empty if the message has just been retracted.
+    """
+
+    arrival: int
+    kind: int
+    position: bytes
+    flags: int
+    content: bytes
+
+
+class Store(Protocol):
+    """One topic's entries, ordered by position. Ranges include ``low`` and exclude ``high``."""
+
+    limits: HistoryLimits
+    work: int  # Counts the rows that were read.
+
+    @property
+    def last(self) -> int:
+        """The highest arrival number."""
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of all entries."""
+
+    @property
+    def has_evicted(self) -> bool:
+        """Whether the store refuses some entries because it has had no room for them."""
+
+    def start(self) -> bytes:
+        """Return the bound below which entries are too old to be shown or served."""
+
+    def floor(self, kind: int) -> bytes:
+        """Return the bound below which we fetch nothing."""
+
+    def wants(self, kind: int, position: bytes) -> bool:
+        """Return whether an entry is new, and within the limits."""
+
+    def rows(self, kind: int, low: bytes, high: bytes, limit: int) -> list[Row]:
+        """Return the newest entries of a range, newest first; fewer than ``limit`` if they are large."""
+
+    def sizes(self, kind: int, low: bytes, high: bytes, limit: int) -> list[tuple[bytes, int]]:
+        """Return (position, size) of the newest entries of a range, newest first."""
+
+    def sums(self, kind: int, bounds: Sequence[bytes]) -> list[tuple[int, int]]:
+        """Return (count, sum of terms) for the range between each two of the ascending ``bounds``."""
+
+    def split(self, kind: int, low: bytes, high: bytes) -> list[bytes]:
+        """Return ascending bounds that divide a range into up to 16 parts of similar size."""
+
+    def held(self) -> tuple[SeqRange, ...]:
+        """Return ranges of the numbers that are stored or evicted, those of recent sources first."""
+
+    def shared(self, row: Row) -> None:
+        """Note that a neighbour is sent this entry."""
