@@ -20,7 +20,7 @@ TEMPLATE = ROOT / "build" / "limits.md.in"
 PAGE = ROOT / "docs/limits.md"
 COMMAND = ".venv/bin/python build/limits_page.py"
 PLACEHOLDER = re.compile(r"\{(?:([\w/.-]+) )?([\w.-]+)(?::(\w+))?\}")
-SIZES = {"MiB": 1 << 20, "KiB": 1 << 10}
+SIZES = {"TiB": 1 << 40, "MiB": 1 << 20, "KiB": 1 << 10}
 TIMES = {"days": 86_400, "h": 3_600, "min": 60}
 UNITS: dict[str | None, Callable[[Any], str]] = {
     None: lambda value: f"{value:,.12g}",

@@ -35,7 +35,9 @@ OF_ONE = """
     proto.delivery.clocks.MAX_ROUTES proto.delivery.cursor.MAX_STEPS proto.delivery.log.MAX_MARKS
     proto.delivery.number_set.MAX_RANGES proto.delivery.state.MAX_VIEWS proto.delivery.repair.MAX_SCANNED
     proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
-    proto.history.limits.MAX_HOLES node.storage.profile.MAX_BACKUPS
+    proto.history.pull.MAX_OPEN_SURVEYS node.history.cursors.MAX_WAITING_BYTES
+    proto.history.limits.MAX_FOREVER_BYTES node.topics.publish_queue.MAX_STORED_BYTES
+    node.storage.profile.MAX_BACKUPS
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.quic.MAX_UNREAD net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS
@@ -83,7 +85,7 @@ KEPT_FULL = """
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
-    node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES
+    node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES node.history.store.MAX_CACHED_SOURCES
 """
 """Limits of caches and saved data, which are normally full."""
 

@@ -26,7 +26,7 @@ DAY_S = 86_400
 def locked(file: Path, begin: str) -> Iterator[None]:
     with closing(sqlite3.connect(file, isolation_level=None)) as database:
         database.execute(begin)
-        database.execute("SELECT count(*) FROM messages").fetchall()
+        database.execute("SELECT count(*) FROM entries").fetchall()
         yield
 
 
@@ -84,16 +84,17 @@ async def test_what_a_confirmed_date_deletes_is_fetched_again(tmp_path: Path) ->
             await until(is_whole, "the history")
 
 
-async def test_messages_are_saved_beside_a_reader(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("begin", "count"), [("BEGIN", 1), ("BEGIN EXCLUSIVE", 2)])
+async def test_messages_are_saved_beside_a_reader_or_writer(tmp_path: Path, begin: str, count: int) -> None:
     async with node() as other:
         await write(tmp_path, other, SAID[:1])
-        with locked(*files(tmp_path), "BEGIN"):
+        with locked(*files(tmp_path), begin):
             await write(tmp_path, other, SAID[1:])
-            assert [file.stat().st_mode & 0o777 for file in files(tmp_path)] == [0o600] * 2
+            assert [file.stat().st_mode & 0o777 for file in files(tmp_path)] == [0o600] * count
     async with node(data_dir=str(tmp_path)) as host:
         assert await kept(host, TOPIC) == SAID
         assert await stop(host) is None
-    assert [file.suffix for file in files(tmp_path)] == [".sqlite"]
+    assert [file.suffix for file in files(tmp_path)] == [".sqlite2"]
 
 
 async def test_a_file_that_is_locked_at_the_start_is_merged_later(tmp_path: Path) -> None:
@@ -108,7 +109,7 @@ async def test_a_file_that_is_locked_at_the_start_is_merged_later(tmp_path: Path
         await storage(host, "ok")
         assert await kept(host, TOPIC) == SAID
         assert sorted(await other.wait_messages(TOPIC, len(SAID))) == sorted(SAID)
-        assert [file.suffix for file in files(tmp_path)] == [".sqlite"]
+        assert [file.suffix for file in files(tmp_path)] == [".sqlite2"]
 
 
 def can_mount() -> bool:
@@ -118,7 +119,7 @@ def can_mount() -> bool:
 
 @pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
 async def test_a_full_disk_shows_in_health_and_in_shutdown(tmp_path: Path) -> None:
-    mount = 'mount -t tmpfs -o size=256k,mode=700 none "$0" && exec "$@"'
+    mount = 'mount -t tmpfs -o size=512k,mode=700 none "$0" && exec "$@"'
     async with node() as other, sidecar(prefix=["unshare", "-rm", "sh", "-c", mount, str(tmp_path)]) as host:
         await host.initialize(data_dir=str(tmp_path), config={"persist_peers": False})
         await meet(TOPIC, host, other, **KEEP)

@@ -204,7 +204,7 @@ async def test_a_keeper_holds_messages_that_it_can_neither_read_nor_write(tmp_pa
         assert await b.wait_messages(topic, 1) == [PLAINTEXT]
         await keeper.call("shutdown")
         assert keeper.messages(topic) == []
-    assert (tmp_path / f"history-{topic}.private.sqlite").exists()
+    assert (tmp_path / f"history-{topic}.private.sqlite2").exists()
     assert holds(tmp_path, PLAINTEXT, key, b"the family") == []
 
 

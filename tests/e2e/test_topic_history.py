@@ -32,8 +32,8 @@ async def rejoin(host: Sidecar, topic: str) -> None:
     await host.join(topic)
 
 
-def files(folder: Path) -> list[Path]:
-    return sorted(folder.glob("history-*"))
+def files(folder: Path, *, logs: bool = False) -> list[Path]:
+    return sorted(file for file in folder.glob("history-*") if logs or file.name[-4:] not in ("-wal", "-shm"))
 
 
 async def test_a_late_joiner_reads_what_an_absent_author_said() -> None:
@@ -94,6 +94,7 @@ async def test_only_its_owner_can_read_the_file(tmp_path: Path) -> None:
     async with node() as other, node(data_dir=str(tmp_path)) as host:
         await meet(topic, host, other, remember=True, **KEEP)
         await host.publish(topic, b"hello")
+        assert {file.stat().st_mode & 0o777 for file in files(tmp_path, logs=True)} == {0o600}
     assert [file.stat().st_mode & 0o777 for file in files(tmp_path)] == [0o600]
 
 
@@ -106,20 +107,19 @@ async def test_a_restart_a_damaged_file_and_leaving(tmp_path: Path) -> None:
     files(tmp_path)[0].write_bytes(b"garbage" * 100)
     async with node(data_dir=str(tmp_path)) as host:
         assert (await kept(host, damaged), await kept(host, sound)) == ([], [b"hello"])
-        assert [file.suffix for file in files(tmp_path)] == [".sqlite", ".corrupt", ".sqlite"]
+        assert [file.suffix for file in files(tmp_path)] == [".sqlite2", ".corrupt", ".sqlite2"]
         for topic in topics:
             await host.call("topic.leave", topic_id=topic)
-        assert files(tmp_path) == []
+        assert files(tmp_path, logs=True) == []
 
 
-# A sidecar that kills itself in the transaction that saves the payload "fatal". The tiny page cache makes
-# SQLite write uncommitted pages to the file before that.
+# A sidecar that kills itself in the transaction that saves the payload "fatal". The small page cache makes
+# SQLite write uncommitted pages to its log before that.
 DIES_WHILE_WRITING = """
 import os, runpy, sqlite3
 connect = sqlite3.connect
 def traced(*args, **options):
     database = connect(*args, **options)
-    database.execute("PRAGMA cache_size = 1")
     seen = []
     def trace(statement):
         seen.append(b"fatal".hex() in statement.lower())
@@ -134,10 +134,10 @@ runpy.run_module("kukuri_sidecar", run_name="__main__")
 
 async def test_a_process_that_is_killed_while_it_writes_loses_only_that_write(tmp_path: Path) -> None:
     topic, options = new_topic(), {**KEEP, "max_message_bytes": 1 << 18}
-    said = [b"saved before", b"fatal" + bytes(200_000)]
+    said = [b"saved before", b"fatal" + bytes(250_000)]
 
     async def is_being_saved() -> bool:
-        return any(said[0] in file.read_bytes() for file in files(tmp_path) if file.suffix == ".sqlite")
+        return any(said[0] in file.read_bytes() for file in files(tmp_path))
 
     async with node() as author:
         async with sidecar(line=[sys.executable, "-c", DIES_WHILE_WRITING]) as host:
@@ -147,8 +147,7 @@ async def test_a_process_that_is_killed_while_it_writes_loses_only_that_write(tm
             await until(is_being_saved, "first write")
             await author.publish(topic, said[1])
             assert await ended(host) != 0
-        assert [file.suffix for file in files(tmp_path)] == [".sqlite", ".sqlite-journal"]
-        assert files(tmp_path)[0].stat().st_size > 100_000
+        assert files(tmp_path, logs=True)[-1].stat().st_size > 100_000
         async with node(data_dir=str(tmp_path)) as host:
             await host.join(topic, author.address, **options)
             await host.wait_messages(topic, 1)
@@ -166,7 +165,7 @@ async def test_nothing_is_loaded_or_written_where_history_is_off(tmp_path: Path)
         await host.wait("topic.message", late=False)
     imports = "".join(host.log)
     assert "node.history.history" in imports
-    assert [name for name in ("sqlite3", "wire.history", "history.archive") if name in imports] == []
+    assert [name for name in ("sqlite3", "wire.history", "history.store") if name in imports] == []
     assert files(tmp_path) == []
 
 

@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.direct import decode_direct
 from kukuri_sidecar.wire.history import decode_history
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.mutable_item import MutableItem
+from kukuri_sidecar.wire.reconcile import decode_reconcile
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_keys
 
@@ -94,6 +95,7 @@ PARSERS: dict[str, Target] = {
         "delivery": _decoder(decode_delivery),
         "direct": _decoder(decode_direct),
         "history": _decoder(decode_history),
+        "reconcile": _decoder(decode_reconcile),
         "roster": _decoder(_roster),
         # Mutated ciphertext never decrypts, so this target encrypts its input to reach the parser of the ids.
         "roster_plaintext": _decoder(lambda data: _roster(sealed_roster(data))),

@@ -17,7 +17,7 @@ from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
-from kukuri_sidecar.wire import delivery, direct
+from kukuri_sidecar.wire import delivery, direct, reconcile
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.bao import LAST_CHUNK
 from kukuri_sidecar.wire.base_n import encode_zbase32
@@ -115,6 +115,19 @@ SEEDS = {
             HistoryRequest(TopicId(bytes(32)), 1, position_at(2), 3, 4, 5, 6, ((bytes(36), 7, 8),))
         ),
         encode_history(HistoryPage(TopicId(bytes(32)), 1, False, (bytes(120), bytes(200)))),
+    ],
+    "reconcile": [
+        reconcile.encode_reconcile(message)
+        for head in [(TopicId(bytes(32)), 1)]
+        for message in (
+            reconcile.Survey(*head, 0, b"", b"\x02"),
+            reconcile.Outline(*head, True, 2, (), (position_at(2), position_at(1))),
+            reconcile.Outline(
+                *head, False, 2, tuple(reconcile.Subrange(low, 3, bytes(16)) for low in (b"b", b"")), ()
+            ),
+            reconcile.Get(*head, 1, 4096, ((b"c", b"d"), (b"a", b"b"))),
+            reconcile.Entries(*head, True, b"r", (bytes(120), bytes(200))),
+        )
     ],
     "roster": [sealed_roster(SECRET.endpoint_id)],
     "roster_plaintext": [SECRET.endpoint_id, SECRET.endpoint_id * 5],

@@ -14,11 +14,12 @@ from compat.write_profile import BOOTSTRAP_ADDRESS
 from kukuri_sidecar.errors import IdentityCorrupt, StorageError
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.dht.memory import DhtMemory
-from kukuri_sidecar.node.history.database import HistoryDatabase
+from kukuri_sidecar.node.history import old_files
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.node.storage.identity import from_profile
 from kukuri_sidecar.node.storage.profile import MAX_BACKUPS, Profile
+from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import sign_packet
 
@@ -120,9 +121,8 @@ def test_backups_are_kept_even_of_a_file_that_was_never_loaded(profile: Profile)
 
 @pytest.mark.parametrize("data", [b"{", TOPICS[:-9]], ids=["whole", "entry"])
 def test_nothing_is_overwritten_before_there_is_a_backup(profile: Profile, data: bytes) -> None:
-    for name in ("topics.json", "history"):
-        profile.write(name, data + b"?")
-    memory, database, replace = Memory(profile), HistoryDatabase(profile, "history"), Path.replace
+    profile.write("topics.json", data + b"?")
+    memory, replace = Memory(profile), Path.replace
     refuse = Mock(side_effect=OSError("disk full"))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(
@@ -132,10 +132,8 @@ def test_nothing_is_overwritten_before_there_is_a_backup(profile: Profile, data:
         assert ["topics.json" in warning for warning in memory.warnings] == [True]
         with pytest.raises(StorageError):
             memory.save_topics(topics)
-        assert not database.save(database.load() | {b"1": b"new"})
     memory.save_topics(topics)
-    assert database.save({b"1": b"new"})
-    assert profile.read("topics.json.corrupt") == profile.read("history.corrupt") == data + b"?"
+    assert profile.read("topics.json.corrupt") == data + b"?"
 
 
 def text(number: int) -> bytes:
@@ -164,16 +162,13 @@ each_damage = pytest.mark.parametrize("damage", DATABASE_DAMAGE.values(), ids=DA
 
 @each_damage
 def test_a_history_keeps_the_messages_that_sqlite_can_reach(profile: Profile, damage: Damage) -> None:
-    rows = {b"%d" % number: text(number) for number in range(60)}
-    assert HistoryDatabase(profile, "history").save(rows)
-    profile.write("history", data := damage(profile.read("history")))
-    first, second = HistoryDatabase(profile, "history"), HistoryDatabase(profile, "history")
-    intact = first.load()
-    assert intact == second.load()
-    assert intact.items() <= rows.items()
-    assert len(intact) > 45 or damage in UNREADABLE
-    assert f"{len(intact)} intact messages" in first.warning
-    assert (second.warning, profile.read("history.corrupt")) == (None, data)
+    rows = {(0, b"%d" % number, text(number)) for number in range(60)}
+    old_files.append(profile, "history", [Row(0, *row[:2], 0, row[2]) for row in sorted(rows)])
+    profile.write("history", damage(profile.read("history")))
+    old = old_files.read(profile.path / "history")
+    assert old.damage
+    assert set(old.rows) <= rows
+    assert len(set(old.rows)) > 45 or damage in UNREADABLE
 
 
 @each_damage

@@ -12,15 +12,18 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.history.stream import HISTORY_STREAM
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.proto.history.store import END, Row
+from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.history import decode_history
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.reconcile import Kind
+from kukuri_sidecar.wire.reconcile import Kind, decode_reconcile
 from sim.nodes import TOPIC, Node
 from sim.quic_net import SimNet
 
@@ -38,7 +41,7 @@ class Member(Node):
         write = streams._write
 
         def note(peer, stream, body) -> None:
-            (self.offers if stream == TOPIC else self.sent).append(body)
+            (self.sent if stream == HISTORY_STREAM else self.offers).append(body)
             write(peer, stream, body)
 
         streams._write = note
@@ -53,6 +56,27 @@ class Member(Node):
     async def enter(self, *others: Node, limits: HistoryLimits | None = DAY) -> None:
         request = JoinRequest(TOPIC, None, tuple(other.hint for other in others), Mode.SIGNED, None)
         await self.topics.join(replace(request, history=limits and limits.as_named()))
+
+    def act_released(self) -> None:
+        """Neither offer nor use reconciliation, as released sidecars do."""
+        sender, told = self.history.sender, self.topics.told
+        offer = control_body(OURS | Capability.HISTORY)
+        sender.offer = lambda peer, topic_id: sender._write(peer, topic_id, offer)
+
+        def without_reconcile(peer, topic_id, message) -> None:
+            told(
+                peer,
+                topic_id,
+                message & ~Capability.RECONCILE if isinstance(message, Capability) else message,
+            )
+
+        self.topics.told = without_reconcile
+
+    @property
+    def served(self) -> int:
+        """The number of entries that it has sent to neighbours."""
+        frames = (decode_reconcile(body) or decode_history(body) for body in self.sent)
+        return sum(len(getattr(one, "contents", ())) for one in frames)
 
     async def kill(self) -> None:
         """Cut the node off, and stop its history service without a last save."""

@@ -35,7 +35,7 @@ class Capability(IntFlag):
     # The peer serves the topic's message history. This flag is advertised separately for each topic.
     HISTORY = 8
     DELIVERY = 16  # The peer understands the messages of ``wire.delivery``.
-    RECONCILE = 64  # Beside ``HISTORY``: the peer understands the messages of ``wire.reconcile``.
+    RECONCILE = 32  # Beside ``HISTORY``: the peer understands the messages of ``wire.reconcile``.
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES | Capability.DELIVERY

@@ -4,21 +4,29 @@ from pathlib import Path
 
 import anyio
 import pytest
-from kukuri_sidecar.proto.history.archive import Archive
 from msgspec.structs import replace
 
+from kukuri_sidecar.events import TopicSyncedEvent
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.proto.history.exchange import REFRESH_S, HistoryExchange
-from kukuri_sidecar.proto.history.fetch import PATIENCE_S
-from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.settings import JoinRequest
+from kukuri_sidecar.proto.history.exchange import REFRESH_S
+from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.envelope import parse_envelope, seal
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import message_id
-from kukuri_sidecar.wire.history import HistoryPage, decode_history
-from sim.keepers import DAY, Village
+from kukuri_sidecar.wire.ids import TopicId
+from node.history.test_writing_alone import write
+from sim.keepers import DAY, Member, Village
 from sim.nodes import TOPIC, until
 
 pytestmark = pytest.mark.anyio
+
+FOREVER = HistoryLimits.forever()
+
+
+def synced(member: Member) -> list[tuple[bool, bool]]:
+    return [(one.complete, one.older) for one in member.events if isinstance(one, TopicSyncedEvent)]
 
 
 async def test_each_message_is_sent_once_and_newest_first_though_many_offer_it(village: Village) -> None:
@@ -30,9 +38,8 @@ async def test_each_message_is_sent_once_and_newest_first_though_many_offer_it(v
         await anyio.sleep(10)
         assert late.received == said[::-1]
         assert {(one.late, one.verified, one.author) for one in late.messages} == {(True, True, a.id.hex())}
-    frames = [decode_history(body) for member in village.started for body in member.sent]
     # A transfer that ends because the neighbours change may have had a few pages in flight.
-    assert sum(len(one.contents) for one in frames if isinstance(one, HistoryPage)) < 2 * 9 * len(said)
+    assert sum(member.served for member in village.started) < 2 * 9 * len(said)
 
 
 @pytest.mark.parametrize(
@@ -70,7 +77,7 @@ async def test_what_gossip_lost_is_fetched_in_the_end(village: Village) -> None:
     a, b, _ = await village.talkers(0)
     content = seal(a.secret, TOPIC, b"lost", ts_ms=a.wall_ms(), session=1, seq=1)
     a.history.open[TOPIC].record(content, parse_envelope(content))
-    await anyio.sleep(REFRESH_S)
+    await anyio.sleep(REFRESH_S + 5)
     assert b.received == [b"lost"]
 
 
@@ -90,7 +97,7 @@ async def test_a_live_copy_of_a_late_message_is_not_delivered(
         last = await village.member(9, tmp_path)
         await last.enter(a, limits=limits)
         await anyio.sleep(30)
-    contents = [content for _, content in a.history.archive(TOPIC).newest_first()]
+    contents = [row.content for row in a.rows()]
     contents.append(seal(a.secret, TOPIC, b"new", ts_ms=a.wall_ms(), session=1, seq=1))
     a.say(last, *(Gossip(message_id(content), content, 0) for content in contents))
     await anyio.sleep(5)
@@ -121,29 +128,52 @@ async def test_a_peer_that_is_no_sidecar_is_told_nothing(village: Village) -> No
     assert (a.neighbors(), a.sent, a.offers) == (1, [], [])
 
 
-async def test_ten_simultaneous_offers_deliver_each_message_once(village: Village) -> None:
-    a, _, said = await village.talkers(30)
-    for _ in range(8):
-        await (await village.member()).enter(a)
-    await until(lambda: all(one.kept == said for one in village.started), 60)
-    # Gossip keeps fewer than ten neighbours by default, so the state machine is driven directly.
-    now, wall_ms = anyio.current_time(), a.wall_ms()
-    late = HistoryExchange(TopicAccess(TOPIC), Archive(DAY), a.context.rng, 4096)
-    archives = {one.id: one.history.archive(TOPIC) for one in village.started}
-    for peer in archives:
-        late.neighbor_up(peer, now)
-        late.on_offer(peer, now)
-    # No neighbour answers until all ten have been asked, so each of them sends everything.
-    pages = {}
-    for _ in archives:
-        now += PATIENCE_S
-        for peer, request in late.poll(now, wall_ms, lambda _: True):
-            if request:
-                contents = tuple(archives[peer].rows[key] for key in archives[peer].missing(request))
-                pages[peer] = HistoryPage(TOPIC, request.number, True, contents)
-    assert [len(page.contents) for page in pages.values()] == [len(said)] * 10
-    new = [one for peer, page in pages.items() for one, _ in late.on_page(peer, page, now, wall_ms)]
-    assert [envelope.payload for envelope in new] == said[::-1]
+@pytest.mark.parametrize("who", ["asker", "holder"])
+async def test_released_sidecars_get_their_window_and_give_theirs(village: Village, who: str) -> None:
+    holder, asker = await village.member(), await village.member()
+    (holder if who == "holder" else asker).act_released()
+    await holder.enter(limits=DAY if who == "holder" else FOREVER)
+    for payload in (said := [b"%d" % number for number in range(100)]):
+        write(holder, payload)
+    village.skip(hours=2)
+    await asker.enter(holder, limits=DAY if who == "asker" else FOREVER)
+    await anyio.sleep(10)
+    assert (asker.kept, {body[0] for one in (holder, asker) for body in one.sent}) == (said, {0, 1})
+
+
+async def test_who_was_away_too_long_is_told_that_there_is_more(village: Village) -> None:
+    keeper, member = await village.member(), await village.member()
+    await keeper.enter(limits=replace(DAY, hours=720))
+    write(keeper, b"on Friday")
+    village.skip(hours=60)
+    await member.enter(keeper)
+    await anyio.sleep(5)
+    assert (member.kept, synced(member), synced(keeper)) == ([], [(True, True)], [(True, False)])
+    await member.enter(limits=FOREVER)
+    await anyio.sleep(5)
+    assert (member.kept, synced(member)[1:]) == ([b"on Friday"], [(True, False)])
+
+
+async def test_a_neighbour_without_history_completes_nothing(village: Village) -> None:
+    member, other = await village.member(), await village.member()
+    await member.enter()
+    await anyio.sleep(10)
+    await other.enter(member, limits=None)
+    await anyio.sleep(10)
+    assert synced(member) == [(False, False)]
+
+
+async def test_many_topics_take_turns_at_one_neighbour(village: Village) -> None:
+    holder, asker = await village.member(), await village.member()
+    ids = [TopicId(bytes([number]) * 32) for number in range(1, 21)]
+    for member, hints in ((holder, ()), (asker, (holder.hint,))):
+        for topic_id in ids:
+            await member.topics.join(JoinRequest(topic_id, None, hints, Mode.SIGNED, None, history={}))
+            for _ in range(30 if member is holder else 0):
+                holder.publish(bytes(3_000), queue=True, ttl_s=None, topic_id=topic_id)
+        village.skip(hours=1)
+    await anyio.sleep(10)
+    assert (len(asker.received), holder.served) == (600, 600)
 
 
 async def test_a_crash_loses_at_most_the_last_second(village: Village, tmp_path: Path) -> None:

@@ -39,6 +39,7 @@ async def test_a_burst_of_pages_is_verified_one_page_per_iteration(
 
     monkeypatch.setattr(access, "verify_envelope", counted)
     hasty.history.frames = lambda *_: None
+    hasty.act_released()
     await hasty.enter()
     await reader.enter(hasty)
     await until(lambda: bool(reader.sent))
@@ -93,6 +94,7 @@ async def test_pages_that_overflow_the_queue_are_fetched_again(
     monkeypatch.setattr("kukuri_sidecar.node.history.inbox.MAX_INBOX_FRAMES", 3)
     monkeypatch.setattr("kukuri_sidecar.node.history.inbox.PAUSE_S", 0.1)
     slow = await village.member()
+    slow.act_released()
     await slow.enter(a)
     await until(lambda: slow.received == said[::-1], 30)
     assert sum(not body[0] for body in slow.sent) > 2, "each overflow causes another request"

@@ -1,17 +1,14 @@
 """What members keep and fetch beside chatty authors, wrong clocks, slow hosts and locked files."""
 
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
 import anyio
 import pytest
 from msgspec.structs import replace
 
-from kukuri_sidecar.node.history.topic_history import EXPIRY_S, UNREAD_WAIT_S
+from kukuri_sidecar.node.history.topic_history import EXPIRY_S
 from kukuri_sidecar.proto.history.exchange import REFRESH_S
 from kukuri_sidecar.wire.envelope import parse_envelope, seal
-from kukuri_sidecar.wire.history import HistoryPage, decode_history
 from sim.keepers import DAY, Member, Village
 from sim.nodes import TOPIC
 
@@ -28,11 +25,7 @@ def store(member: Member, payload: bytes, seq: int = 1, ahead_ms: int = 0, flags
 
 
 def files(folder: Path) -> list[Path]:
-    return list(folder.glob("*.sqlite"))
-
-
-def served(member: Member) -> int:
-    return sum(len(one.contents) for one in map(decode_history, member.sent) if isinstance(one, HistoryPage))
+    return list(folder.glob("history-*"))
 
 
 async def test_a_late_joiner_gets_the_quiet_author_and_nothing_twice(
@@ -81,10 +74,13 @@ async def test_most_peers_must_confirm_a_date_that_deletes(
 
 
 async def test_a_live_only_message_is_neither_taken_nor_fetched_again(village: Village) -> None:
-    released, ours, _ = await village.talkers(0)
+    released, ours = await village.member(), await village.member()
+    released.act_released()
+    await released.enter()
+    await ours.enter(released)
     store(released, b"cursor", flags=0x04)
     await anyio.sleep(2 * REFRESH_S + 10)
-    assert (ours.received, ours.kept, served(released)) == ([], [], 1)
+    assert (ours.received, ours.kept, released.served) == ([], [], 1)
     assert ours.peers.reputation.of(released.id).faults == {}
 
 
@@ -93,10 +89,10 @@ async def test_an_announced_message_is_saved_at_once_and_fetched(village: Villag
     await author.enter()
     await reader.enter(author)
     await anyio.sleep(5)
-    store(author, b"written alone")
-    author.history.open[TOPIC].announce()
+    content = seal(author.secret, TOPIC, b"written alone", ts_ms=author.wall_ms(), session=1, seq=1)
+    author.history.open[TOPIC].record_alone(content, parse_envelope(content))
     await anyio.sleep(0.01)
-    assert [b"written alone" in file.read_bytes() for file in files(tmp_path)] == [True]
+    assert any(b"written alone" in file.read_bytes() for file in files(tmp_path))
     await anyio.sleep(2)
     assert reader.received == [b"written alone"]
 
@@ -105,31 +101,27 @@ async def test_pages_wait_for_a_slow_host(village: Village) -> None:
     a, _, said = await village.talkers(30)
     village.skip(hours=1)
     slow = await village.member()
-    slow.topics.host_has_room = lambda _: False
+    slow.topics.pace_by(lambda _: False)
     await slow.enter(a)
     await anyio.sleep(20)
     assert slow.received == []
-    slow.topics.host_has_room = lambda _: True
+    slow.topics.pace_by(lambda _: True)
     await anyio.sleep(5)
     assert slow.received == said[::-1]
 
 
-@pytest.mark.parametrize("beyond_s", [-10, 10])
-async def test_fetching_waits_a_while_for_a_locked_file(
-    village: Village, tmp_path: Path, beyond_s: int
-) -> None:
-    a, _, said = await village.talkers(3)
+async def test_a_damaged_file_heals_from_the_neighbours(village: Village, tmp_path: Path) -> None:
+    a, _, said = await village.talkers(30)
     village.skip(hours=1)
     first = await village.member(9, tmp_path)
     await first.enter(a)
     await anyio.sleep(5)
     await first.kill()
-    await anyio.sleep(60)
+    (file,) = files(tmp_path)
+    file.write_bytes(file.read_bytes().replace(said[7], b"x" * len(said[7])))
     second = await village.member(9, tmp_path)
-    with closing(sqlite3.connect(*files(tmp_path))) as other, pytest.MonkeyPatch.context() as patch:
-        patch.setattr("kukuri_sidecar.node.history.database.LOCK_WAIT_S", 0)
-        other.execute("BEGIN EXCLUSIVE")
-        await second.enter(a)
-        await anyio.sleep(UNREAD_WAIT_S + beyond_s)
+    await second.enter(a)
+    await anyio.sleep(30)
+    assert said[7] not in second.kept, "reading is what finds the damage"
     await anyio.sleep(10)
-    assert (second.kept, second.received) == (said, said[::-1] if beyond_s > 0 else [])
+    assert (second.kept, second.received) == (said, [said[7]])

@@ -54,6 +54,7 @@ def lies(liar: Member, author: Member, request: HistoryRequest) -> dict[str, lis
 async def test_a_lie_costs_only_the_liar(village: Village, lie: str, valid: int) -> None:
     honest, other, said = await village.talkers(MOST)
     liar, victim = await village.member(), await village.member()
+    liar.act_released()
     village.net.apart |= {frozenset((liar.id, one.id)) for one in (honest, other)}
 
     def answer(peer, body: bytes) -> None:
@@ -71,7 +72,7 @@ async def test_a_lie_costs_only_the_liar(village: Village, lie: str, valid: int)
     # A liar's valid messages keep their fair share of a full history.
     assert victim.kept == [b"by the liar"] * min(valid, MOST // 2) + said[min(valid, MOST // 2) :]
     assert victim.received[:valid] == [b"by the liar"] * valid
-    assert victim.received[valid:] == said[::-1][: MOST - min(valid, MOST // 2) + 1]
+    assert victim.received[valid:] == said[::-1]
     ban = victim.peers.reputation.of(liar.id).ban
     assert (ban and ban.reason) == (None if lie == "silent" else Fault.FALSE_HISTORY)
     assert victim.peers.reputation.of(honest.id).faults == {}

@@ -8,7 +8,7 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import TopicPublishedEvent
 from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES
 from sim.keepers import DAY, Member, Village
-from sim.nodes import TOPIC
+from sim.nodes import TOPIC, until
 
 pytestmark = pytest.mark.anyio
 
@@ -75,3 +75,26 @@ async def test_leaving_says_whether_they_are_kept(village: Village, forget: bool
     write(author, b"note")
     await author.topics.leave(TOPIC, forget=forget)
     assert states(author) == [state]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_its_author_is_told_when_it_expires_unread(village: Village, tmp_path, restarts: bool) -> None:
+    author, reader = await village.member(9, tmp_path), await village.member()
+    await author.enter()
+    write(author, b"read")
+    await anyio.sleep(200)
+    await reader.enter(author)
+    await until(lambda: states(author) == ["acked"])
+    await reader.topics.leave(TOPIC)
+    await anyio.sleep(5)
+    write(author, b"unread")
+    await anyio.sleep(2)
+    if restarts:
+        await author.kill()
+        author = await village.member(9, tmp_path)
+        await author.enter()
+    author.events.clear()
+    village.skip(hours=25)
+    author.history.open[TOPIC]._ahead_s = lambda: [0]
+    await anyio.sleep(70)
+    assert states(author) == ["expired"]

@@ -61,7 +61,7 @@ async def pair(village, keys=KEYS):
     await enter(b, keys, a)
     await until(lambda: neighbours(a) and neighbours(b))
     a.publish(SAID, topic_id=ID)
-    await until(lambda: len(b.history.archive(ID)) == 1)
+    await until(lambda: len(b.rows(ID)) == 1)
     return a, b
 
 
@@ -142,7 +142,7 @@ async def test_a_member_that_dials_an_outsider_sends_it_only_proofs(village, wir
 
 
 def forgeries(keeper, author):
-    (_, stored), *_ = keeper.history.archive(ID).newest_first()
+    stored = keeper.rows(ID)[0].content
     stolen = parse_envelope(stored).payload
     return {
         "unsigned": b"planted",
@@ -167,14 +167,14 @@ async def test_a_keeper_plants_nothing(village, number, way):
     if way == "history":
         parsed = parse_envelope(content)
         position = position_of(parsed) if parsed else position_at(keeper.wall_ms())
-        keeper.history.archive(ID).merge({position: content}, anyio.current_time(), keeper.wall_ms())
+        keeper.history.of(ID).store.add(0, position, content, 0)
     await enter(reader, KEYS, keeper)
     await until(lambda: neighbours(reader))
     if way == "live":
         keeper.topics.swarm.handle(Broadcast(ID, content, message_id(content)))
     await anyio.sleep(10)
     assert set(reader.received) <= {SAID}
-    assert content not in [stored for _, stored in reader.history.archive(ID).newest_first()]
+    assert content not in [row.content for row in reader.rows(ID)]
     if way == "live":
         assert (reader.received, reader.topics.find(ID).invalid) == ([SAID], 1)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sqlite3
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from typing import Any
 
@@ -65,6 +65,7 @@ class Database:
         self.is_checkpointing = False
         self.is_locked = False  # True while a checkpoint keeps us from writing.
         self.was_used = False
+        self.on_failure: Callable[[], None] = lambda: None
         self._profile = profile
         self._open_files = open_files
         self._connection: sqlite3.Connection | None = None
@@ -83,7 +84,7 @@ class Database:
                 self._profile.write(self.name, b"")
             self._connect().close()
         except ERRORS as exc:
-            self.fail(exc)
+            self._note(exc)
         else:
             self.trouble = None
 
@@ -104,7 +105,11 @@ class Database:
         self.is_dirty = self._profile is not None
 
     def fail(self, exc: Exception) -> None:
-        """Note why a statement has failed."""
+        """Note why a statement has failed, and have the saver look after it."""
+        self._note(exc)
+        self.on_failure()
+
+    def _note(self, exc: Exception) -> None:
         self.trouble = classify(exc)
         if is_damage(exc):
             # The error's text could leak a path or a message.

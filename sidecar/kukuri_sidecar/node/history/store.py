@@ -137,7 +137,7 @@ class HistoryStore:
         if extra := [row for row in self.unsaved.values() if row.kind == kind and low <= row.position < high]:
             merged = sorted([*rows, *extra], key=itemgetter(2), reverse=not ascending)
             # Unsaved rows beyond the last saved one would hide the saved rows that were not read.
-            rows = merged[: merged.index(rows[-1]) + 1 if rows else limit]
+            rows = merged[: min(limit, merged.index(rows[-1]) + 1) if rows else limit]
         return self._current(rows)
 
     def arrived(self, after: int, until: int, limit: int) -> list[Row]:

@@ -81,6 +81,7 @@ class TopicHistory:
         self._expire_at = now + EXPIRY_S
         self._sent_at, self._saved_at, self._save_at = now, -inf, inf
         self.is_closed = False
+        store.database.on_failure = changed
         self.wake()
 
     @property
@@ -249,10 +250,11 @@ class TopicHistory:
             self.watcher.wake()
 
     def imported(self) -> None:
-        """Take up the rows that the saver has added."""
+        """Take up the rows that the saver has added, and fetch what damage has cost."""
         self.last_sorted = self.burst_end = self.store.last
         self.save()
-        self.offer()
+        for peer in list(self.exchange.partners):
+            self.neighbor_up(peer)
 
     def _report_lost(self, name: MessageId) -> None:
         if not self.topic.queue.withdraw(name, "expired"):
