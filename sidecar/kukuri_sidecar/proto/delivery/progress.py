@@ -7,10 +7,12 @@ from math import inf
 
 from kukuri_sidecar.proto.delivery.cursor import advance, pass_on
 from kukuri_sidecar.proto.delivery.log import Session
-from kukuri_sidecar.proto.delivery.state import MAX_VIEWS, Neighbor, TopicState, View
+from kukuri_sidecar.proto.delivery.state import MAX_VIEWS, NEWS_PER_S, Neighbor, TopicState, View
 from kukuri_sidecar.wire.delivery import LAST_NUMBER, Report, Status
 
 REPORT_S = 0.2
+# Each report adds this many sessions that the first status left out, which is less than a neighbour takes.
+OLDER_SESSIONS = int(0.8 * NEWS_PER_S * REPORT_S)
 # A publisher may be this far ahead of a neighbour, which is a quarter of what the neighbours can repair.
 WINDOW_BYTES = 4 << 20
 # A throttled peer gets flow control credit once a second, so a healthy one progresses more often than this.
@@ -18,13 +20,27 @@ STUCK_S = 3.0
 MAX_LAG_S = 10.0  # A neighbour that lags by more is not waited for, however steadily it progresses.
 
 
+def report_all(topic: TopicState, neighbor: Neighbor, now: float) -> None:
+    """Send a new neighbour our latest sessions, and leave the others that it may lack to ``report_older``."""
+    sessions = list(topic.log.of_topic(topic.topic_id))
+    report(topic, neighbor, reversed(sessions[:MAX_VIEWS]), now)
+    neighbor.unreported = [
+        one.key for one in reversed(sessions[MAX_VIEWS:]) if _top(one)[1] >= neighbor.since
+    ]
+
+
+def report_older(topic: TopicState, neighbor: Neighbor, now: float) -> None:
+    """Send a neighbour the next sessions that our first status left out."""
+    keys = neighbor.unreported[-OLDER_SESSIONS:]
+    del neighbor.unreported[-OLDER_SESSIONS:]
+    report(topic, neighbor, filter(None, (topic.log.find(topic.topic_id, key) for key in keys)), now)
+
+
 def report(topic: TopicState, neighbor: Neighbor, sessions: Iterable[Session], now: float) -> None:
     """Send a neighbour our progress in these sessions."""
     reports = []
     for session in sessions:
-        top, top_at = (
-            (session.hearsay, session.hearsay_at) if session.hearsay else (session.top, session.heard_at)
-        )
+        top, top_at = _top(session)
         first = top + 1 if top_at < neighbor.since else _first_due(topic, session, neighbor)
         # Where nobody can tell what is due, an author without a log is followed from its next message on.
         is_useful = first or session.is_logged or session.hearsay or session.key in neighbor.views
@@ -47,8 +63,7 @@ def hear(topic: TopicState, neighbor: Neighbor, heard: Report, now: float) -> No
     if topic.log.find(topic.topic_id, heard.session) is None and not neighbor.news.take(now):
         return
     view = neighbor.views.pop(heard.session, None) or View()
-    if len(neighbor.views) >= MAX_VIEWS:
-        del neighbor.views[next(iter(neighbor.views))]
+    _make_room(topic, neighbor.views)
     neighbor.views[heard.session] = view
     if heard.done > view.done:
         view.progress_at = now
@@ -88,6 +103,20 @@ def publish_limit(topic: TopicState, session: Session, now: float) -> float:
 def is_settled(topic: TopicState, session: Session, now: float) -> bool:
     """Return whether every neighbour has all messages of a session, or is stuck."""
     return next(iter(_lagging(topic, session, now)), None) is None
+
+
+def _top(session: Session) -> tuple[int, float]:
+    """Return the highest number that we know of, and since when."""
+    return (session.hearsay, session.hearsay_at) if session.hearsay else (session.top, session.heard_at)
+
+
+def _make_room(topic: TopicState, views: dict[bytes, View]) -> None:
+    """Forget the oldest views, but none of a waiting session, as it says whom to ask."""
+    while len(views) >= MAX_VIEWS + len(topic.waiting):
+        key = next(iter(views))
+        view = views.pop(key)
+        if topic.log.find(topic.topic_id, key) in topic.waiting:
+            views[key] = view
 
 
 def _first_due(topic: TopicState, session: Session, neighbor: Neighbor) -> int:

@@ -6,11 +6,12 @@ from math import inf
 
 from kukuri_sidecar.proto.delivery.answers import MAX_OPEN_REQUESTS
 from kukuri_sidecar.proto.delivery.cursor import advance, report_claimed_gap, skip
-from kukuri_sidecar.proto.delivery.log import Session
+from kukuri_sidecar.proto.delivery.log import KEEP_S, Session
 from kukuri_sidecar.proto.delivery.state import Asked, Neighbor, TopicState, View, Wait
 from kukuri_sidecar.wire.delivery import MAX_NUMBERS, MAX_RANGES, Answered, Request
 
 GRACE_S = 0.1  # Gossip gets this long to bring a missing message by itself.
+QUEUED_S = 0.15  # The wait for a free request counts as this long, which is past the grace and ends no hope.
 PATIENCE_S = 1.0  # If a request is unanswered for this long, we also ask the next neighbour.
 RETRY_S = 0.25  # A neighbour that is still fetching a message itself is asked again after this long.
 # An author without a log cannot supply a lost message, so its later ones wait only this long.
@@ -39,6 +40,8 @@ def look_after(topic: TopicState, session: Session, wait: Wait, now: float) -> N
             wait.stalled_at = topic.running_s
             return
         _note_hole(topic, session, wait, first, has_skipped=has_skipped)
+        if _is_queued(topic, session, wait, first):
+            wait.stalled_at = max(wait.stalled_at, topic.running_s - QUEUED_S)
         end = _lost_below(topic, session, wait, first)
         if first < end and first <= session.top:
             skip(topic, session, end, now)
@@ -64,6 +67,8 @@ def answered(topic: TopicState, neighbor: Neighbor, answer: Answered, now: float
     if is_gone:
         view.gone_below = answer.oldest
     view.retry_at = topic.running_s + (0.0 if is_gone or asked.has_helped else RETRY_S)
+    if is_gone or asked.has_helped:
+        neighbor.answered_at = topic.running_s
     if session in topic.waiting and topic.driver.has_room() and not _is_over_rate(topic, session, now):
         _request(topic, session)
 
@@ -110,6 +115,18 @@ def _views(topic: TopicState, session: Session, first: int) -> list[tuple[Neighb
     """Return the neighbours that have reported a message from ``first`` on."""
     views = ((neighbor, neighbor.views.get(session.key)) for neighbor in topic.neighbors.values())
     return [(neighbor, view) for neighbor, view in views if view and view.top >= first]
+
+
+def _is_queued(topic: TopicState, session: Session, wait: Wait, first: int) -> bool:
+    """Return whether a neighbour that has the message is still answering our requests for other sessions."""
+    # The limit keeps a neighbour from putting a gap off for ever.
+    return topic.running_s < wait.began_at + KEEP_S and any(
+        view.gone_below <= first <= view.done
+        and view.retry_at < wait.began_at
+        and session.key not in neighbor.asked
+        and topic.running_s < neighbor.answered_at + UNAIDED_S
+        for neighbor, view in _views(topic, session, first)
+    )
 
 
 def _lost_below(topic: TopicState, session: Session, wait: Wait, first: int) -> float:

@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 TICK_S = 0.05
 # We answer a neighbour at up to this rate, which is what a receiver reads by default.
 ANSWER_BYTES_PER_S = 4 << 20
-MAX_VIEWS = 1_024  # We follow a neighbour's progress in this many sessions.
+MAX_VIEWS = 1_024  # We follow a neighbour's progress in this many sessions, and in those that we wait for.
 # After its first status, a neighbour may name this many unknown sessions a second. The limit keeps invented
 # ones from evicting each other so fast that their echoes look new.
 NEWS_PER_S = 50.0
@@ -108,7 +108,10 @@ class Neighbor(Struct):
     max_message_bytes: int = 0
     news: TokenBucket = field(default_factory=lambda: TokenBucket(NEWS_PER_S, MAX_VIEWS))
     views: dict[bytes, View] = field(default_factory=dict)
+    # The keys of the sessions that did not fit into our first status, the most recent last.
+    unreported: list[bytes] = field(default_factory=list)
     asked: dict[bytes, Asked] = field(default_factory=dict)
+    answered_at: float = -inf  # When an answer last got us further, in ticks' time.
     requests: dict[bytes, tuple[Request, float]] = field(default_factory=dict)
     allowance: TokenBucket = field(
         default_factory=lambda: TokenBucket(ANSWER_BYTES_PER_S, ANSWER_BYTES_PER_S // 4)
@@ -118,6 +121,7 @@ class Neighbor(Struct):
 class Wait(Struct):
     """A session whose cursor cannot move. Times are in ticks' time."""
 
+    began_at: float
     stalled_at: float  # When the wait began, or a missing message last came at the cursor.
     hole: int = 0  # The number at the cursor when we last looked.
     goal: int = 0  # The highest number known at ``goal_at``: all holes below it are at least that old.
@@ -173,4 +177,4 @@ class TopicState(Struct):
     def wait_for(self, session: Session) -> None:
         """Have the ticks look after a session until its cursor has caught up."""
         if session not in self.waiting:
-            self.waiting[session] = Wait(self.running_s)
+            self.waiting[session] = Wait(self.running_s, self.running_s)

@@ -10,7 +10,7 @@ from kukuri_sidecar.proto.delivery import answers, progress, repair
 from kukuri_sidecar.proto.delivery.clocks import Clocks
 from kukuri_sidecar.proto.delivery.intake import Intake
 from kukuri_sidecar.proto.delivery.log import Logged, Session
-from kukuri_sidecar.proto.delivery.state import MAX_VIEWS, TICK_S, Neighbor, TopicState
+from kukuri_sidecar.proto.delivery.state import TICK_S, Neighbor, TopicState
 from kukuri_sidecar.wire.delivery import (
     Answered,
     ClockProof,
@@ -119,8 +119,9 @@ class TopicDelivery:
             self._greet(neighbor.peer, now, asks=not neighbor.is_ordered, answers=True)
         if is_start:
             neighbor.asked.clear()
-            sessions = list(islice(topic.log.of_topic(topic.topic_id), MAX_VIEWS))
-            progress.report(topic, neighbor, reversed(sessions), now)
+            progress.report_all(topic, neighbor, now)
+            if neighbor.unreported:
+                self._report_at = min(self._report_at, now + progress.REPORT_S)
 
     # --- our own messages ----------------------------------------------------------------------------------
 
@@ -191,6 +192,9 @@ class TopicDelivery:
         for neighbor in topic.neighbors.values():
             if neighbor.is_ordered:
                 progress.report(topic, neighbor, changed, now)
+            if neighbor.unreported:
+                progress.report_older(topic, neighbor, now)
+                self._report_at = now + progress.REPORT_S
         for session, top_before in changed.items():
             is_burst = session.is_logged and top_before + BURST_MESSAGES <= session.top
             if is_burst and session.upstream and not topic.driver.speaks(session.upstream):
