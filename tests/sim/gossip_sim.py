@@ -119,7 +119,7 @@ class GossipSim:
 
     def join(self, number: int, bootstrap: Iterable[int] = ()) -> None:
         """Let a peer join the topic at ``bootstrap``."""
-        self.handle(self.nodes[number], JoinTopic(TOPIC, tuple(peer_id(i) for i in bootstrap)))
+        self.handle(self.nodes[number], JoinTopic(TOPIC, tuple(self.nodes[i].id for i in bootstrap)))
 
     def bootstrap(self) -> None:
         """Let all peers join peer 0 at once, then wait as long as iroh-gossip's simulator does."""
@@ -303,16 +303,16 @@ class GossipSim:
         is_gone = not self.nodes[other].is_alive or node.number not in self.nodes[other].connections
         if node.is_alive and other in node.connections and is_gone:
             del node.connections[other]
-            self.handle(node, PeerDisconnected(peer_id(other)))
+            self.handle(node, PeerDisconnected(self.nodes[other].id))
 
     def _dial_failed(self, node: SimNode, to: int) -> None:
         if node.is_alive and to not in node.connections:
-            self.handle(node, PeerDisconnected(peer_id(to)))
+            self.handle(node, PeerDisconnected(self.nodes[to].id))
 
     def _time_out(self, node: SimNode, other: int) -> None:
         if node.is_alive and other in node.connections and not self.links.connected(node.number, other):
             del node.connections[other]
-            self.handle(node, PeerDisconnected(peer_id(other)))
+            self.handle(node, PeerDisconnected(self.nodes[other].id))
 
 
 @dataclass(frozen=True, slots=True)
