@@ -51,6 +51,7 @@ class Outcome:
     deliveries: int
     missed: int  # Due to a member that stayed, but neither delivered nor named in a gap.
     gaps: int  # Messages named in gaps. No outage outlasts the logs, so each is false.
+    gaps_in_outage: int  # Named by a member while it was cut off. They are missed unless they come later.
     disordered: int  # Sessions whose messages a member got twice or out of order.
     gossip_bytes: float
     report_bytes: float
@@ -89,7 +90,6 @@ def run(plan: Plan) -> Outcome:
         authors = [Author(one.secret, one) for one in sim.rng.sample(sim.members, plan.authors)]
     for author in authors[: plan.wrong_clocks]:
         author.member.lead_ms = WRONG_CLOCK_MS
-        author.member.state.since_ms += WRONG_CLOCK_MS
     for author in authors:
         for _ in range(MESSAGES):
             sim.kernel.schedule(sim.kernel.now + sim.rng.uniform(0, WINDOW_S), sim.publish, author)
@@ -110,6 +110,7 @@ def run(plan: Plan) -> Outcome:
         deliveries=deliveries,
         missed=missed,
         gaps=sum(last - first + 1 for one in sim.members for _, first, last in one.gaps),
+        gaps_in_outage=sum(len(one.gaps_in_outage) for one in sim.members),
         disordered=sum(_is_disordered(author, one) for author in authors for one in sim.members),
         gossip_bytes=per_delivery(Gossip, IHave, Graft, Prune),
         report_bytes=per_delivery(Status),
@@ -159,8 +160,13 @@ def _missed(author: Author, stayed: list[Member]) -> int:
 
 def _is_disordered(author: Author, member: Member) -> bool:
     got = member.got.get(author.key, [])
-    # A message from just before the member came may follow as a late one.
-    due = [number for number in got if author.sent_at[number - 1] >= member.state.since]
+    # A message from just before the member came, or one named in a gap, may follow as a late one.
+    due = [
+        number
+        for number in got
+        if author.sent_at[number - 1] >= member.state.since
+        and (author.key, number) not in member.gaps_in_outage
+    ]
     return len(set(got)) < len(got) or due != sorted(due)
 
 
@@ -192,8 +198,8 @@ def main() -> int:
     args = parser.parse_args()
     gc.disable()  # Its scans of millions of live objects would take longer than the simulation.
     print(
-        "| Members | Authors | Deliveries | Missed | In gaps | Out of order "
-        "| Gossip, B | Reports, B | Repair, B | Memory, kB | CPU, s |\n" + "|---" * 11 + "|"
+        "| Members | Authors | Deliveries | Missed | False gaps | Gaps in an outage | Out of order "
+        "| Gossip, B | Reports, B | Repair, B | Memory, kB | CPU, s |\n" + "|---" * 12 + "|"
     )
     is_kept = True
     for members in args.nodes:
@@ -204,7 +210,8 @@ def main() -> int:
             gc.collect()
             is_kept &= one.is_kept
             cells = (
-                *(plan.members, plan.authors, one.deliveries, one.missed, one.gaps, one.disordered),
+                *(plan.members, plan.authors, one.deliveries, one.missed),
+                *(one.gaps, one.gaps_in_outage, one.disordered),
                 *(one.gossip_bytes, one.report_bytes, one.repair_bytes, one.memory_bytes / 1000),
                 time.process_time() - started,
             )

@@ -88,6 +88,8 @@ class Member:
         self.posted: list[GossipInput] = []
         self.got: dict[bytes, list[int]] = {}
         self.gaps: list[tuple[bytes, int, int]] = []
+        # Cut off, a member cannot tell its outage from the end of the others, so it names what it waits for.
+        self.gaps_in_outage: list[tuple[bytes, int]] = []
         self._armed = inf
         self._sought_at = -inf
 
@@ -164,7 +166,11 @@ class Member:
         self.got.setdefault(envelope.session_key, []).append(envelope.seq)
 
     def gap(self, session: Session, first: int, last: int) -> None:
-        self.gaps.append((session.key, first, last))
+        sim, me = self.sim, self.node
+        if any(one is not me and sim.links.connected(me.number, one.number) for one in sim.nodes):
+            self.gaps.append((session.key, first, last))
+        else:
+            self.gaps_in_outage += [(session.key, number) for number in range(first, last + 1)]
 
     def judged(self, message: Logged, flaw: Flaw | None) -> None:
         if not flaw:
