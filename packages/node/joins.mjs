@@ -18,7 +18,9 @@ export class Joins {
     if (history) {
       // Only limits that the host has named are repeated, as any other could lower a stored one.
       const named = Object.entries({ ...before.history, ...history }).filter(([, limit]) => limit != null);
-      this.#options.history = Object.fromEntries(named.map(([name, limit]) => [name, joined.history?.[name] ?? limit]));
+      // `forever` and a limit of age or number end each other, which the result shows as null.
+      const limits = named.map(([name, limit]) => [name, joined.history ? joined.history[name] : limit]);
+      this.#options.history = Object.fromEntries(limits.filter(([, limit]) => limit != null));
     }
     this.#addWay(way);
   }

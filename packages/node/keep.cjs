@@ -36,6 +36,11 @@ class KeptSidecar {
     return this.#process?.pid;
   }
 
+  /** Tells the latest process from the others; given an event, the process that has sent it. */
+  run(event) {
+    return Math.floor((event?.subscription ?? this.#offset) / NUMBERS_PER_PROCESS);
+  }
+
   /** The first start. When it fails nothing runs and nothing is tried again: a wrong configuration does not heal. */
   async start() {
     try {

@@ -14,28 +14,35 @@ const Kukuri = {
     const known = knownOptions("Kukuri.open", given, OPTIONS);
     const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
-    const { Rooms, TYPES } = await import("./rooms.mjs");
+    const { eventTypes, Rooms } = await import("./rooms.mjs");
     const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
     if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
     let id, rooms;
-    let starts = 0;
     const prepare = async (sidecar) => {
       id = (await sidecar.call("initialize", params)).endpoint_id;
-      starts++;
       void rooms?.restarted(id); // Its calls wait until this function has returned.
     };
-    const kept = Sidecar.keep(prepare, options);
-    const events = kept.subscribe({ types: TYPES }, { highWaterMark: EVENTS_AHEAD });
+    const onDown = (...why) => {
+      rooms?.stopped();
+      options.onDown?.(...why);
+    };
+    const kept = Sidecar.keep(prepare, { ...options, onDown });
     await kept.start();
+    const call = (...args) => kept.call(...args);
+    const types = await eventTypes(call).catch((error) => kept.close().then(() => Promise.reject(error)));
     const host = {
-      events,
+      events: kept.subscribe({ types }, { highWaterMark: EVENTS_AHEAD }),
+      types,
       tidyName,
-      call: (...args) => kept.call(...args),
+      call,
+      name: "rooms",
+      hasProfile: !ephemeral,
       close: () => kept.close(),
       closedError: () => new SidecarClosed(0),
-      run: () => kept.call("ping").then(() => starts),
+      run: () => kept.call("ping").then(() => kept.run()),
+      runOf: (event) => kept.run(event),
       absolute: (path) => runtime.path.resolve(path),
       isDeath: (error) => error instanceof SidecarExit || error.name === "TimeoutError",
     };

@@ -1,22 +1,19 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
+import { Loops } from "./loops.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64 } from "./payload.mjs";
-import { costOf, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
 import { checkOptions } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin"];
-/** A neighbour's history comes newest first, so it is collected for this long after each message and then sorted. */
-const LATE_QUIET_MS = 150;
-const LATE_LONGEST_MS = 2000;
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted"];
+const PAGE_MESSAGES = 64; // as many as `topic.history` gives
+const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 
 export class Room {
   #node;
   #members = new Map();
   #listeners = new Map(EVENTS.map((name) => [name, new Set()]));
-  #readers = new Set();
-  #early = { messages: [], bytes: 0, dropped: 0 }; // until the first loop begins
-  #burst = null;
+  #loops;
+  #syncing = new Set(); // the `onProgress` of each `synced` that waits
   #sending = Promise.resolve();
-  #isOver = false;
   #maxPayloadBytes;
 
   /** `node` is what `Rooms` lends to each of its rooms. */
@@ -24,11 +21,18 @@ export class Room {
     this.#node = node;
     this.#maxPayloadBytes = max_payload_bytes;
     Object.assign(this, { id: topic_id, name, access, me: {}, note: null });
+    this.#loops = new Loops(node, {
+      isKeeper: access === "keeper",
+      message: (entry, position) => this.#message(entry, position),
+      emit: (name, value) => this.#emit(name, value),
+      hears: (name) => this.#listeners.get(name).size > 0,
+      history: (options) => this.history(options),
+    });
     node.attach({
+      loops: this.#loops,
       hear: (event) => this.#hear(event),
       list: (members) => this.#list(members),
       recover: (cause) => this.#recover(cause),
-      end: (error) => this.#end(error),
     });
   }
 
@@ -64,7 +68,8 @@ export class Room {
     try {
       const params = { payload_b64: toBase64(payload), confirm, ...how };
       const sent = await this.#node.inTopic("topic.publish", params);
-      this.#deliver(this.#message({ ts_ms: Date.now(), ...sent, author: this.#node.id() }, payload));
+      this.#loops.sent(sent);
+      if (this.#node.isOlder) void this.#loops.pass({ ts_ms: Date.now(), ...params, ...sent, author: this.#node.id() });
       return { id: sent.message_id, state: sent.state };
     } catch (error) {
       if (!keep && error.kind === "no_neighbors") return { id: null, state: "alone" };
@@ -75,17 +80,40 @@ export class Room {
   }
 
   messages(options = {}) {
-    checkOptions("messages", options, ["past"]);
-    const { past = false } = options;
-    const reader = new Reader(past, () => this.#readers.delete(reader));
-    this.#readers.add(reader);
-    const early = this.#early;
-    this.#early = null;
-    for (const message of early?.messages ?? []) reader.push(message);
-    if (early?.dropped) this.#emit("gap", { author: null, count: early.dropped, keep: true });
-    if (this.#isOver) reader.end();
-    else if (past) this.#recall([reader]).catch((error) => reader.end(error));
-    return reader;
+    checkOptions("messages", options, ["past", "after"]);
+    const { past = false, after = null } = options;
+    if (after !== null && typeof after !== "string") throw new TypeError("after is the `position` of a message");
+    return this.#loops.open({ past, after });
+  }
+
+  async history(options = {}) {
+    checkOptions("history", options, ["before", "limit"]);
+    const { limit = 50 } = options;
+    if (!(limit >= 1) || Math.floor(limit) !== limit) throw new TypeError("limit is a whole number of messages, at least 1");
+    const messages = [];
+    let { before = null } = options;
+    do {
+      const page = await this.#node.inTopic("topic.history", { before, limit: Math.min(PAGE_MESSAGES, limit - messages.length) });
+      messages.push(...page.messages.map((told) => this.#message(told, null)));
+      before = page.before;
+    } while (before !== null && messages.length < limit);
+    return { messages, before };
+  }
+
+  async synced(options = {}) {
+    checkOptions("synced", options, ["timeoutMs", "onProgress"]);
+    const { timeoutMs = 30_000, onProgress } = options;
+    const hear = (progress) => this.#syncing.has(hear) && onProgress?.(progress);
+    this.#syncing.add(hear);
+    try {
+      return await this.#node.inTopic("topic.sync", { timeout_ms: Math.ceil(timeoutMs) }, { timeoutMs: Math.ceil(timeoutMs) + ANSWER_MS });
+    } finally {
+      this.#syncing.delete(hear);
+    }
+  }
+
+  async retract(id) {
+    await this.#node.inTopic("topic.retract", { message_id: id });
   }
 
   async share(source, options = {}) {
@@ -130,9 +158,14 @@ export class Room {
 
   async #hear(event) {
     switch (event.type) {
-      case "topic.message":
-        this.#sort(this.#message(event, fromBase64(event.payload_b64)));
-        for (const reader of this.#readers) await reader.hasRoom();
+      case "topic.message": // of an older sidecar
+        await this.#loops.pass(event);
+        break;
+      case "topic.synced":
+        this.#emit("synced", { complete: event.complete, older: event.older });
+        break;
+      case "topic.syncing":
+        for (const hear of this.#syncing) queueMicrotask(() => hear({ fetched: event.fetched, expected: event.expected }));
         break;
       case "topic.member":
         if (event.change === "left" || event.change === "timed_out") this.#members.delete(event.endpoint_id);
@@ -148,68 +181,22 @@ export class Room {
     }
   }
 
-  #message(told, payload) {
+  #message(told, position) {
+    const payload = fromBase64(told.payload_b64);
     return {
       id: told.message_id,
       data: decode(payload),
       size: payload.length,
       author: told.author,
-      own: told.author === this.#node.id(),
+      own: told.own ?? told.author === this.#node.id(),
       time: told.author_time_ms ?? told.ts_ms,
       late: told.late ?? false,
       session: told.author_session ?? null,
       seq: told.author_seq ?? null,
       via: told.delivered_from ?? null,
       hops: told.round ?? null,
+      position,
     };
-  }
-
-  /** Live messages wait behind a burst of late ones, so that a loop sees the past first. */
-  #sort(message) {
-    if (!message.late && !this.#burst) return this.#deliver(message);
-    const burst = (this.#burst ??= { late: [], live: [], bytes: 0, until: Date.now() + LATE_LONGEST_MS });
-    (message.late ? burst.late : burst.live).push(message);
-    burst.bytes += costOf(message);
-    if (burst.bytes > MAX_UNREAD_BYTES || Date.now() > burst.until) return this.#endBurst();
-    if (!message.late) return;
-    clearTimeout(burst.timer);
-    burst.timer = setTimeout(() => this.#endBurst(), LATE_QUIET_MS);
-  }
-
-  #endBurst() {
-    const { late = [], live = [], timer } = this.#burst ?? {};
-    clearTimeout(timer);
-    this.#burst = null;
-    for (const message of [...late.sort((a, b) => a.time - b.time || a.seq - b.seq), ...live]) this.#deliver(message);
-  }
-
-  #deliver(message) {
-    for (const reader of this.#readers) reader.push(message);
-    const early = this.#early;
-    if (!early) return;
-    early.messages.push(message);
-    for (early.bytes += costOf(message); early.bytes > MAX_UNREAD_BYTES; early.dropped++) {
-      early.bytes -= costOf(early.messages.shift());
-    }
-  }
-
-  /** Stored messages cause no events, so they have to be read. */
-  async #recall(readers) {
-    if (readers.length === 0) return;
-    const stored = [];
-    try {
-      let before = null;
-      do {
-        const page = await this.#node.inTopic("topic.history", { before });
-        stored.push(...page.messages.map((told) => this.#message(told, fromBase64(told.payload_b64))));
-        before = page.before;
-      } while (before !== null);
-    } catch (error) {
-      // The first is a room without history. After the others, the next process is asked.
-      if (error.kind !== "mode_mismatch" && !this.#node.isDeath(error)) throw error;
-    }
-    stored.reverse();
-    for (const reader of readers) reader.pushPast(stored);
   }
 
   #list({ me, members }) {
@@ -219,16 +206,10 @@ export class Room {
   }
 
   /** Makes up for events that were lost. `missed` is their number, or null if the sidecar has restarted. */
-  async #recover(missed) {
-    await this.#recall([...this.#readers].filter(({ past }) => past));
+  #recover(missed) {
+    this.#loops.resume();
     if (missed === null) this.#emit("rejoin");
-    else this.#emit("gap", { author: null, count: missed, keep: true });
-  }
-
-  #end(error) {
-    this.#isOver = true;
-    this.#endBurst();
-    for (const reader of this.#readers) reader.end(error);
+    else if (missed) this.#emit("gap", { author: null, count: missed, keep: true });
   }
 
   #emit(name, value) {

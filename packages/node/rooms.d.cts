@@ -8,8 +8,8 @@ export interface JoinOptions {
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
   key?: string;
-  /** Keep messages, and exchange them with members who were away. `true` never lowers the room's limits. */
-  history?: boolean | HistoryParams;
+  /** Keep messages, and exchange them with members who were away. `true` never lowers the room's limits; `"forever"` keeps 1 GiB of any age. */
+  history?: boolean | "forever" | HistoryParams;
   /** Left out, it stays as it was. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
@@ -46,6 +46,40 @@ export interface RoomMessage<Data = any> {
   /** The neighbour that passed it on, and how many did before; null for a stored message. */
   via: string | null;
   hops: number | null;
+  /** Save it once the message is handled, and `messages({ after })` goes on behind it. Null in a page of `history`. */
+  position: string | null;
+}
+
+export interface MessagesOptions {
+  /** The stored messages come first, oldest first. */
+  past?: boolean;
+  /** Go on behind this `position` of a message, also in a later run. It overrides `past`, unless it is null. */
+  after?: string | null;
+}
+
+export interface HistoryPage<Data = any> {
+  /** Newest first. */
+  messages: RoomMessage<Data>[];
+  /** For the next, older page; null after the oldest message. */
+  before: string | null;
+}
+
+export interface SyncedOptions {
+  /** Default 30000. */
+  timeoutMs?: number;
+  /** Up to four times a second while messages are fetched; `expected` is an estimate. */
+  onProgress?: (progress: { fetched: number; expected: number }) => void;
+}
+
+export interface Synced {
+  /** At the time-out, `syncing` if messages are still being fetched, and `alone` if no neighbour has come. */
+  state: "synced" | "syncing" | "alone";
+  /** False if no neighbour keeps history, one has failed to answer, or our disk fails. */
+  complete: boolean;
+  /** The neighbours hold more than this node's limits take. */
+  older: boolean;
+  /** How many are stored. */
+  messages: number;
 }
 
 export interface SharedFile {
@@ -75,6 +109,10 @@ export interface RoomEvents {
   gap: { author: string | null; count: number; keep: boolean };
   /** The sidecar has restarted and is back in the room. Only history makes up for the time between. */
   rejoin: undefined;
+  /** This node has what its neighbours can give. */
+  synced: Pick<Synced, "complete" | "older">;
+  /** An author, or this node, has taken a message back. A loop with `past` or `after` brings up earlier ones too. */
+  retracted: { id: string; author: string };
 }
 
 export interface Room<Data = any> {
@@ -96,7 +134,13 @@ export interface Room<Data = any> {
     options?: { keep?: boolean },
   ): Promise<{ id: string; state: "accepted" | "queued" } | { id: null; state: "alone" }>;
   /** Each message once, own ones included. With `past`, the stored ones come first. It ends with the room. */
-  messages(options?: { past?: boolean }): AsyncIterableIterator<RoomMessage<Data>>;
+  messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
+  /** Returns the newest `limit` stored messages, by default 50, or those before an earlier page. */
+  history(options?: { before?: string | null; limit?: number }): Promise<HistoryPage<Data>>;
+  /** Waits until this node has what its neighbours can give. A time-out is no error: see `state`. */
+  synced(options?: SyncedOptions): Promise<Synced>;
+  /** Takes back an own stored message: its text leaves every member's history. */
+  retract(id: string): Promise<void>;
   /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. */
   share(source: string | Uint8Array, options?: { name?: string; fields?: object }): Promise<SharedFile>;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */

@@ -3,25 +3,38 @@ import { Joins } from "./joins.mjs";
 import { Room } from "./room.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
-export const TYPES = ["topic.message", "topic.member", "topic.published", "topic.gap", "blob.progress"];
+const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"];
 const MESSAGE_BYTES = 256 * 1024;
+const NO_CURSOR = 2 ** 31 - 1;
 const OPTIONS = ["password", "key", "history", "me", "remember", "peers", "params"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
+/** Returns the events that rooms need of this sidecar. An older one has no cursors. */
+export async function eventTypes(call) {
+  const isOlder = await call("topic.unfollow", { cursor: NO_CURSOR }).then(
+    () => false,
+    (error) => error.kind === "method_not_found" || Promise.reject(error),
+  );
+  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing"])];
+}
+
 export class Rooms {
   #host;
-  #joined = new Map(); // topic id → { room, joins, notes, inside, rejoin }
+  #isOlder;
+  #joined = new Map(); // topic id → { room, joins, notes, inside, rejoin, isLost }
   #progress = new Set();
   #turn = Promise.resolve();
   #isClosed = false;
   #run; // the process that is known to have every room
 
   /**
-   * `host` has `call`, `close`, `events`, `tidyName`, `absolute`, `isDeath`, `closedError` and `run`, each in the way
-   * of its platform. `run` waits for a process, and returns what tells it from the others.
+   * `host` has `call`, `close`, `events`, `types`, `tidyName`, `absolute`, `isDeath`, `closedError`, `hasProfile`, `name`,
+   * `run` and `runOf`, each in the way of its platform. `run` waits for a process, and returns what tells it from the
+   * others; `runOf` returns that for an event. `name` tells this host's cursors from those of others at the same sidecar.
    */
   constructor(host, id) {
     this.#host = host;
+    this.#isOlder = !host.types.includes("topic.entry");
     this.id = id;
     this.call = host.call;
     this.#pump().catch((error) => this.#endAll(error));
@@ -57,6 +70,11 @@ export class Rooms {
     return this.close();
   }
 
+  /** The platform calls this when the process has died. */
+  stopped() {
+    for (const entry of this.#joined.values()) entry.isLost = true;
+  }
+
   /** The platform calls this when a new process runs. */
   restarted(id) {
     this.id = id;
@@ -73,10 +91,22 @@ export class Rooms {
   async #pump() {
     for await (const event of this.#host.events) {
       await this.#turn;
-      if (event.type === "lagged") void this.#recover(event.missed);
+      const inside = this.#joined.get(event.topic_id)?.inside;
+      if (event.type === "lagged") this.#lagged(event.missed);
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));
-      else await this.#joined.get(event.topic_id)?.inside.hear(event);
+      else if (event.type === "topic.entry") await inside?.loops.hear(event, this.#host.runOf(event));
+      else await inside?.hear(event);
     }
+  }
+
+  #lagged(missed) {
+    for (const { inside } of this.#joined.values()) inside.loops.lagged();
+    void this.#recover(missed);
+  }
+
+  /** A cursor replaces the one with its name, so a page that is loaded again leaves none behind. The room's is 0. */
+  #named(index, start) {
+    return { ...start, name: `${this.#host.name} ${index}` };
   }
 
   #requireOpen() {
@@ -85,10 +115,14 @@ export class Rooms {
 
   async #enter(params) {
     this.#requireOpen();
-    await this.#restore();
-    const [joined, used] = await this.#join(params);
+    const run = await this.#restore();
+    const [joined, used] = await this.#join(params).catch((error) => {
+      if (this.#host.isDeath(error)) this.#lagged(0); // The join may have replaced the cursor of a room.
+      throw error;
+    });
     this.#requireOpen();
-    const entry = this.#joined.get(joined.topic_id) ?? this.#add(joined);
+    const known = this.#joined.get(joined.topic_id);
+    const entry = known ?? this.#add(joined);
     if (joined.access !== entry.room.access) {
       // The sidecar had just lost the room. A pause keeps the history, which a keeper shares with a member.
       await this.call("topic.leave", { topic_id: joined.topic_id, forget: joined.access === "public" });
@@ -96,6 +130,12 @@ export class Rooms {
     }
     entry.room.note = null;
     entry.joins.add(used, joined);
+    if (joined.follow) {
+      const { loops } = entry.inside;
+      loops.followed(run, joined.follow, !known);
+      // Only the answer tells that the room was joined before, and that its cursor has to go on where it was.
+      if (known) loops.followed(run, await this.call("topic.follow", { topic_id: joined.topic_id, ...this.#named(0, loops.release()) }));
+    }
     await this.#update(entry, joined);
     return entry.room;
   }
@@ -104,29 +144,34 @@ export class Rooms {
   async #restore() {
     const run = await this.#host.run();
     for (const entry of run === this.#run ? [] : this.#joined.values()) {
-      await this.#enterAgain(entry).catch((error) => {
+      await this.#enterAgain(entry, run).catch((error) => {
         if (this.#host.isDeath(error)) throw error; // `#recover` reports any other to the room.
       });
     }
-    this.#run = run;
+    return (this.#run = run);
   }
 
-  async #enterAgain(entry, changes) {
+  async #enterAgain(entry, run, changes) {
+    const { loops } = entry.inside;
+    const follow = loops.follows(run) ? undefined : this.#named(0, loops.release());
     let last;
     for (const params of entry.joins.repeats(changes)) {
       try {
-        last = { params, joined: await this.#ask(params) };
+        last = { params, joined: await this.#ask(params, follow) };
+        if (last.joined.follow) loops.followed(run, last.joined.follow);
         this.#note(entry, last.joined.note);
       } catch (error) {
         if (error.kind !== "access_mismatch") throw error; // Another of the joins may hold the key.
       }
     }
     if (last?.joined.access !== entry.room.access) throw new Error("the sidecar no longer remembers this room: join it again");
+    entry.isLost = false;
     entry.joins.add(last.params, last.joined);
     await this.#update(entry, last.joined);
   }
 
-  async #update(entry, { topic_id, presence, note }) {
+  async #update(entry, { topic_id, presence, note, history }) {
+    entry.inside.loops.isForever = history?.forever ?? false;
     this.#note(entry, note);
     const members = presence ? await this.#all("topic.members", { topic_id }, "members") : [];
     entry.inside.list({ me: presence?.state ?? {}, members });
@@ -145,7 +190,8 @@ export class Rooms {
     const { presence, ...unseen } = params;
     for (const attempt of [{ ...size, ...params }, params, unseen]) {
       try {
-        return [await this.#ask(attempt), attempt];
+        const follow = this.#isOlder || attempt === unseen ? undefined : this.#named(0);
+        return [await this.#ask(attempt, follow), attempt];
       } catch (error) {
         if (error.kind !== "mode_mismatch" || attempt === unseen) throw error;
       }
@@ -153,8 +199,8 @@ export class Rooms {
   }
 
   /** Calls `topic.join`, also at an older sidecar, which neither takes `access` nor returns the settings. */
-  async #ask(attempt) {
-    const joined = await this.call("topic.join", attempt).catch((error) => {
+  async #ask(attempt, follow) {
+    const joined = await this.call("topic.join", { ...attempt, follow }).catch((error) => {
       if (error.kind !== "invalid_params" || error.details.path !== "access" || !/unknown/i.test(error.details.reason)) throw error;
       return this.#ask({ ...attempt, access: undefined });
     });
@@ -171,9 +217,9 @@ export class Rooms {
       if (this.#joined.get(topic_id) !== entry) throw new Error("this room was left");
     };
     const rejoin = (changes) =>
-      this.#inTurn(() => {
+      this.#inTurn(async () => {
         requireJoined();
-        return this.#enterAgain(entry, changes);
+        await this.#enterAgain(entry, await this.#host.run(), changes);
       });
     entry.rejoin = rejoin;
     entry.room = new Room(
@@ -181,14 +227,30 @@ export class Rooms {
         id: () => this.id,
         absolute: this.#host.absolute,
         isDeath: this.#host.isDeath,
+        hasProfile: this.#host.hasProfile,
+        isOlder: this.#isOlder,
+        follow: (work) =>
+          this.#inTurn(async () => {
+            const run = await this.#host.run();
+            if (this.#joined.get(topic_id) !== entry) return;
+            if (!entry.inside.loops.follows(run)) await this.#enterAgain(entry, run);
+            await work(run, (index, start) => this.call("topic.follow", { topic_id, ...this.#named(index, start) }));
+          }),
+        unfollow: ({ run, cursor }) => {
+          // In a later process the number may be that of another cursor.
+          const work = async () => (await this.#host.run()) === run && this.call("topic.unfollow", { cursor });
+          this.#inTurn(work).catch(() => {}); // The cursor has ended with its process.
+        },
         attach: (inside) => (entry.inside = inside),
         update: rejoin,
         inTopic: async (method, params, options) => {
           requireJoined(); // By now the id may name another room, even a public one.
+          if (entry.isLost) await rejoin(); // A new process may know the topic, but has no cursor for what we send.
           try {
             return await this.call(method, { topic_id, ...params }, options);
           } catch (error) {
             if (error.kind !== "unknown_topic") throw error;
+            entry.inside.loops.release();
             await rejoin(); // The call has reached a new process before the room did.
             return await this.call(method, { topic_id, ...params }, options);
           }
@@ -203,7 +265,7 @@ export class Rooms {
             if (this.#joined.get(topic_id) !== entry) return;
             this.#joined.delete(topic_id);
             entry.error = new Error("this room was left");
-            entry.inside.end();
+            entry.inside.loops.end();
             await this.call("topic.leave", { topic_id }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
@@ -219,12 +281,12 @@ export class Rooms {
     const recover = async ([topic_id, entry]) => {
       try {
         await entry.rejoin();
-        await entry.inside.recover(missed);
+        entry.inside.recover(missed);
       } catch (error) {
         if (this.#host.isDeath(error) || this.#joined.get(topic_id) !== entry) return;
         this.#joined.delete(topic_id);
         entry.error = error;
-        entry.inside.end(error);
+        entry.inside.loops.end(error);
       }
     };
     return Promise.all(Array.from(this.#joined, recover));
@@ -242,7 +304,7 @@ export class Rooms {
   }
 
   #endAll(error) {
-    for (const { inside } of this.#joined.values()) inside.end(error);
+    for (const { inside } of this.#joined.values()) inside.loops.end(error);
     this.#joined.clear();
   }
 }
@@ -263,7 +325,8 @@ function joinParams(which, options, tidyName) {
 }
 
 function settings({ history, me }) {
-  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...(history && { history: history === true ? {} : history }) };
+  const limits = history === "forever" ? { forever: true } : history === true ? {} : history;
+  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...(limits && { history: limits }) };
 }
 
 /** True for a damaged invitation too, whose key must not become the name of a public room. */

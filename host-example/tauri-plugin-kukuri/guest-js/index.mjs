@@ -8,7 +8,7 @@
 import { invoke } from "@tauri-apps/api/core";
 
 import { tidyName } from "./names.mjs";
-import { Rooms, TYPES } from "./rooms.mjs";
+import { eventTypes, Rooms } from "./rooms.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 export { tidyName };
@@ -99,13 +99,19 @@ async function openRooms() {
   const ownId = async () => (await call("node.info")).endpoint_id;
   const id = await ownId();
   const { run } = await ask("state", { known: null });
+  const types = await eventTypes(call);
   const since = Date.now();
-  const feed = await ask("subscribe", { name: "kukuri-rooms", filter: { types: TYPES } });
+  const feed = await ask("subscribe", { name: "kukuri-rooms", filter: { types } });
   const mine = opened;
   const rooms = new Rooms(
     {
       call,
       tidyName,
+      types,
+      // The label is read as `getCurrentWebview` does, whose module would add the whole window API to a page.
+      name: `page ${globalThis.__TAURI_INTERNALS__?.metadata?.currentWebview?.label ?? ""}`,
+      hasProfile: false, // Only the app's Rust side knows.
+      runOf: (event) => event.run,
       events: withoutReplay(read(feed), since),
       closedError: () => new KukuriError("rooms", { kind: "closed", message: "this node was closed: call Kukuri.open again" }),
       run: () => ownId().then(async () => (await ask("state", { known: null })).run),
@@ -122,6 +128,7 @@ async function openRooms() {
     let last = run;
     for await (const state of states()) {
       if (opened !== mine) return;
+      if (state.phase !== "running" || state.run !== last) rooms.stopped();
       if (state.phase !== "running" || state.run === last) continue;
       last = state.run;
       void ownId().then((id) => rooms.restarted(id), () => {}); // If it has died again, another state follows.

@@ -8,7 +8,7 @@ import { after, test } from "node:test";
 import { Kukuri, Sidecar, TestNetwork } from "../client.mjs";
 import { decode, encode } from "../payload.mjs";
 import { costOf, MAX_UNREAD_BYTES, Reader } from "../reader.mjs";
-import { Room } from "../room.mjs";
+import { MAX_SESSIONS, Seen } from "../seen.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -177,28 +177,23 @@ test("payloads of hosts without rooms are text or bytes", () => {
   assert.deepEqual(encode(new Uint16Array([1, 2, 3]).subarray(1, 2)), new Uint8Array([0, 2, 0]));
 });
 
-test("a burst of late messages is sorted, and live ones wait behind it", async () => {
-  let inside;
-  const heard = new Room({ id: () => "me", attach: (given) => (inside = given) }, {}).messages();
-  for (const [seq, late] of [[3, true], [4, false], [2, true], [1, true]]) {
-    void inside.hear({ type: "topic.message", payload_b64: btoa(seq), author: "a", author_seq: seq, author_time_ms: 1, late });
-  }
-  assert.deepEqual(await take(heard, 4), [1, 2, 3, 4]);
+test("the filter of repeats passes each number once, in whatever order it comes", () => {
+  const seen = new Seen();
+  const numbers = Array.from({ length: 2000 }, (_, at) => (at * at + 7 * at) % 499);
+  assert.deepEqual(numbers.filter((seq) => seen.add({ author: "a", session: 1, seq })), [...new Set(numbers)]);
 });
 
-test("a reader passes each number once, in whatever order it comes", async () => {
-  const reader = new Reader(false, () => {});
-  const numbers = Array.from({ length: 2000 }, (_, at) => (at * at + 7 * at) % 499);
-  for (const seq of numbers) reader.push({ data: seq, size: 1, author: "a", session: 1, seq });
-  reader.end();
-  const passed = [];
-  for await (const { data } of reader) passed.push(data);
-  assert.deepEqual(passed, [...new Set(numbers)]);
+test("the filter of repeats forgets the oldest session above its bound", () => {
+  for (const over of [-1, 0, 1]) {
+    const seen = new Seen();
+    for (let session = 0; session < MAX_SESSIONS + over; session++) seen.add({ author: "a", session, seq: 1 });
+    assert.equal(seen.add({ author: "a", session: 0, seq: 1 }), over > 0);
+  }
 });
 
 test("a reader holds events up only above its bound", async () => {
   for (const [over, expected] of [[-1, "room"], [0, "room"], [1, "full"]]) {
-    const reader = new Reader(false, () => {});
+    const reader = new Reader(() => true);
     reader.push({ size: MAX_UNREAD_BYTES - costOf({ size: 0 }) + over, seq: null });
     const full = new Promise((resolve) => setImmediate(resolve, "full"));
     assert.equal(await Promise.race([reader.hasRoom().then(() => "room"), full]), expected);

@@ -1,0 +1,222 @@
+/**
+ * The loops over one room's messages, fed by the sidecar's cursors.
+ *
+ * The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored messages with
+ * a cursor of its own until both have the same position. That one stops while the loop is full, so it holds nobody up.
+ */
+import { costOf, iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
+import { Seen } from "./seen.mjs";
+
+export const MAX_RETRACTED = 10_000;
+const FORMER_CURSORS = 32; // more than the joins of one restart make
+
+/** Each process numbers its cursors anew. */
+const isSame = (one, other) => one?.cursor === other.cursor && one.run === other.run;
+
+export class Loops {
+  isForever = false;
+  #node;
+  #room;
+  #loops = new Set();
+  #cursor = null; // the room's, as { run, cursor }; null while it is being replaced
+  #cursors = []; // that one and those before it, whose entries may still be on their way
+  #position = null;
+  #early = { entries: [], bytes: 0, dropped: 0, droppedUnstored: 0 }; // until the first loop begins
+  #sent = new Map(); // own session → its latest number
+  #retracted = new Map(); // id → whether a listener was told
+  #isOver = false;
+
+  /** `room` has `message`, which makes one of an entry, `emit`, `hears`, `history` and `isKeeper`. */
+  constructor(node, room) {
+    this.#node = node;
+    this.#room = room;
+  }
+
+  /** Whether the room has its cursor in the process `run`. */
+  follows(run) {
+    return this.#room.isKeeper || this.#node.isOlder || this.#cursor?.run === run;
+  }
+
+  /** Gives up the room's cursor, and returns where the next one has to start. */
+  release() {
+    this.#cursor = null;
+    return this.#position === null ? {} : { after: this.#position };
+  }
+
+  /** Takes a new cursor of the room. One that has not started at `release` only supplies what is not stored. */
+  followed(run, { cursor, position }, isInStep = true) {
+    this.#cursors = [...this.#cursors.slice(-FORMER_CURSORS), { run, cursor }];
+    if (isInStep) [this.#cursor, this.#position] = [{ run, cursor }, position];
+  }
+
+  /** Entries were lost, so the later ones of the present cursors must not move a position past them. */
+  lagged() {
+    this.release();
+    for (const loop of this.#loops) this.#stop(loop);
+  }
+
+  /** Gives the loops that are behind a cursor again. */
+  resume() {
+    for (const loop of this.#loops) if (loop.isBehind && !loop.isPaused) this.#catchUp(loop);
+  }
+
+  /** The entry of a message can come after the answer, and is no news to a loop that begins between the two. */
+  sent({ author_session, author_seq }) {
+    this.#sent.set(author_session, author_seq);
+  }
+
+  open({ past, after }) {
+    const early = this.#early;
+    this.#early = null;
+    const isBehind = !this.#room.isKeeper && (past || after !== null);
+    const loop = {
+      seen: this.#node.hasProfile && !this.#node.isOlder ? null : new Seen(),
+      sent: early || isBehind ? null : new Map(this.#sent),
+      position: isBehind ? after : this.#position,
+      isBehind,
+      isPaused: false,
+      cursor: null,
+      index: null, // in the name of its cursor
+      held: isBehind ? [] : null, // messages that wait until the loop has a position
+    };
+    loop.reader = new Reader((message) => this.#take(loop, message));
+    this.#loops.add(loop);
+    for (const { message, stored } of early?.entries ?? []) if (!isBehind || !stored) this.#give(loop, message, stored);
+    const count = isBehind ? early?.droppedUnstored : early?.dropped;
+    if (count) this.#room.emit("gap", { author: null, count, keep: true });
+    if (this.#isOver) this.#end(loop);
+    else if (isBehind) this.#catchUp(loop);
+    return iterate(loop.reader, () => {
+      loop.reader.close();
+      this.#end(loop);
+    });
+  }
+
+  /** Takes a `topic.entry` of the process `run`, and resolves when the loops have room for the next. */
+  async hear(entry, run) {
+    const from = { run, cursor: entry.cursor };
+    for (const loop of this.#loops) if (isSame(loop.cursor, from)) return this.#hearStored(loop, entry);
+    const isCurrent = isSame(this.#cursor, from);
+    if (isCurrent) this.#position = entry.position;
+    else if (!this.#cursors.some((one) => isSame(one, from))) return;
+    // The next cursor repeats what is stored, unless the store has died with the process.
+    else if (entry.stored && (this.#node.hasProfile || run === this.#cursors.at(-1).run)) return;
+    await this.pass(entry);
+  }
+
+  /** Hands an entry of the room's cursor to the loops. */
+  async pass(entry) {
+    const { stored } = entry;
+    const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
+    if (message && this.#early) this.#keepEarly(message, stored);
+    for (const loop of this.#loops) {
+      // A history that forgets nothing can keep the messages for a full loop, while the other rooms go on.
+      if (stored && this.isForever && loop.reader.bytes > MAX_UNREAD_BYTES && !loop.isBehind) loop.isBehind = loop.isPaused = true;
+      if (!loop.isBehind) loop.position = this.#position;
+      if (message && !(loop.isBehind && stored)) this.#give(loop, message, stored);
+      this.#meet(loop);
+    }
+    const mostBytes = (this.isForever ? 2 : 1) * MAX_UNREAD_BYTES;
+    for (const { reader } of this.#loops) if (reader.bytes > mostBytes) await reader.hasRoom(mostBytes);
+  }
+
+  end(error) {
+    this.#isOver = true;
+    for (const loop of this.#loops) this.#end(loop, error);
+    if (this.#cursor) this.#node.unfollow(this.#cursor);
+    this.#cursor = null;
+  }
+
+  #hearStored(loop, entry) {
+    loop.position = entry.position;
+    if (entry.kind === "retraction") this.#retract(entry);
+    else if (entry.stored) this.#give(loop, this.#room.message(entry, entry.position), true);
+    this.#meet(loop);
+    if (!loop.isBehind || loop.reader.bytes <= MAX_UNREAD_BYTES) return;
+    loop.isPaused = true;
+    this.#stop(loop);
+  }
+
+  #give(loop, message, stored) {
+    if (message.own && message.seq <= loop.sent?.get(message.session)) return;
+    if (loop.held) return void loop.held.push(message);
+    if (loop.seen && (stored || this.#node.isOlder) && !loop.seen.add(message)) return;
+    // Whoever saves the room's position from a loop that is behind would skip the messages between.
+    loop.reader.push(loop.isBehind && !stored ? { ...message, position: loop.position } : message);
+  }
+
+  #take(loop, message) {
+    if (loop.isPaused && loop.reader.bytes <= MAX_UNREAD_BYTES / 4) this.#catchUp(loop);
+    return !this.#retracted.has(message.id);
+  }
+
+  #meet(loop) {
+    if (!loop.isBehind || loop.held || loop.position === null || loop.position !== this.#position) return;
+    loop.isBehind = loop.isPaused = false;
+    this.#stop(loop);
+  }
+
+  #catchUp(loop) {
+    loop.isPaused = false;
+    if (this.#node.isOlder) return void this.#readPages(loop).catch((error) => this.#end(loop, error));
+    const follow = async (run, call) => {
+      if (!this.#loops.has(loop) || !loop.isBehind || loop.isPaused || loop.cursor?.run === run) return;
+      const taken = new Set(Array.from(this.#loops, ({ index }) => index));
+      for (let index = 1; loop.index === null; index++) if (!taken.has(index)) loop.index = index;
+      loop.cursor = null;
+      const { cursor, position } = await call(loop.index, loop.position === null ? { past: true } : { after: loop.position });
+      Object.assign(loop, { cursor: { run, cursor }, position });
+      if (!this.#loops.has(loop)) return this.#stop(loop);
+      this.#release(loop);
+      this.#meet(loop);
+    };
+    // After a death, `resume` brings us here again.
+    this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || this.#end(loop, error));
+  }
+
+  /** An older sidecar has no cursors, and stores at most 10,000 messages. */
+  async #readPages(loop) {
+    const { messages } = await this.#room.history({ limit: Infinity }).catch((error) => {
+      if (error.kind !== "mode_mismatch" && !this.#node.isDeath(error)) throw error;
+      return { messages: [] };
+    });
+    loop.held = [...messages.reverse(), ...(loop.held ?? [])];
+    this.#release(loop);
+  }
+
+  #release(loop) {
+    const held = loop.held ?? [];
+    loop.held = null;
+    for (const message of held) this.#give(loop, message, false);
+  }
+
+  #stop(loop) {
+    if (loop.cursor) this.#node.unfollow(loop.cursor);
+    loop.cursor = null;
+  }
+
+  #end(loop, error) {
+    this.#loops.delete(loop);
+    this.#stop(loop);
+    this.#release(loop);
+    loop.reader.end(error);
+  }
+
+  /** Every cursor that passes a retraction reports it. */
+  #retract({ message_id: id, author }) {
+    if (this.#retracted.get(id)) return;
+    this.#retracted.set(id, this.#room.hears("retracted"));
+    if (this.#retracted.size > MAX_RETRACTED) this.#retracted.delete(this.#retracted.keys().next().value);
+    this.#room.emit("retracted", { id, author });
+  }
+
+  #keepEarly(message, stored) {
+    const early = this.#early;
+    early.entries.push({ message, stored });
+    for (early.bytes += costOf(message); early.bytes > MAX_UNREAD_BYTES; early.dropped++) {
+      const oldest = early.entries.shift();
+      early.bytes -= costOf(oldest.message);
+      if (!oldest.stored) early.droppedUnstored++;
+    }
+  }
+}
