@@ -89,12 +89,12 @@ export class RoomProvider {
     }
   }
 
-  #hear({ data, author, session, own }) {
+  #hear({ data, author, own }) {
     const decoder = decoding.createDecoder(data);
     const [kind, index, count] = [0, 1, 2].map(() => decoding.readUint8(decoder));
     const to = decoding.readVarString(decoder);
-    // Own messages that have a session come from the history, perhaps of an earlier run.
-    if ((own && session === null) || (to && to !== this.#room.members[0].id)) return;
+    // Own updates may come from the history of an earlier run.
+    if ((own && kind !== UPDATE) || (to && to !== this.#room.members[0].id)) return;
     const body = this.#assemble(author, to === "", index, count, decoding.readTailAsUint8Array(decoder));
     if (!body) return;
     if (kind === UPDATE) {

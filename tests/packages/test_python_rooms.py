@@ -9,7 +9,8 @@ from contextlib import ExitStack
 import anyio
 import pytest
 from kukuri_client import Kukuri, Message, RpcError, Sent, Sidecar, TestNetwork, aio
-from kukuri_client.rooms.reader import MAX_UNREAD_BYTES, Reader
+from kukuri_client.rooms.reader import MAX_UNREAD_BYTES
+from kukuri_client.rooms.seen import MAX_SESSIONS, Seen
 from kukuri_client.rooms.values import decode, encode
 
 from peers.sidecar import DEADLINE_S, ROOT, command
@@ -189,8 +190,18 @@ def test_payloads_of_hosts_without_rooms_are_text_or_bytes():
     assert decode(encode("\ud800")) == "\ud800"
 
 
-def test_a_reader_passes_each_number_once_in_whatever_order_it_comes():
-    reader, numbers = Reader(past=False), random.Random(1).choices(range(500), k=2000)
-    for seq in numbers:
-        reader.push(Message("", seq, 1, "a", own=False, time=0, late=False, session=1, seq=seq))
-    assert [message.data for message in reader._queue] == [*dict.fromkeys(numbers)]
+def numbered(session, seq):
+    return Message("", seq, 1, "a", own=False, time=0, late=False, session=session, seq=seq)
+
+
+def test_the_filter_of_repeats_passes_each_number_once_in_whatever_order_it_comes():
+    seen, numbers = Seen(), random.Random(1).choices(range(500), k=2000)
+    assert [seq for seq in numbers if seen.add(numbered(1, seq))] == [*dict.fromkeys(numbers)]
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+def test_the_filter_of_repeats_forgets_the_oldest_session_above_its_bound(over):
+    seen = Seen()
+    for session in range(MAX_SESSIONS + over):
+        seen.add(numbered(session, 1))
+    assert seen.add(numbered(0, 1)) == (over > 0)

@@ -1,15 +1,14 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { cp, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { setImmediate as tick } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
 
 import { Kukuri, SidecarClosed, SidecarExit, TestNetwork } from "../client.mjs";
 import { Joins, MAX_PEERS, MAX_WAYS } from "../joins.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
+import { loadPage } from "../testing/tauri_page.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const key = randomBytes(32).toString("hex");
@@ -127,29 +126,8 @@ test("unknown options, large data and calls after the end are named", LIMIT, asy
 });
 
 test("so they are in a page of Tauri", LIMIT, async (t) => {
-  // Only the plugin's commands are stood in for: they pass calls on to a real sidecar.
-  const { sidecar } = await open(t);
-  globalThis.pluginCommands = {
-    call: ({ method, params }) => sidecar.call(method, params),
-    state: ({ known }) => (known ? new Promise(() => {}) : { phase: "running", run: 1 }),
-    subscribe: () => 1,
-    next: () => new Promise(() => {}),
-    unsubscribe: tick,
-  };
-  const [page, api] = [join(folder, "page"), join(folder, "node_modules/@tauri-apps/api")];
-  await cp(new URL("../../../host-example/tauri-plugin-kukuri/guest-js", import.meta.url), page, { recursive: true, dereference: true });
-  await mkdir(api, { recursive: true });
-  await writeFile(join(api, "package.json"), '{"exports": {"./core": "./core.mjs"}}');
-  const invoke = 'export const invoke = async (name, args) => pluginCommands[name.split("|")[1]](args);';
-  await writeFile(join(api, "core.mjs"), invoke);
-  // The page has to explain a request above the frame limit itself, as the plugin passes the sidecar's error on.
-  const call = pluginCommands.call;
-  pluginCommands.call = (args) =>
-    call(args).catch((error) => {
-      throw JSON.stringify(args).length > 1 << 20 ? { kind: "parse_error", details: { offset: 1 << 20 } } : error;
-    });
+  const guest = await loadPage(folder, (await open(t)).sidecar, "main");
   const told = warnings(t);
-  const guest = await import(pathToFileURL(join(page, "index.mjs")));
   await checkMistakes(await guest.Kukuri.open({ profile: 1 }), told, { name: "KukuriError", kind: "closed" });
 });
 

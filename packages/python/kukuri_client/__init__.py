@@ -19,7 +19,7 @@ from kukuri_client.launch import GRACE_S as GRACE_S
 from kukuri_client.names import tidy_name
 from kukuri_client.network import TestNetwork
 from kukuri_client.restarts import FIRST_PAUSE_S as FIRST_PAUSE_S
-from kukuri_client.rooms.values import Fetched, Gap, Member, Message, Sent
+from kukuri_client.rooms.values import Fetched, Gap, Member, Message, Page, Progress, Retracted, Sent, Synced
 from kukuri_client.session import TIMEOUT_S as TIMEOUT_S
 from kukuri_client.session import Json as Json
 from kukuri_client.subscription import Subscription
@@ -33,6 +33,9 @@ __all__ = [
     "Member",
     "Message",
     "Messages",
+    "Page",
+    "Progress",
+    "Retracted",
     "Room",
     "RpcError",
     "Sent",
@@ -40,6 +43,7 @@ __all__ = [
     "SidecarClosed",
     "SidecarExit",
     "Subscription",
+    "Synced",
     "TestNetwork",
     "find_sidecar",
     "tidy_name",

@@ -11,13 +11,14 @@ from kukuri_client.client import Sidecar
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
 from kukuri_client.rooms.base import RoomBase
-from kukuri_client.rooms.node import LOG, TYPES, NodeState
+from kukuri_client.rooms.node import LOG, NodeState
 from kukuri_client.rooms.options import JoinOptions, Network, initialize_params
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, NextEvent, Step, Steps, Until
-from kukuri_client.rooms.values import Fetched, Message, Sent
+from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
 from kukuri_client.session import Json
+from kukuri_client.subscription import Subscription
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -31,17 +32,23 @@ class Kukuri:
     """A running sidecar with its rooms. It is started again when it dies. ``Kukuri.open`` makes one."""
 
     def __init__(self, params: Json, command: Command | None, env: dict[str, str] | None, log: Log) -> None:
-        self._state = NodeState()
+        self._state = NodeState(has_profile=not params.get("ephemeral"))
         self._changed = threading.Condition()
         self._rooms: dict[str, Room] = {}
 
         def prepare(sidecar: Sidecar) -> None:
             started = sidecar.call("initialize", **params)
-            self._now(lambda: self._state.started(started["endpoint_id"]))
+            mark = self._now(lambda: self._state.started(started["endpoint_id"]))
+            if hasattr(self, "_events"):
+                self._events._feed.inherit([cast("schema.AnyEvent", mark)])
 
-        self.sidecar = Sidecar.keep(prepare, command, env=env, log=log)
-        self._events = self.sidecar.subscribe(types=TYPES)
+        self.sidecar = Sidecar.keep(prepare, command, env=env, log=log, on_down=self._on_down)
         self.sidecar.start()
+        try:
+            self._events: Subscription = self.sidecar.subscribe(types=self._run(self._state.event_types()))
+        except BaseException:
+            self.sidecar.close()
+            raise
         for loop in self._state.loops():
             threading.Thread(target=self._run, args=(loop,), name="kukuri-rooms", daemon=True).start()
 
@@ -90,6 +97,9 @@ class Kukuri:
         self._now(self._state.close)
         self.sidecar.close()
 
+    def _on_down(self, _reason: Exception, _pause_s: float) -> None:
+        self._now(self._state.stopped)
+
     def _room(self, state: RoomState) -> Room:
         with self._changed:
             if state.id not in self._rooms or self._rooms[state.id]._state is not state:
@@ -124,18 +134,16 @@ class Kukuri:
             if isinstance(step, Call):
                 return self.sidecar._call(step.method, **step.params)
             if isinstance(step, NextEvent):
-                return self._next_event(step.timeout_s)
+                return self._next_event()
             return step.listener(step.value)
         finally:
             self._changed.acquire()
 
-    def _next_event(self, timeout_s: float | None) -> object:
+    def _next_event(self) -> object:
         try:
-            return self._events.get(timeout_s)
+            return self._events.get()
         except StopIteration:
             self._now(self._state.close)
-        except TimeoutError:
-            pass
         return None
 
 
@@ -146,9 +154,9 @@ class Room(RoomBase):
         self._state, self._node = state, node
 
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
-        """Listen to ``members``, ``delivery``, ``gap`` or ``rejoin`` in a background thread.
+        """Listen to ``members``, ``delivery``, ``gap``, ``rejoin``, ``synced`` or ``retracted``.
 
-        Returns a function that removes the listener.
+        The listener runs in a background thread. Returns a function that removes the listener.
         """
         return self._node._now(lambda: self._state.on(name, listener))
 
@@ -160,9 +168,24 @@ class Room(RoomBase):
         """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here."""
         return self._node._run(self._state.send(data, keep))
 
-    def messages(self, *, past: bool = False) -> Messages:
-        """Iterate each message once, own ones included. With ``past``, the stored ones come first."""
-        return Messages(self._node._now(lambda: self._node._state.messages(self._state, past)), self._node)
+    def messages(self, *, past: bool = False, after: str | None = None) -> Messages:
+        """Iterate each message once, own ones included.
+
+        With ``past``, the stored ones come first. With ``after``, it goes on behind that ``position``.
+        """
+        return Messages(self._node._now(lambda: self._state.loops.open(past, after)), self._node)
+
+    def history(self, *, before: str | None = None, limit: int = 50) -> Page:
+        """Return the newest stored messages, or those before an earlier page."""
+        return self._node._run(self._state.history(before, limit))
+
+    def synced(self, *, timeout_s: float = 30.0, on_progress: Listener | None = None) -> Synced:
+        """Wait until this node has what its neighbours can give. A time-out is no error: see ``state``."""
+        return self._node._run(self._state.synced(timeout_s, on_progress))
+
+    def retract(self, message_id: str) -> None:
+        """Take back an own stored message: its text leaves every member's history."""
+        self._node._run(self._state.retract(message_id))
 
     def share(
         self, source: FilePath | bytes, *, name: str | None = None, fields: Mapping[str, Any] | None = None

@@ -18,10 +18,14 @@ from kukuri_client import (
     Gap,
     Member,
     Message,
+    Page,
+    Progress,
+    Retracted,
     RpcError,
     Sent,
     SidecarClosed,
     SidecarExit,
+    Synced,
     TestNetwork,
     find_sidecar,
     tidy_name,
@@ -34,5 +38,16 @@ from kukuri_client.aio.kukuri import AsyncRoom as Room
 from kukuri_client.aio.subscription import AsyncSubscription as Subscription
 
 __all__ = ["KeptSidecar", "Kukuri", "Messages", "Room", "Sidecar", "Subscription"]
-__all__ += ["Fetched", "Gap", "Member", "Message", "Sent", "TestNetwork"]
+__all__ += [
+    "Fetched",
+    "Gap",
+    "Member",
+    "Message",
+    "Page",
+    "Progress",
+    "Retracted",
+    "Sent",
+    "Synced",
+    "TestNetwork",
+]
 __all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "find_sidecar", "tidy_name"]

@@ -14,18 +14,18 @@ from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
 from kukuri_client.rooms.base import RoomBase
-from kukuri_client.rooms.node import LOG, TYPES, NodeState
+from kukuri_client.rooms.node import LOG, NodeState
 from kukuri_client.rooms.options import JoinOptions, Network, initialize_params
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, NextEvent, Step, Steps, Until
-from kukuri_client.rooms.values import Fetched, Message, Sent
+from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
 from kukuri_client.session import Json
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from kukuri_client.schema import AsyncCall
+    from kukuri_client.schema import AnyEvent, AsyncCall
 
 T = TypeVar("T")
 
@@ -36,8 +36,8 @@ class AsyncKukuri:
     sidecar: AsyncKeptSidecar
     _events: AsyncSubscription
 
-    def __init__(self) -> None:
-        self._state = NodeState()
+    def __init__(self, *, has_profile: bool = True) -> None:
+        self._state = NodeState(has_profile=has_profile)
         self._waiters = AsyncWaiters()
         self._rooms: dict[str, AsyncRoom] = {}
 
@@ -55,15 +55,21 @@ class AsyncKukuri:
         log: Log = LOG,
     ) -> AsyncIterator[AsyncKukuri]:
         """Start a sidecar with the profile of ``app``. Its log goes to the logger ``kukuri``."""
-        node, params = AsyncKukuri(), initialize_params(app, network, data_dir, ephemeral, config)
+        params = initialize_params(app, network, data_dir, ephemeral, config)
+        node = AsyncKukuri(has_profile=not params.get("ephemeral"))
 
         async def prepare(sidecar: AsyncSidecar) -> None:
             started = await sidecar.call("initialize", **params)
-            node._now(lambda: node._state.started(started["endpoint_id"]))
+            mark = node._now(lambda: node._state.started(started["endpoint_id"]))
+            if hasattr(node, "_events"):
+                node._events._feed.inherit([cast("AnyEvent", mark)])
 
-        node.sidecar = AsyncSidecar.keep(prepare, command, env=env, log=log)
-        node._events = await node.sidecar.subscribe(types=TYPES)
+        def on_down(_reason: Exception, _pause_s: float) -> None:
+            node._now(node._state.stopped)
+
+        node.sidecar = AsyncSidecar.keep(prepare, command, env=env, log=log, on_down=on_down)
         async with node.sidecar, background() as tasks:
+            node._events = await node.sidecar.subscribe(types=await node._run(node._state.event_types()))
             for loop in node._state.loops():
                 tasks.start_soon(node._run, loop)
             try:
@@ -116,17 +122,15 @@ class AsyncKukuri:
         if isinstance(step, Call):
             return await self.sidecar._call(step.method, **step.params)
         if isinstance(step, NextEvent):
-            return await self._next_event(step.timeout_s)
+            return await self._next_event()
         told = step.listener(step.value)
         return await told if isinstance(told, Awaitable) else told
 
-    async def _next_event(self, timeout_s: float | None) -> object:
+    async def _next_event(self) -> object:
         try:
-            return await self._events.get(timeout_s)
+            return await self._events.get()
         except StopAsyncIteration:
             self._now(self._state.close)
-        except TimeoutError:
-            pass
         return None
 
 
@@ -137,9 +141,9 @@ class AsyncRoom(RoomBase):
         self._state, self._node = state, node
 
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
-        """Listen to ``members``, ``delivery``, ``gap`` or ``rejoin``; the listener may be async.
+        """Listen to ``members``, ``delivery``, ``gap``, ``rejoin``, ``synced`` or ``retracted``.
 
-        Returns a function that removes the listener.
+        The listener may be async. Returns a function that removes the listener.
         """
         return self._node._now(lambda: self._state.on(name, listener))
 
@@ -151,10 +155,24 @@ class AsyncRoom(RoomBase):
         """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here."""
         return await self._node._run(self._state.send(data, keep))
 
-    def messages(self, *, past: bool = False) -> AsyncMessages:
-        """Iterate each message once, own ones included. With ``past``, the stored ones come first."""
-        reader = self._node._now(lambda: self._node._state.messages(self._state, past))
-        return AsyncMessages(reader, self._node)
+    def messages(self, *, past: bool = False, after: str | None = None) -> AsyncMessages:
+        """Iterate each message once, own ones included.
+
+        With ``past``, the stored ones come first. With ``after``, it goes on behind that ``position``.
+        """
+        return AsyncMessages(self._node._now(lambda: self._state.loops.open(past, after)), self._node)
+
+    async def history(self, *, before: str | None = None, limit: int = 50) -> Page:
+        """Return the newest stored messages, or those before an earlier page."""
+        return await self._node._run(self._state.history(before, limit))
+
+    async def synced(self, *, timeout_s: float = 30.0, on_progress: Listener | None = None) -> Synced:
+        """Wait until this node has what its neighbours can give. A time-out is no error: see ``state``."""
+        return await self._node._run(self._state.synced(timeout_s, on_progress))
+
+    async def retract(self, message_id: str) -> None:
+        """Take back an own stored message: its text leaves every member's history."""
+        await self._node._run(self._state.retract(message_id))
 
     async def share(
         self, source: FilePath | bytes, *, name: str | None = None, fields: Mapping[str, Any] | None = None

@@ -27,7 +27,10 @@ class Joins:
             # Only limits that the host has named are repeated, as any other could lower a stored one.
             named = {**self._options.get("history", {}), **given["history"]}
             limits = joined.get("history") or named
-            given["history"] = {name: limits[name] for name in named if named[name] is not None}
+            # `forever` and a limit of age or number end each other, which the result shows as None.
+            given["history"] = {
+                name: limits[name] for name in named if None not in (named[name], limits.get(name))
+            }
         self._options.update(given, bootstrap=[*peers][:MAX_PEERS])
         self._options.update(access=joined["access"], presence=joined["presence"])
         self._add_way(way)

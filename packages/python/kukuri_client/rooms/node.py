@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 import logging
-import time
+import sys
 from collections import deque
 from contextlib import suppress
 from typing import Any
 
 from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.rooms.loops import Cursor, Loop
 from kukuri_client.rooms.options import JoinOptions, join_params, settings
-from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.room import Listener, RoomState
 from kukuri_client.rooms.steps import Call, NextEvent, Steps, Tell, Turn, Until
 from kukuri_client.rooms.values import Gap
 from kukuri_client.session import Json
 
-TYPES = ["topic.message", "topic.member", "topic.published", "topic.gap", "blob.progress"]
+TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"]
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
+NO_CURSOR = 2**31 - 1
 CLOSED = "this sidecar was closed"
 OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it"
 DROPPED_LOOP_S = 0.5  # Nothing wakes a waiter when a loop is garbage-collected, so it looks this often.
@@ -29,25 +30,48 @@ LOG = logging.getLogger("kukuri")
 class NodeState:
     """What both clients' ``Kukuri`` objects share. Each of ``loops`` runs in a thread or task of its own."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_profile: bool) -> None:
         self.id = ""
+        self.has_profile = has_profile
+        self.is_older = False  # The sidecar has no cursors.
+        self.unfollows: deque[Cursor] = deque()
         self.on_progress: list[Listener] = []
         self._rooms: dict[str, RoomState] = {}
         self._turn = Turn()  # Events wait for a join, because they can come before the answer names the room.
         self._untold: deque[Tell] = deque()
-        self._recalls: deque[tuple[RoomState, Reader]] = deque()
         self._has_restarted, self._missed = False, 0
         self._starts = self._restored = 0  # The second is the process that is known to have every room.
+        self._heard = 0  # the process whose events are being read
+        self._joins = 0
         self._is_closed = False
+
+    def event_types(self) -> Steps[list[str]]:
+        """Return the events that rooms need of this sidecar."""
+        try:
+            yield Call("topic.unfollow", {"cursor": NO_CURSOR})
+        except RpcError as error:
+            if error.kind != "method_not_found":
+                raise
+            self.is_older = True
+        self._heard = self._starts
+        return TYPES + (
+            ["topic.message"] if self.is_older else ["topic.entry", "topic.synced", "topic.syncing"]
+        )
 
     def loops(self) -> list[Steps[None]]:
         """Return the work that goes on until ``close``."""
         return [self._pump(), self._tell(), self._catch_up()]
 
-    def started(self, endpoint_id: str) -> None:
-        """Note that a process has been initialised."""
+    def started(self, endpoint_id: str) -> Json:
+        """Note that a process has been initialised. Return the event that must precede those of its rooms."""
         self._has_restarted, self.id = bool(self.id), endpoint_id
         self._starts += 1
+        return {"type": "started", "run": self._starts}
+
+    def stopped(self) -> None:
+        """Note that the process has died."""
+        for room in self._rooms.values():
+            room.is_lost = True
 
     def close(self, error: Exception | None = None) -> None:
         """End every room's loops."""
@@ -58,13 +82,6 @@ class NodeState:
     def tell(self, listener: Listener, value: object) -> None:
         """Call a listener soon, outside the steps of the caller."""
         self._untold.append(Tell(listener, value))
-
-    def messages(self, room: RoomState, past: bool) -> Reader:
-        """Begin a loop over a room's messages."""
-        reader = room.open_reader(past)
-        if past:
-            self._recalls.append((room, reader))
-        return reader
 
     def join(self, which: str, options: JoinOptions) -> Steps[RoomState]:
         """Join a room by its name or an invitation."""
@@ -85,7 +102,7 @@ class NodeState:
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join a room again, with changed params."""
-        yield from self._turn.take(_enter_again(room, changes))
+        yield from self._turn.take(self._enter_again(room, changes))
 
     def leave(self, room: RoomState) -> Steps[None]:
         """Leave a room for good."""
@@ -105,9 +122,17 @@ class NodeState:
         yield from self._turn.take(work())
 
     def _enter(self, params: Json) -> Steps[RoomState]:
-        yield from self._restore()
-        joined, used = yield from _join(params)
+        run = yield from self._restore()
+        # Only the answer tells whether the room was joined before, so the name must replace no cursor.
+        self._joins += 1
+        name = f"room {self._joins}"
+        joined, used = yield from _join(params, {} if self.is_older else {"follow": {"name": name}})
         room = self._rooms.setdefault(joined["topic_id"], RoomState(self, joined))
+        if joined.get("follow") and room.cursor_name:
+            self.unfollows.append((run, joined["follow"]["cursor"]))
+        elif joined.get("follow"):
+            room.cursor_name = name
+            room.loops.followed(run, joined["follow"])
         if joined["access"] != room.access:
             # The sidecar had just lost the room. A pause keeps the history, which keeper and member share.
             yield Call("topic.leave", {"topic_id": room.id, "forget": joined["access"] == "public"})
@@ -117,48 +142,76 @@ class NodeState:
         yield from _update(room, used, joined)
         return room
 
-    def _restore(self) -> Steps[None]:
-        """Bring the rooms to a new process before a join, which may name one of them without its key."""
+    def _run(self) -> Steps[int]:
+        """Wait for a process, and return what tells it from the others."""
         yield Call("ping", {})
-        starts = self._starts
-        for room in list(self._rooms.values()) if starts != self._restored else ():
+        return self._starts
+
+    def _restore(self) -> Steps[int]:
+        """Bring the rooms to a new process before a join, which may name one of them without its key."""
+        run = yield from self._run()
+        for room in list(self._rooms.values()) if run != self._restored else ():
             with suppress(RpcError, RuntimeError):  # `_recover` reports it to the room.
-                yield from _enter_again(room, {})
-        self._restored = starts
+                yield from self._enter_again(room, {})
+        self._restored = run
+        return run
+
+    def _enter_again(self, room: RoomState, changes: Json) -> Steps[None]:
+        room.require_joined()
+        run = yield from self._run()
+        follow = (
+            {} if room.loops.follows(run) else {"follow": {**room.loops.release(), "name": room.cursor_name}}
+        )
+        last = None
+        for params in room.joins.repeats(changes):
+            try:
+                joined = yield from _ask({**params, **follow})
+            except RpcError as error:
+                if error.kind != "access_mismatch":  # Another of the joins may hold the key.
+                    raise
+                continue
+            last = params, joined
+            _note(room, joined["note"])
+            if joined.get("follow"):
+                room.loops.followed(run, joined["follow"])
+        if last is None or last[1]["access"] != room.access:
+            raise RuntimeError("the sidecar no longer remembers this room: join it again")
+        room.is_lost = False
+        yield from _update(room, *last)
 
     def _pump(self) -> Steps[None]:
         try:
             while not self._is_closed:
-                yield from self._pass_on((yield NextEvent(self._end_bursts())))
+                if event := (yield NextEvent()):
+                    yield from self._pass_on(event)
         except RpcError as error:  # A sidecar that is too old has refused the subscription.
             self.close(error)
 
-    def _end_bursts(self) -> float | None:
-        """End the bursts that are due, and return the seconds until the next is."""
-        now = time.monotonic()
-        for room in self._rooms.values():
-            if room.burst_ends_at is not None and room.burst_ends_at <= now:
-                room.end_burst()
-        ends = [room.burst_ends_at for room in self._rooms.values() if room.burst_ends_at is not None]
-        return min(ends) - now if ends else None
-
-    def _pass_on(self, event: Json | None) -> Steps[None]:
-        if event is None:
-            return
+    def _pass_on(self, event: Json) -> Steps[None]:
         yield from self._turn.pass_by()
-        if event["type"] == "lagged":
+        if event["type"] == "started":
+            self._heard = event["run"]
+        elif event["type"] == "lagged":
             self._missed += event["missed"]
+            for one in self._rooms.values():  # Later entries must not move a position past the lost ones.
+                one.loops.release()
+                one.loops.stop_loops()
         elif event["type"] == "blob.progress":
             for listener in self.on_progress:
                 listener(event)
         elif room := self._rooms.get(event["topic_id"]):
-            room.hear(event)
-            while not self._has_room(room):
-                yield Until(lambda: self._has_room(room), DROPPED_LOOP_S)
+            is_live = event["type"] == "topic.message"  # of an older sidecar
+            if is_live:
+                room.loops.pass_on(event)
+            elif event["type"] == "topic.entry":
+                is_live = room.loops.hear(event, self._heard)
+            else:
+                room.hear(event)
+            while not self._has_room(room, is_live):
+                yield Until(lambda: self._has_room(room, is_live), DROPPED_LOOP_S)
 
-    def _has_room(self, room: RoomState) -> bool:
-        is_read = len(self._untold) < MAX_UNTOLD and all(reader.has_room for reader in room.readers)
-        return is_read or self._is_closed
+    def _has_room(self, room: RoomState, is_live: bool) -> bool:
+        return (len(self._untold) < MAX_UNTOLD and (not is_live or room.loops.has_room)) or self._is_closed
 
     def _tell(self) -> Steps[None]:
         while (yield Until(lambda: self._untold or self._is_closed)) and not self._is_closed:
@@ -168,23 +221,59 @@ class NodeState:
                 LOG.exception("a listener of a room has failed")
 
     def _catch_up(self) -> Steps[None]:
-        """Read the past for new loops, and make up for events that were lost."""
+        """Make up for events that were lost, and begin and end the cursors of loops."""
         while True:
-            yield Until(lambda: self._recalls or self._has_restarted or self._missed or self._is_closed)
+            yield Until(
+                lambda: (
+                    self._has_restarted or self._missed or self.unfollows or self._is_closed or self._behind()
+                )
+            )
             if self._is_closed:
                 return
-            if self._recalls:
-                yield from _recall(*self._recalls.popleft())
-                continue
-            has_restarted, missed = self._has_restarted, self._missed
-            self._has_restarted, self._missed = False, 0
-            for room in list(self._rooms.values()):
-                yield from self._recover(room, has_restarted, missed)
+            if self._has_restarted or self._missed:
+                has_restarted, missed = self._has_restarted, self._missed
+                self._has_restarted, self._missed = False, 0
+                for room in list(self._rooms.values()):
+                    yield from self._recover(room, has_restarted, missed)
+            elif self.unfollows:
+                with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # It ends with its process.
+                    yield from self._turn.take(self._unfollow(*self.unfollows.popleft()))
+            elif behind := self._behind():
+                yield from self._follow(*behind)
+
+    def _behind(self) -> tuple[RoomState, Loop] | None:
+        loops = (
+            (room, loop) for room in self._rooms.values() for loop in room.loops.all if loop.needs_cursor
+        )
+        return next(loops, None)
+
+    def _unfollow(self, run: int, cursor: int) -> Steps[None]:
+        if run == self._starts and run == (yield from self._run()):  # A later process numbers cursors anew.
+            yield Call("topic.unfollow", {"cursor": cursor})
+
+    def _follow(self, room: RoomState, loop: Loop) -> Steps[None]:
+        def work() -> Steps[None]:
+            run = yield from self._run()
+            if not room.loops.follows(run):
+                yield from self._enter_again(room, {})
+            if loop.needs_cursor:
+                start = {"past": True} if loop.position is None else {"after": loop.position}
+                followed = yield Call(
+                    "topic.follow", {"topic_id": room.id, "name": f"loop {id(loop)}", **start}
+                )
+                room.loops.catches_up(loop, run, followed)
+
+        try:
+            yield from _read_pages(room, loop) if self.is_older else self._turn.take(work())
+        except (SidecarExit, TimeoutError):
+            return  # The loop still needs a cursor, so the next process is asked.
+        except (RpcError, RuntimeError) as error:
+            room.loops.end_loop(loop, error)
 
     def _recover(self, room: RoomState, has_restarted: bool, missed: int) -> Steps[None]:
+        room.loops.stop_loops()
         try:
             yield from self.rejoin(room, {})
-            yield from room.recall([reader for reader in room.readers if reader.past])
         except (SidecarExit, TimeoutError):
             return  # The next process brings us here again.
         except (RpcError, RuntimeError) as error:
@@ -199,23 +288,9 @@ class NodeState:
             room.emit("gap", Gap(None, missed))
 
 
-def _enter_again(room: RoomState, changes: Json) -> Steps[None]:
-    room.require_joined()
-    last = None
-    for params in room.joins.repeats(changes):
-        try:
-            last = params, (yield from _ask(params))
-            _note(room, last[1]["note"])
-        except RpcError as error:
-            if error.kind != "access_mismatch":  # Another of the joins may hold the key.
-                raise
-    if last is None or last[1]["access"] != room.access:
-        raise RuntimeError("the sidecar no longer remembers this room: join it again")
-    yield from _update(room, *last)
-
-
 def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:
     room.joins.add(params, joined)
+    room.loops.is_forever = (joined.get("history") or {}).get("forever", False)
     members = []
     if joined["presence"]:
         room.me = joined["presence"]["state"]
@@ -232,19 +307,23 @@ def _note(room: RoomState, note: str | None) -> None:
             LOG.warning("%s", note)
 
 
-def _recall(room: RoomState, reader: Reader) -> Steps[None]:
+def _read_pages(room: RoomState, loop: Loop) -> Steps[None]:
+    """Read the past from an older sidecar, which stores at most 10,000 messages."""
+    stored = []
     try:
-        yield from room.recall([reader])
-    except (RpcError, RuntimeError) as error:
-        reader.end(error)
+        stored = (yield from room.history(None, sys.maxsize)).messages
+    except RpcError as error:
+        if error.kind != "mode_mismatch":  # That is a room without history.
+            raise
+    room.loops.read_pages(loop, stored[::-1])
 
 
-def _join(params: Json) -> Steps[tuple[Json, Json]]:
+def _join(params: Json, follow: Json) -> Steps[tuple[Json, Json]]:
     """Fall back from the defaults of rooms for a topic that was joined with another size, or as a keeper."""
     size = {} if params.keys() & {"invitation", "topic_id"} else {"max_message_bytes": MESSAGE_BYTES}
     for attempt in ({**size, **params}, params):
         try:
-            return (yield from _ask(attempt)), attempt
+            return (yield from _ask({**attempt, **follow})), attempt
         except RpcError as error:
             if error.kind != "mode_mismatch":
                 raise

@@ -8,7 +8,7 @@ import secrets
 import unicodedata
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Protocol, TypedDict
+from typing import Any, Literal, Protocol, TypedDict
 
 from kukuri_client.names import tidy_name
 from kukuri_client.session import Json
@@ -27,7 +27,7 @@ class JoinOptions(TypedDict, total=False):
 
     password: str
     key: str
-    history: bool | Mapping[str, Any]
+    history: bool | Literal["forever"] | Mapping[str, Any]
     me: Mapping[str, Any]
     remember: bool
     peers: Sequence[str]
@@ -70,7 +70,11 @@ def settings(options: JoinOptions) -> Json:
     """Return the params that do not name the topic."""
     params: Json = {"mode": "signed", "presence": {"state": dict(options["me"])} if "me" in options else {}}
     history = options.get("history", False)
-    if history is not False:
+    if isinstance(history, str):
+        if history != "forever":
+            raise ValueError(f'history is True, "forever" or a mapping of limits, not {history!r}')
+        params["history"] = {"forever": True}
+    elif history is not False:
         params["history"] = {} if history is True else dict(history)
     return {**params, **options.get("params", {})}
 

@@ -2,34 +2,42 @@
 
 from __future__ import annotations
 
+import math
 import os
 import time
 from base64 import b64decode, b64encode
-from collections import deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Protocol, Union
-from weakref import WeakSet
 
-from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.errors import RpcError
 from kukuri_client.rooms.joins import Joins
-from kukuri_client.rooms.reader import MAX_UNREAD_BYTES, Reader, cost_of
+from kukuri_client.rooms.loops import Host, Loops
 from kukuri_client.rooms.steps import Call, Steps, Turn
-from kukuri_client.rooms.values import Fetched, Gap, Member, Message, Sent, decode, encode
-from kukuri_client.session import Json
+from kukuri_client.rooms.values import (
+    Fetched,
+    Gap,
+    Member,
+    Message,
+    Page,
+    Progress,
+    Sent,
+    Synced,
+    encode,
+    message_of,
+)
+from kukuri_client.session import TIMEOUT_S, Json
 
-EVENTS = ("members", "delivery", "gap", "rejoin")
-# A neighbour's history comes newest first, so it is collected until a pause and then sorted.
-LATE_QUIET_S, LATE_LONGEST_S = 0.15, 2.0
+EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted")
+PAGE_MESSAGES = 64  # as many as `topic.history` gives
 
 Listener = Callable[[Any], object]
 FilePath = Union[str, "os.PathLike[str]"]
 
 
-class Node(Protocol):
+class Node(Host, Protocol):
     """What a room needs of the node that has joined it."""
 
-    id: str
     on_progress: list[Listener]
 
     def tell(self, listener: Listener, value: object) -> None:
@@ -53,15 +61,13 @@ class RoomState:
         self.me: Json = {}
         self.members: list[Member] = []
         self.sending = Turn()
-        self.readers: WeakSet[Reader] = WeakSet()  # `break` tells an iterator nothing, but drops it
-        self.burst_ends_at: float | None = None
+        self.loops = Loops(node, self.emit, is_keeper=self.access == "keeper")
+        self.is_lost = False  # its process has died, and the next has not been given the room yet
+        self.cursor_name = ""
         self._node = node
         self._others: dict[str, Json] = {}
         self._listeners: dict[str, list[Listener]] = {name: [] for name in EVENTS}
-        self._early: deque[Message] | None = deque()  # until the first loop begins
-        self._early_bytes = self._dropped = 0
-        self._burst: list[Message] = []
-        self._burst_bytes, self._burst_began_at = 0, 0.0
+        self._on_syncing: list[Listener] = []  # the `on_progress` of each `synced` that waits
         self._max_payload_bytes: int = joined["max_payload_bytes"]
 
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
@@ -85,36 +91,33 @@ class RoomState:
         """Publish one message at a time, which keeps their order through a restart."""
         return (yield from self.sending.take(self._publish(encode(data), keep)))
 
-    def open_reader(self, past: bool) -> Reader:
-        """Begin a loop. With ``past``, it waits for ``recall``."""
-        reader = Reader(past=past)
-        self.readers.add(reader)
-        for message in self._early or ():
-            reader.push(message)
-        if self._dropped:
-            self.emit("gap", Gap(None, self._dropped))
-        self._early, self._dropped = None, 0
-        if self.why_over:
-            reader.end()
-        return reader
+    def history(self, before: str | None, limit: int) -> Steps[Page]:
+        """Read stored messages backwards."""
+        if limit < 1:
+            raise ValueError("limit is a number of messages, at least 1")
+        messages: list[Message] = []
+        while True:
+            count = min(PAGE_MESSAGES, limit - len(messages))
+            page = yield from self.call("topic.history", before=before, limit=count)
+            messages += [message_of(told, self._node.id, None) for told in page["messages"]]
+            if (before := page["before"]) is None or len(messages) >= limit:
+                return Page(messages, before)
 
-    def recall(self, readers: list[Reader]) -> Steps[None]:
-        """Read the stored messages, which cause no events, into these loops."""
-        stored: list[Message] = []
-        before = None
+    def synced(self, timeout_s: float, on_progress: Listener | None) -> Steps[Synced]:
+        """Wait until this node has what its neighbours can give."""
+        listener = on_progress or (lambda _: None)
+        self._on_syncing.append(listener)
         try:
-            while readers:
-                page = yield from self.call("topic.history", before=before)
-                stored += [self._message(told, b64decode(told["payload_b64"])) for told in page["messages"]]
-                if (before := page["before"]) is None:
-                    break
-        except RpcError as error:
-            if error.kind != "mode_mismatch":  # That is a room without history.
-                raise
-        except (SidecarExit, TimeoutError):
-            pass  # The next process is asked again.
-        for reader in readers:
-            reader.push_past(stored[::-1])
+            told = yield from self.call(
+                "topic.sync", timeout_ms=math.ceil(1000 * timeout_s), timeout_s=timeout_s + TIMEOUT_S
+            )
+        finally:
+            self._on_syncing.remove(listener)
+        return Synced(told["state"], told["complete"], told["older"], told["messages"])
+
+    def retract(self, message_id: str) -> Steps[None]:
+        """Take an own message back."""
+        yield from self.call("topic.retract", message_id=message_id)
 
     def share(self, source: FilePath | bytes, name: str | None, fields: Mapping[str, Any]) -> Steps[Json]:
         """Offer a file and announce it."""
@@ -162,19 +165,25 @@ class RoomState:
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Call a method for this topic."""
         self.require_joined()
+        if self.is_lost:  # A new process may know the topic, but has no cursor for what we send.
+            yield from self._node.rejoin(self, {})
         call = Call(method, {"topic_id": self.id, **params})
         try:
             return (yield call)
         except RpcError as error:
             if error.kind != "unknown_topic":
                 raise
+        self.loops.release()
         yield from self._node.rejoin(self, {})  # The call has reached a new process before the room did.
         return (yield call)
 
     def hear(self, event: Json) -> None:
         """Take in an event of this topic."""
-        if event["type"] == "topic.message":
-            self._sort(self._message(event, b64decode(event["payload_b64"])))
+        if event["type"] == "topic.synced":
+            self.emit("synced", Synced("synced", event["complete"], event["older"]))
+        elif event["type"] == "topic.syncing":
+            for listener in self._on_syncing:
+                self._node.tell(listener, Progress(event["fetched"], event["expected"]))
         elif event["type"] == "topic.member":
             if event["change"] in ("left", "timed_out"):
                 self._others.pop(event["endpoint_id"], None)
@@ -193,30 +202,23 @@ class RoomState:
         self.members = [me, *(Member(one, state, own=False) for one, state in others.items())]
         self.emit("members", self.members)
 
-    def emit(self, name: str, value: object) -> None:
-        """Tell the listeners of an event."""
+    def emit(self, name: str, value: object) -> bool:
+        """Tell the listeners of an event, and return whether there are any."""
         for listener in self._listeners[name]:
             self._node.tell(listener, value)
-
-    def end_burst(self) -> None:
-        """Deliver the late messages by their time, and then the live ones that have waited behind them."""
-        burst, self._burst, self._burst_bytes, self.burst_ends_at = self._burst, [], 0, None
-        burst.sort(key=lambda one: (False, one.time, one.seq or 0) if one.late else (True, 0, 0))
-        for message in burst:
-            self._deliver(message)
+        return bool(self._listeners[name])
 
     def end(self, why: str, error: Exception | None = None) -> None:
         """End the loops, and fail later calls with the text ``why``."""
         self.why_over = why
-        self.end_burst()
-        for reader in self.readers:
-            reader.end(error)
+        self.loops.end(error)
 
     def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
+        payload_b64 = b64encode(payload).decode()
         try:
             sent = yield from self.call(
                 "topic.publish",
-                payload_b64=b64encode(payload).decode(),
+                payload_b64=payload_b64,
                 if_busy="wait",
                 if_isolated="queue" if keep else "error",
                 keep=keep,
@@ -228,43 +230,8 @@ class RoomState:
             if error.kind == "message_too_large":  # An unreadable request gets the limit of all topics.
                 error.details["limit"] = min(error.details["limit"], self._max_payload_bytes)
             raise
-        told = {"ts_ms": int(time.time() * 1000), **sent, "author": self._node.id}
-        self._deliver(self._message(told, payload))
+        self.loops.sent(sent)
+        if self._node.is_older:
+            echo = {"ts_ms": int(time.time() * 1000), "author": self._node.id, "payload_b64": payload_b64}
+            self.loops.pass_on({**echo, **sent})
         return Sent(sent["message_id"], sent["state"])
-
-    def _message(self, told: Json, payload: bytes) -> Message:
-        return Message(
-            id=told["message_id"],
-            data=decode(payload),
-            size=len(payload),
-            author=told["author"],
-            own=told["author"] == self._node.id,
-            time=told.get("author_time_ms") or told.get("ts_ms", 0),
-            late=told.get("late", False),
-            session=told.get("author_session"),
-            seq=told.get("author_seq"),
-        )
-
-    def _sort(self, message: Message) -> None:
-        if not message.late and not self._burst:
-            self._deliver(message)
-            return
-        now = time.monotonic()
-        if not self._burst:
-            self._burst_began_at = now
-        self._burst.append(message)
-        self._burst_bytes += cost_of(message)
-        if self._burst_bytes > MAX_UNREAD_BYTES:
-            self.end_burst()
-        elif message.late:
-            self.burst_ends_at = min(now + LATE_QUIET_S, self._burst_began_at + LATE_LONGEST_S)
-
-    def _deliver(self, message: Message) -> None:
-        for reader in self.readers:
-            reader.push(message)
-        if self._early is not None:
-            self._early.append(message)
-            self._early_bytes += cost_of(message)
-            while self._early_bytes > MAX_UNREAD_BYTES:
-                self._early_bytes -= cost_of(self._early.popleft())
-                self._dropped += 1

@@ -29,9 +29,7 @@ class Until:
 
 @dataclass
 class NextEvent:
-    """Wait for an event; gives it, or None when the time is up or the node is closed."""
-
-    timeout_s: float | None
+    """Wait for an event; gives it, or None when the node is closed."""
 
 
 @dataclass

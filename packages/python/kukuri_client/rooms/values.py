@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NoReturn
@@ -23,6 +24,7 @@ class Message:
     late: bool  # it was sent while this node was away, and has now come from a member's history
     session: int | None  # None, like `seq`, only for an unsigned message
     seq: int | None
+    position: str | None = None  # `messages(after=…)` goes on behind it; None in a page of `history`
 
 
 @dataclass(frozen=True)
@@ -57,6 +59,57 @@ class Fetched:
 
     path: Path
     bytes: bytes | None
+
+
+@dataclass(frozen=True)
+class Page:
+    """Stored messages, newest first. ``before`` leads to the next, older page; None after the oldest."""
+
+    messages: list[Message]
+    before: str | None
+
+
+@dataclass(frozen=True)
+class Synced:
+    """How far a room has caught up. ``state`` is ``synced`` or, at a time-out, ``syncing`` or ``alone``."""
+
+    state: str
+    complete: bool  # False if no neighbour keeps history, one has failed to answer, or our disk fails
+    older: bool  # the neighbours hold more than this node's limits take
+    messages: int | None = None  # how many are stored; None in the event
+
+
+@dataclass(frozen=True)
+class Progress:
+    """How many messages have been fetched, and an estimate of them all."""
+
+    fetched: int
+    expected: int
+
+
+@dataclass(frozen=True)
+class Retracted:
+    """A message that its author has taken back."""
+
+    id: str
+    author: str
+
+
+def message_of(told: Json, own_id: str, position: str | None) -> Message:
+    """Make a message of a cursor's entry, or of a row of ``topic.history``."""
+    payload = b64decode(told["payload_b64"])
+    return Message(
+        id=told["message_id"],
+        data=decode(payload),
+        size=len(payload),
+        author=told["author"],
+        own=told.get("own", told["author"] == own_id),
+        time=told.get("author_time_ms") or told.get("ts_ms", 0),
+        late=told.get("late", False),
+        session=told.get("author_session"),
+        seq=told.get("author_seq"),
+        position=position,
+    )
 
 
 def encode(data: object) -> bytes:

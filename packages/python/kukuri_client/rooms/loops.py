@@ -1,0 +1,263 @@
+"""The loops over one room's messages, fed by the sidecar's cursors.
+
+The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored
+messages with a cursor of its own until both have the same position. That one stops while the loop is full,
+so it holds nobody up.
+"""
+
+from __future__ import annotations
+
+import weakref
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from kukuri_client.rooms.reader import MAX_UNREAD_BYTES, Reader, cost_of
+from kukuri_client.rooms.seen import Seen
+from kukuri_client.rooms.values import Gap, Message, Retracted, message_of
+from kukuri_client.session import Json
+
+MAX_RETRACTED = 10_000
+FORMER_CURSORS = 32  # more than the joins of one restart make
+
+Cursor = tuple[int, int]  # the process, and its number of the cursor
+
+
+class Host(Protocol):
+    """What loops need of the node."""
+
+    id: str
+    has_profile: bool
+    is_older: bool
+    unfollows: deque[Cursor]  # the cursors that the node is to end
+
+
+@dataclass(eq=False)
+class Loop:
+    """Where one loop is. ``break`` tells an iterator nothing but drops it, so its reader is held weakly."""
+
+    reader: weakref.ref[Reader]
+    position: str | None
+    is_behind: bool
+    seen: Seen | None
+    sent: dict[int | None, int]  # own messages up to these numbers were sent before the loop began
+    held: list[Message] | None  # messages that wait until the loop has a position
+    is_paused: bool = False
+    cursor: Cursor | None = None
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the application has closed or dropped the loop."""
+        reader = self.reader()
+        return reader is None or reader.has_ended
+
+    @property
+    def bytes(self) -> int:
+        """How much waits for the application."""
+        reader = self.reader()
+        return 0 if reader is None or reader.has_ended else reader.bytes
+
+    @property
+    def needs_cursor(self) -> bool:
+        """Whether the loop is behind, has room for more, and gets nothing."""
+        is_full = self.is_paused and self.bytes > MAX_UNREAD_BYTES // 4
+        return self.is_behind and self.cursor is None and not is_full and not self.has_ended
+
+
+class Loops:
+    """Hands the entries of a room's cursors to its loops. ``emit`` returns whether anybody listens."""
+
+    def __init__(self, host: Host, emit: Callable[[str, object], bool], *, is_keeper: bool) -> None:
+        self.is_forever = False
+        self.all: list[Loop] = []
+        self._host, self._emit, self._is_keeper = host, emit, is_keeper
+        self._cursor: Cursor | None = None  # the room's; None while it is being replaced
+        self._cursors: deque[Cursor] = deque(maxlen=FORMER_CURSORS)  # their entries may still be on their way
+        self._position: str | None = None
+        self._early: deque[tuple[Message, bool]] | None = deque()  # until the first loop begins
+        self._early_bytes = self._dropped = self._dropped_unstored = 0
+        self._sent: dict[int | None, int] = {}  # the latest number of each own session
+        self._retracted: dict[str, bool] = {}  # whether a listener was told, by id
+        self._is_over = False
+
+    @property
+    def has_room(self) -> bool:
+        """Whether every loop has caught up far enough for the next entry of the room's cursor."""
+        most_bytes = (2 if self.is_forever else 1) * MAX_UNREAD_BYTES
+        return all(loop.bytes <= most_bytes for loop in self.all)
+
+    def follows(self, run: int) -> bool:
+        """Return whether the room has its cursor in the process ``run``."""
+        return self._is_keeper or self._host.is_older or (self._cursor or (None,))[0] == run
+
+    def release(self) -> Json:
+        """Give up the room's cursor, and return where the next one has to start."""
+        self._cursor = None
+        return {} if self._position is None else {"after": self._position}
+
+    def followed(self, run: int, followed: Json) -> None:
+        """Take a new cursor of the room."""
+        self._cursor, self._position = (run, followed["cursor"]), followed["position"]
+        self._cursors.append(self._cursor)
+
+    def catches_up(self, loop: Loop, run: int, followed: Json) -> None:
+        """Take a new cursor of a loop that is behind."""
+        loop.cursor, loop.position, loop.is_paused = (run, followed["cursor"]), followed["position"], False
+        self._release(loop)
+        self._meet(loop)
+        if loop.has_ended or not loop.is_behind:
+            self._stop(loop)
+
+    def read_pages(self, loop: Loop, stored: list[Message]) -> None:
+        """Stand in for the cursor of a loop at an older sidecar."""
+        loop.cursor, loop.held = (0, 0), [*stored, *(loop.held or ())]
+        self._release(loop)
+
+    def stop_loops(self) -> None:
+        """End the loops' own cursors, which have lost entries or their process."""
+        for loop in self.all:
+            self._stop(loop)
+
+    def sent(self, published: Json) -> None:
+        """Note an own message, whose entry may still come, and is no news to a loop that begins now."""
+        if "author_seq" in published:
+            self._sent[published["author_session"]] = published["author_seq"]
+
+    def open(self, past: bool, after: str | None) -> Reader:
+        """Begin a loop."""
+        early, self._early = self._early, None
+        is_behind = not self._is_keeper and (past or after is not None)
+        reader = Reader(self._retracted)
+        loop = Loop(
+            reader=weakref.ref(reader),
+            position=after if is_behind else self._position,
+            is_behind=is_behind,
+            seen=None if self._host.has_profile and not self._host.is_older else Seen(),
+            sent={} if early is not None or is_behind else dict(self._sent),
+            held=[] if is_behind else None,
+        )
+        self._forget_ended()
+        self.all.append(loop)
+        for message, is_stored in early or ():
+            if not (is_behind and is_stored):
+                self._give(loop, message, is_stored)
+        if early is not None and (count := self._dropped_unstored if is_behind else self._dropped):
+            self._emit("gap", Gap(None, count))
+        if self._is_over:
+            self.end_loop(loop)
+        return reader
+
+    def hear(self, entry: Json, run: int) -> bool:
+        """Take a ``topic.entry`` of the process ``run``. Return whether it is of the room's cursor."""
+        self._forget_ended()
+        cursor = (run, entry["cursor"])
+        for loop in self.all:
+            if loop.cursor == cursor:
+                self._hear_stored(loop, entry)
+                return False
+        if cursor == self._cursor:
+            self._position = entry["position"]
+        elif cursor not in self._cursors:
+            return False
+        elif entry["stored"] and (self._host.has_profile or run == self._cursors[-1][0]):
+            return (
+                False  # The next cursor repeats what is stored, unless the store has died with the process.
+            )
+        self.pass_on(entry)
+        return True
+
+    def pass_on(self, entry: Json) -> None:
+        """Hand an entry of the room's cursor to the loops."""
+        is_stored, message = entry.get("stored", False), None
+        if entry.get("kind") == "retraction":
+            self._retract(entry)
+        else:
+            message = message_of(entry, self._host.id, self._position)
+            self._keep_early(message, is_stored)
+        for loop in self.all:
+            # A history that forgets nothing can keep the messages for a full loop, while other rooms go on.
+            if is_stored and self.is_forever and loop.bytes > MAX_UNREAD_BYTES and not loop.is_behind:
+                loop.is_behind = loop.is_paused = True
+            if not loop.is_behind:
+                loop.position = self._position
+            if message and not (loop.is_behind and is_stored):
+                self._give(loop, message, is_stored)
+            self._meet(loop)
+
+    def end_loop(self, loop: Loop, error: Exception | None = None) -> None:
+        """End a loop after what it has got."""
+        self.all = [one for one in self.all if one is not loop]
+        self._stop(loop)
+        self._release(loop)
+        if reader := loop.reader():
+            reader.end(error)
+
+    def end(self, error: Exception | None) -> None:
+        """End all loops, and later ones at once."""
+        self._is_over = True
+        for loop in self.all:
+            self.end_loop(loop, error)
+
+    def _forget_ended(self) -> None:
+        for loop in self.all:
+            if loop.has_ended:
+                self.end_loop(loop)
+
+    def _hear_stored(self, loop: Loop, entry: Json) -> None:
+        loop.position = entry["position"]
+        if entry["kind"] == "retraction":
+            self._retract(entry)
+        elif entry["stored"]:
+            self._give(loop, message_of(entry, self._host.id, loop.position), is_stored=True)
+        self._meet(loop)
+        if loop.is_behind and loop.bytes > MAX_UNREAD_BYTES:
+            loop.is_paused = True
+            self._stop(loop)
+
+    def _give(self, loop: Loop, message: Message, is_stored: bool) -> None:
+        if message.own and message.seq is not None and message.seq <= loop.sent.get(message.session, 0):
+            return
+        if loop.held is not None:
+            loop.held.append(message)
+            return
+        if loop.seen and (is_stored or self._host.is_older) and not loop.seen.add(message):
+            return
+        if loop.is_behind and not is_stored:  # Whoever saved the room's position would skip those between.
+            message = replace(message, position=loop.position)
+        if reader := loop.reader():
+            reader.push(message)
+
+    def _meet(self, loop: Loop) -> None:
+        if loop.is_behind and loop.held is None and loop.position and loop.position == self._position:
+            loop.is_behind = loop.is_paused = False
+            self._stop(loop)
+
+    def _release(self, loop: Loop) -> None:
+        held, loop.held = loop.held or [], None
+        for message in held:
+            self._give(loop, message, is_stored=False)
+
+    def _stop(self, loop: Loop) -> None:
+        if loop.cursor:
+            self._host.unfollows.append(loop.cursor)
+        loop.cursor = None
+
+    def _retract(self, entry: Json) -> None:
+        """Tell of a retraction once, though every cursor that passes it reports it."""
+        name = entry["message_id"]
+        if not self._retracted.get(name):
+            self._retracted[name] = self._emit("retracted", Retracted(name, entry["author"]))
+            if len(self._retracted) > MAX_RETRACTED:
+                del self._retracted[next(iter(self._retracted))]
+
+    def _keep_early(self, message: Message, is_stored: bool) -> None:
+        if self._early is None:
+            return
+        self._early.append((message, is_stored))
+        self._early_bytes += cost_of(message)
+        while self._early_bytes > MAX_UNREAD_BYTES:
+            oldest, was_stored = self._early.popleft()
+            self._early_bytes -= cost_of(oldest)
+            self._dropped += 1
+            self._dropped_unstored += not was_stored
