@@ -30,9 +30,14 @@ export class Joins {
     return this.#ways.map((way) => ({ ...way, ...this.#options, ...changes }));
   }
 
+  /** Whether these params spell the room as an earlier join did. */
+  has(params) {
+    return this.#ways.some((one) => NAMING.every((name) => one[name] === (params[name] ?? undefined)));
+  }
+
   #addWay(way) {
     const ways = this.#ways;
-    if (!ways.some((one) => NAMING.every((name) => one[name] === way[name]))) ways.push(way);
+    if (!this.has(way)) ways.push(way);
     const isSpare = (one, at) => at > 0 && !one.password && !one.key_hex;
     if (ways.length > MAX_WAYS) ways.splice(Math.max(1, ways.findIndex(isSpare)), 1);
   }

@@ -8,6 +8,8 @@ import { costOf, iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
 import { Seen } from "./seen.mjs";
 
 export const MAX_RETRACTED = 10_000;
+const SETTLE_MS = 500;
+const SETTLE_POLL_MS = 5;
 const FORMER_CURSORS = 32; // more than the joins of one restart make
 
 /** Each process numbers its cursors anew. */
@@ -61,8 +63,17 @@ export class Loops {
   }
 
   /** The entry of a message can come after the answer, and is no news to a loop that begins between the two. */
-  sent({ author_session, author_seq }) {
+  sent({ message_id, author_session, author_seq }) {
     this.#sent.set(author_session, author_seq);
+    for (const loop of this.#loops) loop.lastSent = message_id;
+  }
+
+  /** Waits briefly for the entry of the last own message, so that a room's end does not overtake it. */
+  async settle() {
+    const isDue = (loop) => loop.lastSent && loop.lastSent !== loop.lastOwn;
+    for (let ms = 0; ms < SETTLE_MS && [...this.#loops].some(isDue); ms += SETTLE_POLL_MS) {
+      await new Promise((resolve) => setTimeout(resolve, SETTLE_POLL_MS));
+    }
   }
 
   open({ past, after }) {
@@ -75,6 +86,8 @@ export class Loops {
       position: isBehind ? after : this.#position,
       isBehind,
       isPaused: false,
+      lastSent: null, // ids of own messages: the last that was sent during this loop, and the last that it got
+      lastOwn: null,
       cursor: null,
       index: null, // in the name of its cursor
       held: isBehind ? [] : null, // messages that wait until the loop has a position
@@ -139,6 +152,7 @@ export class Loops {
 
   #give(loop, message, stored) {
     if (message.own && message.seq <= loop.sent?.get(message.session)) return;
+    if (message.own) loop.lastOwn = message.id;
     if (loop.held) return void loop.held.push(message);
     if (loop.seen && (stored || this.#node.isOlder) && !loop.seen.add(message)) return;
     // Whoever saves the room's position from a loop that is behind would skip the messages between.

@@ -5,6 +5,7 @@ import { checkOptions } from "./warnings.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted"];
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
+const LONGEST_SYNC_MS = 300_000; // what `topic.sync` takes
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 
 export class Room {
@@ -106,7 +107,11 @@ export class Room {
     const hear = (progress) => this.#syncing.has(hear) && onProgress?.(progress);
     this.#syncing.add(hear);
     try {
-      return await this.#node.inTopic("topic.sync", { timeout_ms: Math.ceil(timeoutMs) }, { timeoutMs: Math.ceil(timeoutMs) + ANSWER_MS });
+      for (let leftMs = Math.ceil(timeoutMs); ; leftMs -= LONGEST_SYNC_MS) {
+        const timeout_ms = Math.min(leftMs, LONGEST_SYNC_MS);
+        const result = await this.#node.inTopic("topic.sync", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
+        if (result.state === "synced" || leftMs <= LONGEST_SYNC_MS) return result;
+      }
     } finally {
       this.#syncing.delete(hear);
     }
@@ -153,6 +158,7 @@ export class Room {
 
   async leave() {
     await this.#sending;
+    await this.#loops.settle();
     await this.#node.leave();
   }
 

@@ -65,7 +65,7 @@ export interface HistoryPage<Data = any> {
 }
 
 export interface SyncedOptions {
-  /** Default 30000. */
+  /** Default 30000; may be `Infinity`. */
   timeoutMs?: number;
   /** Up to four times a second while messages are fetched; `expected` is an estimate. */
   onProgress?: (progress: { fetched: number; expected: number }) => void;

@@ -62,6 +62,7 @@ export class Rooms {
 
   async close() {
     this.#isClosed = true;
+    await Promise.all(Array.from(this.#joined.values(), ({ inside }) => inside.loops.settle()));
     this.#endAll();
     await this.#host.close();
   }
@@ -116,8 +117,10 @@ export class Rooms {
   async #enter(params) {
     this.#requireOpen();
     const run = await this.#restore();
-    const [joined, used] = await this.#join(params).catch((error) => {
-      if (this.#host.isDeath(error)) this.#lagged(0); // The join may have replaced the cursor of a room.
+    const isKnown = Array.from(this.#joined.values()).some(({ joins }) => joins.has(params));
+    const follow = isKnown || this.#isOlder ? undefined : this.#named(0);
+    const [joined, used] = await this.#join(params, follow).catch((error) => {
+      if (follow && this.#host.isDeath(error)) this.#lagged(0); // The join may have replaced the cursor of a room.
       throw error;
     });
     this.#requireOpen();
@@ -130,12 +133,10 @@ export class Rooms {
     }
     entry.room.note = null;
     entry.joins.add(used, joined);
-    if (joined.follow) {
-      const { loops } = entry.inside;
-      loops.followed(run, joined.follow, !known);
-      // Only the answer tells that the room was joined before, and that its cursor has to go on where it was.
-      if (known) loops.followed(run, await this.call("topic.follow", { topic_id: joined.topic_id, ...this.#named(0, loops.release()) }));
-    }
+    if (joined.follow) entry.inside.loops.followed(run, joined.follow, !known);
+    // In a new spelling, only the answer tells that the room was joined before, and has to go on where it was.
+    if (known && (joined.follow || joined.created)) entry.inside.loops.release();
+    await this.#follow(entry, run);
     await this.#update(entry, joined);
     return entry.room;
   }
@@ -159,15 +160,22 @@ export class Rooms {
       try {
         last = { params, joined: await this.#ask(params, follow) };
         if (last.joined.follow) loops.followed(run, last.joined.follow);
+        else if (last.joined.created) loops.release(); // Somebody has left the topic, which ends its cursors.
         this.#note(entry, last.joined.note);
       } catch (error) {
         if (error.kind !== "access_mismatch") throw error; // Another of the joins may hold the key.
       }
     }
     if (last?.joined.access !== entry.room.access) throw new Error("the sidecar no longer remembers this room: join it again");
+    await this.#follow(entry, run);
     entry.isLost = false;
     entry.joins.add(last.params, last.joined);
     await this.#update(entry, last.joined);
+  }
+
+  async #follow({ room, inside: { loops } }, run) {
+    if (loops.follows(run)) return;
+    loops.followed(run, await this.call("topic.follow", { topic_id: room.id, ...this.#named(0, loops.release()) }));
   }
 
   async #update(entry, { topic_id, presence, note, history }) {
@@ -185,12 +193,11 @@ export class Rooms {
   }
 
   /** Falls back from the defaults of rooms where they cannot apply: a keeper, or a topic joined with another size. */
-  async #join(params) {
+  async #join(params, follow) {
     const size = params.invitation || params.topic_id ? {} : { max_message_bytes: MESSAGE_BYTES };
     const { presence, ...unseen } = params;
     for (const attempt of [{ ...size, ...params }, params, unseen]) {
       try {
-        const follow = this.#isOlder || attempt === unseen ? undefined : this.#named(0);
         return [await this.#ask(attempt, follow), attempt];
       } catch (error) {
         if (error.kind !== "mode_mismatch" || attempt === unseen) throw error;

@@ -82,6 +82,22 @@ def test_a_loop_gets_what_is_sent_from_its_beginning_on(open_node, tmp_path):
     assert (take(first, 4), take(second, 1)) == (["early", "between", "joined", "back"], ["back"])
 
 
+def test_loops_hear_a_room_without_presence_one_that_a_call_has_left_and_the_last_words(open_node):
+    node = open_node()
+    auto = node.join("auto", params={"mode": "auto"})
+    auto.send("heard")
+    assert take(auto.messages(), 1) == ["heard"]
+    for name in ("left", "closed"):
+        room = node.join(name, history=True)
+        heard = room.messages()
+        node.call("topic.leave", topic_id=room.id)
+        node.join(name, history=True) if name == "left" else room.set_me({})
+        room.send("last")
+        room.send("words")
+        room.leave() if name == "left" else node.close()
+        assert [message.data for message in heard] == ["last", "words"]
+
+
 def test_full_loops_of_a_lasting_room_hold_up_no_other_and_lose_nothing_in_a_restart(open_node, tmp_path):
     node = open_node(data_dir=tmp_path)
     room, other = node.join("full", history="forever"), node.join("other")
@@ -106,7 +122,7 @@ def test_a_retraction_is_told_once_also_to_a_program_that_was_away(open_node, tm
     assert ada.synced(timeout_s=0.05) == Synced("alone", complete=False, older=False, messages=1)
     with open_node(data_dir=tmp_path) as other:
         ben = other.join(ada.invite())
-        assert ben.synced() == Synced("synced", complete=True, older=False, messages=1)
+        assert ben.synced(timeout_s=3600) == Synced("synced", complete=True, older=False, messages=1)
         heard, theirs = ben.messages(), told(ben, "retracted")
         position = heard.get(DEADLINE_S).position
         ada.retract(sent.id)

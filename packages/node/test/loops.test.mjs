@@ -82,11 +82,28 @@ test("a loop gets what is sent from its beginning on, through another join and a
   const first = room.messages({ past: true });
   await room.send("between");
   const second = room.messages();
-  await Promise.all([room.send("joining"), node.join("plain"), room.send("joined")]);
+  await Promise.all([room.send("joining"), node.join("plain"), node.join(await room.invite()), room.send("joined")]);
   await restart(node, room);
   await room.send("back");
   assert.deepEqual(await take(first, 5), ["early", "between", "joining", "joined", "back"]);
   assert.deepEqual(await take(second, 3), ["joining", "joined", "back"]);
+});
+
+test("loops hear a room without presence, one that a call has left, and the last words", LIMIT, async (t) => {
+  const node = await open(t);
+  const auto = await node.join("auto", { params: { mode: "auto" } });
+  await auto.send("heard");
+  assert.deepEqual(await take(auto.messages(), 1), ["heard"]);
+  for (const [name, end] of [["left", (room) => room.leave()], ["closed", () => node.close()]]) {
+    const room = await node.join(name, { history: true });
+    const heard = room.messages();
+    await node.call("topic.leave", { topic_id: room.id });
+    await node.join(name, { history: true });
+    await room.send("last");
+    await room.send("words");
+    await end(room);
+    assert.deepEqual(await take(heard, 2), ["last", "words"]);
+  }
 });
 
 test("full loops of a lasting room hold up no other room, and lose nothing in a restart", LIMIT, async (t) => {
@@ -134,7 +151,7 @@ test("a newcomer learns when it has caught up, and a member when it is alone", L
   assert.deepEqual(await ada.synced({ timeoutMs: 50 }), { state: "alone", complete: false, older: false, messages: 150 });
   const ben = await two.join(await ada.invite());
   const [told, progress] = [when(ben, "synced"), []];
-  const result = await ben.synced({ onProgress: (one) => progress.push(one) });
+  const result = await ben.synced({ timeoutMs: Infinity, onProgress: (one) => progress.push(one) });
   assert.deepEqual(result, { state: "synced", complete: true, older: false, messages: 150 });
   assert.deepEqual(await told, { complete: true, older: false });
   assert.ok(progress.every(({ fetched, expected }) => fetched <= 150 && expected >= 0));

@@ -94,6 +94,7 @@ class Kukuri:
 
     def close(self) -> None:
         """End the loops over messages, and stop the sidecar."""
+        self._run(self._state.settle())
         self._now(self._state.close)
         self.sidecar.close()
 

@@ -74,6 +74,7 @@ class AsyncKukuri:
                 tasks.start_soon(node._run, loop)
             try:
                 yield node
+                await node._run(node._state.settle())
             finally:
                 node._now(node._state.close)
 

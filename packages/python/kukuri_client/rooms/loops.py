@@ -45,6 +45,8 @@ class Loop:
     held: list[Message] | None  # messages that wait until the loop has a position
     is_paused: bool = False
     cursor: Cursor | None = None
+    last_sent: str | None = None  # the id of the last message that was sent during this loop
+    last_own: str | None = None  # that of the last own one that it got
 
     @property
     def has_ended(self) -> bool:
@@ -87,6 +89,11 @@ class Loops:
         most_bytes = (2 if self.is_forever else 1) * MAX_UNREAD_BYTES
         return all(loop.bytes <= most_bytes for loop in self.all)
 
+    @property
+    def is_settled(self) -> bool:
+        """Whether every loop has got the last own message."""
+        return all(loop.has_ended or loop.last_sent in (None, loop.last_own) for loop in self.all)
+
     def follows(self, run: int) -> bool:
         """Return whether the room has its cursor in the process ``run``."""
         return self._is_keeper or self._host.is_older or (self._cursor or (None,))[0] == run
@@ -121,6 +128,8 @@ class Loops:
 
     def sent(self, published: Json) -> None:
         """Note an own message, whose entry may still come, and is no news to a loop that begins now."""
+        for loop in self.all:
+            loop.last_sent = published["message_id"]
         if "author_seq" in published:
             self._sent[published["author_session"]] = published["author_seq"]
 
@@ -218,6 +227,8 @@ class Loops:
     def _give(self, loop: Loop, message: Message, is_stored: bool) -> None:
         if message.own and message.seq is not None and message.seq <= loop.sent.get(message.session, 0):
             return
+        if message.own:
+            loop.last_own = message.id
         if loop.held is not None:
             loop.held.append(message)
             return

@@ -19,6 +19,7 @@ from kukuri_client.session import Json
 TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"]
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
+SETTLE_S = 0.5
 NO_CURSOR = 2**31 - 1
 CLOSED = "this sidecar was closed"
 OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it"
@@ -73,6 +74,10 @@ class NodeState:
         for room in self._rooms.values():
             room.is_lost = True
 
+    def settle(self, *rooms: RoomState) -> Steps[None]:
+        """Wait briefly for the entries of the last own messages, so that the end does not overtake them."""
+        yield Until(lambda: all(room.loops.is_settled for room in rooms or self._rooms.values()), SETTLE_S)
+
     def close(self, error: Exception | None = None) -> None:
         """End every room's loops."""
         self._is_closed = True
@@ -119,6 +124,7 @@ class NodeState:
                         raise
 
         yield from room.sending.pass_by()
+        yield from self.settle(room)
         yield from self._turn.take(work())
 
     def _enter(self, params: Json) -> Steps[RoomState]:
@@ -128,7 +134,7 @@ class NodeState:
         name = f"room {self._joins}"
         joined, used = yield from _join(params, {} if self.is_older else {"follow": {"name": name}})
         room = self._rooms.setdefault(joined["topic_id"], RoomState(self, joined))
-        if joined.get("follow") and room.cursor_name:
+        if joined.get("follow") and room.cursor_name and not joined["created"]:
             self.unfollows.append((run, joined["follow"]["cursor"]))
         elif joined.get("follow"):
             room.cursor_name = name
@@ -174,6 +180,9 @@ class NodeState:
             _note(room, joined["note"])
             if joined.get("follow"):
                 room.loops.followed(run, joined["follow"])
+            elif joined["created"] and room.cursor_name:  # A leave by `call` has ended the cursor.
+                start = {**room.loops.release(), "name": room.cursor_name}
+                room.loops.followed(run, (yield Call("topic.follow", {"topic_id": room.id, **start})))
         if last is None or last[1]["access"] != room.access:
             raise RuntimeError("the sidecar no longer remembers this room: join it again")
         room.is_lost = False
@@ -328,7 +337,7 @@ def _join(params: Json, follow: Json) -> Steps[tuple[Json, Json]]:
             if error.kind != "mode_mismatch":
                 raise
     unseen = {name: value for name, value in params.items() if name != "presence"}
-    return (yield from _ask(unseen)), unseen
+    return (yield from _ask({**unseen, **follow})), unseen
 
 
 def _ask(params: Json) -> Steps[Json]:

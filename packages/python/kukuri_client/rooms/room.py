@@ -29,6 +29,7 @@ from kukuri_client.rooms.values import (
 from kukuri_client.session import TIMEOUT_S, Json
 
 EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted")
+LONGEST_SYNC_S = 300.0  # what `topic.sync` takes
 PAGE_MESSAGES = 64  # as many as `topic.history` gives
 
 Listener = Callable[[Any], object]
@@ -108,12 +109,15 @@ class RoomState:
         listener = on_progress or (lambda _: None)
         self._on_syncing.append(listener)
         try:
-            told = yield from self.call(
-                "topic.sync", timeout_ms=math.ceil(1000 * timeout_s), timeout_s=timeout_s + TIMEOUT_S
-            )
+            while True:
+                wait_s = min(timeout_s, LONGEST_SYNC_S)
+                told = yield from self.call(
+                    "topic.sync", timeout_ms=math.ceil(1000 * wait_s), timeout_s=wait_s + TIMEOUT_S
+                )
+                if told["state"] == "synced" or (timeout_s := timeout_s - wait_s) <= 0:
+                    return Synced(told["state"], told["complete"], told["older"], told["messages"])
         finally:
             self._on_syncing.remove(listener)
-        return Synced(told["state"], told["complete"], told["older"], told["messages"])
 
     def retract(self, message_id: str) -> Steps[None]:
         """Take an own message back."""
