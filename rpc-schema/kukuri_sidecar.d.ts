@@ -1860,12 +1860,12 @@ export interface TopicRetractParams {
 /** Result of `topic.retract`. */
 export type TopicRetractResult = Record<string, never>;
 
-/** Another member has taken a message back, and this node's history has erased it. Remove it from view. The event also comes for a message that this node has never had. */
+/** Another member has taken a message back, and this node's history has erased it. Remove it from view. */
 export interface TopicRetractedEvent {
   type: "topic.retracted";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** Id of the message, as `author` says. Remove it only if it has that author. */
+  /** Id of the message. */
   message_id: string;
   /** Its author, proven by a signature. */
   author: string;

@@ -1723,12 +1723,12 @@ class TopicRetractResult(TypedDict, total=False):
     pass
 
 class TopicRetractedEvent(EventHeader, total=False):
-    """Another member has taken a message back, and this node's history has erased it. Remove it from view. The event also comes for a message that this node has never had."""
+    """Another member has taken a message back, and this node's history has erased it. Remove it from view."""
     type: Required[Literal["topic.retracted"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     message_id: Required[str]
-    """Id of the message, as `author` says. Remove it only if it has that author."""
+    """Id of the message."""
     author: Required[str]
     """Its author, proven by a signature."""
     author_session: Required[int]

@@ -526,15 +526,12 @@ class TopicEntryEvent(Event, tag="topic.entry"):
 
 
 class TopicRetractedEvent(Event, tag="topic.retracted"):
-    """Another member has taken a message back, and this node's history has erased it. Remove it from view.
-
-    The event also comes for a message that this node has never had.
-    """
+    """Another member has taken a message back, and this node's history has erased it. Remove it from view."""
 
     topic_id: TopicIdHex
     message_id: Annotated[
         MessageIdHex,
-        Meta(description="Id of the message, as `author` says. Remove it only if it has that author."),
+        Meta(description="Id of the message."),
     ]
     author: Annotated[EndpointIdHex, Meta(description="Its author, proven by a signature.")]
     author_session: Annotated[int, Meta(description="The session of the message.")]

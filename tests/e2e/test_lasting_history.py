@@ -2,6 +2,7 @@
 
 import base64
 import secrets
+import shutil
 
 import pytest
 
@@ -9,7 +10,7 @@ from e2e.hosts import nodes, refused, until
 from e2e.test_private_topics import holds, invite, join
 from e2e.test_restart import killed
 from e2e.test_topic_history import kept
-from peers.sidecar import node
+from peers.sidecar import ROOT, node
 
 pytestmark = pytest.mark.anyio
 
@@ -156,3 +157,11 @@ async def test_limits_for_ever_and_their_refusals():
             return "90 % full" in (await ada.call("health.get"))["components"]["storage"]["detail"]
 
         await until(warns, "warning")
+
+
+async def test_a_file_of_version_2_opens_whole_and_says_that_it_is_for_ever(tmp_path):
+    shutil.copytree(ROOT / "tests" / "compat" / "history-2", tmp_path, dirs_exist_ok=True)
+    async with node(data_dir=str(tmp_path)) as host:
+        joined = await host.call("topic.join", **PUBLIC)
+        assert joined["history"]["forever"]
+        assert await kept(host, joined["topic_id"]) == [b"first", b"third"]

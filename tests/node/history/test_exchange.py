@@ -172,8 +172,8 @@ async def test_many_topics_take_turns_at_one_neighbour(village: Village) -> None
             for _ in range(30 if member is holder else 0):
                 holder.publish(bytes(3_000), queue=True, ttl_s=None, topic_id=topic_id)
         village.skip(hours=1)
-    await anyio.sleep(10)
-    assert (len(asker.received), holder.served) == (600, 600)
+    await until(lambda: len(asker.received) == 600, 60)
+    assert (holder.served, asker.history.fill()["history_inbox_frames"][0]) == (600, 0)
 
 
 async def test_a_crash_loses_at_most_the_last_second(village: Village, tmp_path: Path) -> None:

@@ -4,14 +4,17 @@ import anyio
 import pytest
 from msgspec.structs import replace
 
+from kukuri_sidecar.events import TopicRetractedEvent, TopicSyncedEvent
 from kukuri_sidecar.proto.score import Fault
-from kukuri_sidecar.wire.envelope import seal
+from kukuri_sidecar.wire.envelope import parse_envelope, seal
+from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import (
     HistoryPage,
     HistoryRequest,
     decode_history,
     encode_history,
     position_at,
+    retraction_scope,
 )
 from kukuri_sidecar.wire.ids import TopicId
 from sim.keepers import DAY, Member, Village
@@ -97,3 +100,31 @@ async def test_a_flood_of_requests_is_answered_once_a_second(village: Village) -
         b.history.sender.send(a.id, EVERYTHING)
         await anyio.sleep(0.01)
     assert len(a.sent) == 3
+
+
+async def test_a_retraction_cannot_name_the_message_of_another_author(village: Village) -> None:
+    author, liar, _ = await village.talkers(1)
+    liar.publish(b"bait")
+    await anyio.sleep(1)
+    bait, target = (parse_envelope(liar.rows()[0].content), message_id(liar.rows()[1].content))
+    numbers = {"ts_ms": bait.ts_ms, "session": bait.session, "seq": bait.seq}
+    content = seal(liar.secret, retraction_scope(TOPIC), target, **numbers)
+    liar.history.of(TOPIC).add_retraction(parse_envelope(content), content)
+    liar.history.of(TOPIC).offer()
+    await until(lambda: len(author.kept) == 1)
+    assert not [event for event in author.events if isinstance(event, TopicRetractedEvent)]
+
+
+async def test_a_neighbour_that_stalls_in_reconciliation_hides_nothing(village: Village) -> None:
+    honest, other, said = await village.talkers(40)
+    liar, victim = await village.member(), await village.member()
+    village.net.apart |= {frozenset((liar.id, one.id)) for one in (honest, other)}
+    village.skip(hours=1)
+    liar.history.frames = lambda *_: None
+    await liar.enter()
+    await victim.enter(liar)
+    await until(lambda: bool(victim.sent))
+    await victim.enter(honest)
+    await until(lambda: victim.kept == said, 3)
+    await anyio.sleep(10)
+    assert [event.complete for event in victim.events if isinstance(event, TopicSyncedEvent)] == [False]

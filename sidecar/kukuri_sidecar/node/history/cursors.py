@@ -213,7 +213,7 @@ class TopicCursors(Watcher):
             rows = store.arrived(position.live, cursor.stored_until, STEP_ROWS)
             for row in rows if history.is_whole else ():
                 position.live = row.arrival
-                if not row.flags & (SORTED | HEARD) or row.kind == Kind.RETRACTION:
+                if not row.flags & (SORTED | HEARD):
                     self._pass_row(cursor, row)
             if not rows and history.is_whole:
                 position.live = cursor.stored_until
@@ -253,7 +253,7 @@ class TopicCursors(Watcher):
             return None
         is_own = envelope.author == self._context.secret.endpoint_id
         if row.kind == Kind.RETRACTION:
-            return self._event(Heard(payload[:32], b"", envelope, is_own), "retraction", is_stored=True)
+            return self._event(Heard(payload, b"", envelope, is_own), "retraction", is_stored=True)
         heard = Heard(message_id(row.content), payload, envelope, is_own, bool(row.flags & LATE))
         return self._event(heard, "message", is_stored=True)
 

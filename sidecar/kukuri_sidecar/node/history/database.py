@@ -100,9 +100,10 @@ class Database:
     def transaction(self) -> Iterator[sqlite3.Connection]:
         """Commit all of a block's statements or none. Raises ``ERRORS``."""
         with self._sql() as sql:
+            changes = sql.total_changes
             sql.execute("BEGIN IMMEDIATE")
             yield sql
-        self.is_dirty = self._profile is not None
+        self.is_dirty |= self._profile is not None and sql.total_changes != changes
 
     def fail(self, exc: Exception) -> None:
         """Note why a statement has failed, and have the saver look after it."""
@@ -136,7 +137,7 @@ class Database:
             self._open_files.pop(self, None)
             with suppress(sqlite3.Error):
                 self._connection.close()
-            self._connection = None
+            self._connection, self.is_dirty = None, False
 
     def _sql(self) -> sqlite3.Connection:
         self.was_used = True

@@ -21,7 +21,7 @@ from kukuri_sidecar.wire.reconcile import Kind
 SORTED = 1  # Cursors pass it in the order of time, together with its burst.
 LATE = 2
 ALONE = 4  # It is ours, and no neighbour has been sent it.
-HEARD = 8  # Cursors have passed it before it was stored.
+HEARD = 8  # Only a cursor's past has it: it was passed before it was stored, or retracts nothing that we had.
 
 STUB = "SELECT arrival, kind, position, flags, rank, length(envelope) FROM entries"
 OF_NUMBERS = "substr(position, 7) BETWEEN ? AND ?"
@@ -187,7 +187,7 @@ class Ledger:
             read = "SELECT min(position) FROM entries WHERE kind = ?"
             oldest = (self.sql.execute(read, (kind,)).fetchone()[0] for kind in Kind)
             self.totals.oldest_ms = time_of(min(filter(None, oldest), default=b""))
-        self.sql.execute("UPDATE totals SET json = ?", (msgspec.json.encode(self.totals),))
+        self.sql.execute("UPDATE totals SET json = ?1 WHERE json != ?1", (msgspec.json.encode(self.totals),))
 
     def _edge(self, name: bytes, order: str) -> int:
         read = f"SELECT position FROM entries WHERE {OF_NUMBERS} ORDER BY substr(position, 7) {order} LIMIT 1"  # noqa: S608

@@ -149,12 +149,18 @@ class TopicHistory:
         self.exchange.offer_again(anyio.current_time())
         self.wake()
 
-    def add_retraction(self, envelope: Envelope, content: bytes) -> bool:
-        """Replace a message by its verified retraction; return whether that is new."""
-        row = self._add(Kind.RETRACTION, envelope, content, 0)
-        if row and self.watcher:
+    def add_retraction(self, envelope: Envelope, content: bytes) -> bytes | None:
+        """Replace a message by its verified retraction; return the message's id if the host is to be told.
+
+        Only the stored message shows that the id is the author's own, and not that of somebody else's.
+        """
+        name = self.topic.access.open(envelope)
+        stored = self.store.numbered(envelope.session_key, envelope.seq, envelope.seq)
+        is_known = any(old and message_id(old) == name for _, old in stored)
+        row = self._add(Kind.RETRACTION, envelope, content, 0 if is_known else HEARD)
+        if row and is_known and self.watcher:
             self.watcher.retracted(row)
-        return row is not None
+        return name if row and is_known else None
 
     # --- neighbours ----------------------------------------------------------------------------------------
 
@@ -197,9 +203,9 @@ class TopicHistory:
         if not self.store.wants(kind, position):
             return False
         if kind == Kind.RETRACTION:
-            if self.add_retraction(envelope, content) and (name := topic.access.open(envelope)):
+            if name := self.add_retraction(envelope, content):
                 numbers = (envelope.author.hex(), envelope.session, envelope.seq)
-                self._context.emit(TopicRetractedEvent(topic.topic_id.hex(), name[:32].hex(), *numbers))
+                self._context.emit(TopicRetractedEvent(topic.topic_id.hex(), name.hex(), *numbers))
             return True
         if envelope.flags & FLAG_LIVE_ONLY:  # Released sidecars store these all the same.
             self.store.bury([position])

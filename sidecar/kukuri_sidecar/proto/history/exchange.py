@@ -195,7 +195,8 @@ class HistoryExchange(Struct):
         times = [self.refresh_at]
         for one in self.partners.values():
             times += (one.offer_at, self._fetch_at(one), one.pages_at if one.pages else inf)
-            if one.questions or one.answer or (one.pull and one.pull.wants_entries):
+            has_next = one.fetch.is_done if one.fetch else one.pull and one.pull.has_next
+            if one.questions or one.answer or has_next:
                 times.append(now)
             if one.is_fetching and one.result is None:
                 times.append(one.heard_at + SILENCE_S)

@@ -74,6 +74,11 @@ class Pull:
         """Whether the next question is a ``Get``."""
         return bool(self._todo) and self._todo[0].expected is not None and not self._todo[0].number
 
+    @property
+    def has_next(self) -> bool:
+        """Whether it is for us to ask something, or to end."""
+        return self.wants_entries or not self.is_waiting
+
     def has_older(self) -> bool:
         """Return whether the neighbour holds entries that our limits do not take. Ask at the end."""
         ours = sum(self._store.sums(kind, [low, self._high])[0][0] for kind, low in self._lows.items())
