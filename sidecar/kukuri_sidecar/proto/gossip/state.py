@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from heapq import heapify, heappop, heappush
 from math import inf
 from typing import assert_never
 
@@ -64,10 +65,13 @@ class GossipCore:
 
     __slots__ = (
         "_accept",
+        "_booked",
         "_config",
         "_copies",
         "_digest",
+        "_dues",
         "_evict_at",
+        "_joins",
         "_me",
         "_missing_total",
         "_next",
@@ -116,6 +120,10 @@ class GossipCore:
         self._trees = SourceTrees()
         self._missing_total = Total(config.broadcast.max_missing)
         self._evict_at = inf
+        # Each topic's (deadline, number of its join, id), so that a deadline costs nothing in other topics.
+        self._booked: dict[TopicId, tuple[float, int, TopicId]] = {}
+        self._dues: list[tuple[float, int, TopicId]] = []  # A heap of these, and of outdated ones.
+        self._joins = 0
         self._next = inf  # No topic has a deadline before this time.
         # Counts messages dropped because we are not in their topic or the sender is blocked.
         self.ignored = 0
@@ -133,7 +141,7 @@ class GossipCore:
                 return out
             if topic.received(peer, message, now, out):
                 self._close_unneeded(out)
-            self._wake(topic, now)
+            self._wake(topic_id, now)
         else:
             self._handle_other(event, now, out)
         return out
@@ -147,12 +155,18 @@ class GossipCore:
         out: list[GossipEffect] = []
         if now >= self._evict_at:
             self._evict(now)
-        for topic in self._topics.values():
+        dues, reached = self._dues, []
+        while dues and (now >= dues[0][0] or self._booked.get(dues[0][2]) is not dues[0]):
+            entry = heappop(dues)
+            if self._booked.get(entry[2]) is entry:
+                reached.append(entry[1:])
+        for number, topic_id in sorted(reached):
+            topic = self._topics[topic_id]
             if now >= topic.due:
                 topic.on_deadline(now, out)
+            self._book(topic.due, number, topic_id)
         self._close_unneeded(out)
-        self._next = min((topic.due for topic in self._topics.values()), default=inf)
-        self._next = min(self._next, self._evict_at)
+        self._next = min(dues[0][0] if dues else inf, self._evict_at)
         return out
 
     # --- read-only accessors -----------------------------------------------------------------------------
@@ -240,10 +254,13 @@ class GossipCore:
                 if topic is None:
                     limit = event.max_message_bytes or self._config.max_message_bytes
                     topic = self._topics[event.topic_id] = self._new_topic(event.topic_id, limit, now)
+                    self._joins += 1
+                    self._booked[event.topic_id] = inf, self._joins, event.topic_id
                 topic.membership.join(event.bootstrap, now, out)
             case QuitTopic():
                 topic = self._topics.pop(event.topic_id, None)
                 if topic is not None:
+                    del self._booked[event.topic_id]
                     topic.quit(out)
                     self._past += topic.counters
                     if topic.tree.seen.due() is not None:
@@ -298,8 +315,9 @@ class GossipCore:
             case _:
                 assert_never(event)
         self._close_unneeded(out)
-        for topic in self._topics.values():
-            self._wake(topic, now)
+        named: TopicId | None = getattr(event, "topic_id", None)
+        for topic_id in self._topics if named is None else self._topics.keys() & (named,):
+            self._wake(topic_id, now)
 
     def _new_topic(self, topic_id: TopicId, max_message_bytes: int, now: float) -> Topic:
         return Topic(
@@ -337,10 +355,18 @@ class GossipCore:
         dropped = dict.fromkeys(effect.peer for effect in out if isinstance(effect, DropPeer))
         out.extend(ClosePeer(peer) for peer in dropped if not self.needs(peer))
 
-    def _wake(self, topic: Topic, now: float) -> None:
-        due = topic.due
-        if due < self._next:
-            self._next = due
+    def _book(self, due: float, number: int, topic_id: TopicId) -> None:
+        self._booked[topic_id] = entry = due, number, topic_id
+        heappush(self._dues, entry)
+        if len(self._dues) > 2 * len(self._booked):
+            self._dues[:] = self._booked.values()
+            heapify(self._dues)
+
+    def _wake(self, topic_id: TopicId, now: float) -> None:
+        due, booked = self._topics[topic_id].due, self._booked[topic_id]
+        if due < booked[0]:
+            self._book(due, booked[1], topic_id)
+            self._next = min(self._next, due)
         if self._evict_at == inf:
             self._evict_at = now + self._config.broadcast.evict_interval_s
             self._next = min(self._next, self._evict_at)
