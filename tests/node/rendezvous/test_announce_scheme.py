@@ -19,6 +19,7 @@ from kukuri_sidecar.node.rendezvous.announce_scheme import (
     AnnounceScheme,
 )
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.pace import ROUNDS_PER_S, UNPACED_TOPICS, Pace
 from kukuri_sidecar.proto.dht.events import AnnouncePeer, GetPeers
 from kukuri_sidecar.proto.dht.storage import PEER_S
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -35,7 +36,9 @@ A, B = SocketAddr("203.0.113.1", 4001), SocketAddr("203.0.113.2", 4002)
 class Member:
     """A member that starts to look for the others at once."""
 
-    def __init__(self, network: Network, address: SocketAddr, rng: Random, *, clock_s: float) -> None:
+    def __init__(
+        self, network: Network, address: SocketAddr, rng: Random, *, clock_s: float, pace: Pace | None = None
+    ) -> None:
         self.dht = FakeDht(network, address)
         self.address = address
         self.found: list[SocketAddr] = []
@@ -53,6 +56,7 @@ class Member:
             rng=rng,
             wall_ms=lambda: round(self.clock_s * 1000),
             counters=RendezvousCounters(),
+            pace=pace,
         )
 
     @property
@@ -192,3 +196,24 @@ async def test_a_port_that_opens_or_closes_is_announced_with_the_next_lookup(rng
         for member.forwarded in states:
             await anyio.sleep(2 * EAGER_INTERVAL_S)
     assert [announce.forwarded for announce in member.announces] == states
+
+
+@pytest.mark.parametrize("count", [UNPACED_TOPICS - 1, UNPACED_TOPICS, UNPACED_TOPICS + 1])
+async def test_only_many_topics_take_turns(rng: Random, count: int) -> None:
+    pace = Pace(lambda: count)
+    topics = [Member(Network(), A, rng, clock_s=BORDER_S + HOUR_S, pace=pace) for _ in range(count)]
+    async with running(*topics):
+        await anyio.sleep(LOOKUP_S / 2)
+        assert sum(one.dht.running for one in topics) == (count if count <= UNPACED_TOPICS else 1)
+
+
+async def test_many_topics_stay_announced(rng: Random) -> None:
+    networks = [Network() for _ in range(4 * UNPACED_TOPICS)]
+    pace, key = Pace(lambda: 1_000), announce_key(TOPIC, None, int(BORDER_S // EPOCH_S))
+    topics = [Member(network, A, rng, clock_s=BORDER_S + HOUR_S, pace=pace) for network in networks]
+    async with running(*topics):
+        await anyio.sleep(len(topics) / ROUNDS_PER_S + LOOKUP_S)
+        for _ in range(2 * int(PEER_S) // 30):
+            assert all(network.holds(key, A) for network in networks)
+            await anyio.sleep(30)
+    assert max(len(one.dht.commands) for one in topics) < 40

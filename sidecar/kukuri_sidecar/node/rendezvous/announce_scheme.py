@@ -20,6 +20,7 @@ import anyio
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.pace import Pace
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.events import (
@@ -74,7 +75,9 @@ class AnnounceScheme:
         rng: Rng,
         wall_ms: WallMs,
         counters: RendezvousCounters,
+        pace: Pace | None = None,
     ) -> None:
+        self._pace = pace or Pace()
         self._dht = dht
         self._topic_id = topic_id
         self._secret = secret
@@ -114,12 +117,21 @@ class AnnounceScheme:
                     yield peer
                 if not self._can_poll(current):
                     wanted.insert(0, current)
+            if wanted:
+                await self._pace.turn()
             async with aclosing(self._look_up(wanted, current)) as peers:
                 async for peer in peers:
                     yield peer
+            if self._pace.is_crowded:
+                first_pauses.clear()
             is_newcomer = bool(first_pauses) and self._neighbors() < CALM_NEIGHBORS
-            pause_s = first_pauses.popleft() if is_newcomer else self._pause_s(current)
+            pause_s = first_pauses.popleft() if is_newcomer else self._paced_pause_s(current)
             await anyio.sleep(pause_s * (1 + JITTER * (self._rng.random() - 0.5)))
+
+    def _paced_pause_s(self, key: Target) -> float:
+        """Return the pause among many topics, which must not delay the renewal of the announcement."""
+        pause_s = self._pause_s(key)
+        return max(pause_s, min(self._pace.stretched(pause_s), self._renew_at[key] - anyio.current_time()))
 
     def _pause_s(self, key: Target) -> float:
         now, neighbors = anyio.current_time(), self._neighbors()

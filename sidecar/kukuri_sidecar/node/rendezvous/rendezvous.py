@@ -20,6 +20,7 @@ from kukuri_sidecar.node.rendezvous.announce_scheme import AnnounceScheme
 from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateDialer
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
+from kukuri_sidecar.node.rendezvous.pace import Pace
 from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
 from kukuri_sidecar.node.rendezvous.roster import Roster
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
@@ -62,6 +63,7 @@ class Rendezvous(Service):
         self._tasks: TaskGroup | None = None
         self._running: dict[TopicId, tuple[Plan, anyio.CancelScope, Roster]] = {}
         self._wanted: dict[TopicId, TopicSearch] = {}
+        self._pace = Pace(lambda: len(self._running))
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Run the searches for topic members until cancelled, including those requested before this call."""
@@ -137,6 +139,7 @@ class Rendezvous(Service):
         if not change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
             return
         self._nearby.network_changed()
+        self._pace = Pace(lambda: len(self._running))  # The turns of the ended searches are free again.
         for topic_id, search in self._wanted.items():
             if running := self._running.pop(topic_id, None):
                 running[1].cancel()
@@ -173,6 +176,7 @@ class Rendezvous(Service):
                 rng=self._context.rng,
                 wall_ms=self._context.wall_ms,
                 counters=self.counters,
+                pace=self._pace,
             )
             self._running[search.topic_id] = search.plan, scope, roster
             self._tasks.start_soon(self._run_search, search, scope, roster)
@@ -232,6 +236,7 @@ class Rendezvous(Service):
             rng=self._context.rng,
             wall_ms=self._context.wall_ms,
             counters=self.counters,
+            pace=self._pace,
         ).meet()
 
 

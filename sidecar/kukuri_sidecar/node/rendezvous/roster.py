@@ -19,6 +19,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.pace import Pace
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.buckets import TokenBucket
@@ -57,7 +58,9 @@ class Roster:
         rng: Rng,
         wall_ms: WallMs,
         counters: RendezvousCounters,
+        pace: Pace | None = None,
     ) -> None:
+        self._pace = pace or Pace()
         self._dht = dht
         self._search = search
         self._own_id = own_id
@@ -112,6 +115,7 @@ class Roster:
                 self._reads.take(now)
                 self._is_read_wanted, self._last_read_at = False, now
                 self._reread_at = now + next(self._pauses, inf)
+            await self._pace.turn()
             stored = []
             for epoch in epochs_at(self._wall_ms() / 1000):
                 keys = roster_keys(self._search.topic_id, self._search.plan.secret, epoch)
