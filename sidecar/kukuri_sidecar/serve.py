@@ -13,15 +13,16 @@ from typing import TYPE_CHECKING, NoReturn
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Mapping
 
     from anyio.abc import TaskGroup
 
     from kukuri_sidecar.node.node import Node
-    from kukuri_sidecar.node.servers.keeper import KeptTopic
+    from kukuri_sidecar.node.servers.keeper import Keeper
     from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.rpc.lifetime import EndWatch
     from kukuri_sidecar.rpc.logs import LogHandler
+    from kukuri_sidecar.terminal.keeper_topics import GivenTopics
 
     Start = Callable[[TaskGroup], Awaitable[dict[str, list[str]]]]
     """A function that starts the servers and returns the addresses to print as JSON.
@@ -37,9 +38,12 @@ DEFAULT_ORIGIN = "iroh.test."
 DEFAULT_RELAYED_BYTES_PER_S = 1_048_576
 # Default limit on pkarr PUT requests per client IP. It lets 3,000 endpoints publish every five minutes.
 DEFAULT_PUTS_PER_S = 10
-# A keeper has this long to leave its topics and save their history, and twice as long until it is ended.
-KEEPER_STOP_S = 5.0
+# A keeper has this long to leave its topics and save their history; after the last time it is ended.
+KEEPER_STOP_S, KEEPER_STOP_PER_TOPIC_S, KEEPER_END_S = 5.0, 0.01, 20.0
 STDERR_FLUSH_S = 0.1
+DEFAULT_KEPT_TOPICS = 1_000
+KEEPER_PREFIX = "kukuri-sidecar serve keeper: "
+TOLD_PROBLEMS = 20  # The wrong file would otherwise fill the log with one warning per line.
 
 
 def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -125,7 +129,9 @@ def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> 
 
 def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
     keeper.add_argument("--data-dir", metavar="DIR", required=True, help="holds its identity and the history")
-    keeper.add_argument("--invitations", metavar="FILE", help="the topics to keep, one invitation per line")
+    keeper.add_argument(
+        "--invitations", metavar="FILE", help="the topics to keep, one invitation per line; it may change"
+    )
     keeper.add_argument("--topic", metavar="NAME", action="append", default=[], help="keep this public topic")
     keeper.add_argument(
         "--exact", action="store_true", help="use the topic name as typed; default: trimmed and in NFC"
@@ -140,7 +146,14 @@ def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
         default=[],
         help="an IP address, once per family; default: as configured, or else all addresses and a free port",
     )
-    limits = keeper.add_argument_group("history of each topic; default: as its invitation says")
+    keeper.add_argument(
+        "--max-topics",
+        metavar="N",
+        type=int,
+        help=f"serve at most so many; default: limits.topics if configured, or else {DEFAULT_KEPT_TOPICS}",
+    )
+    limits = keeper.add_argument_group("history of each topic; default: as its invitation says, or as before")
+    limits.add_argument("--forever", action="store_const", const=True, help="no limit of age or number")
     limits.add_argument("--hours", metavar="N", type=int, help="keep a message for so long")
     limits.add_argument("--max-messages", metavar="N", type=int, help="keep at most so many messages")
     limits.add_argument("--max-bytes", metavar="N", type=int, help="keep at most so many bytes")
@@ -182,7 +195,8 @@ async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
 def run_keeper(
     arguments: argparse.Namespace,
     options: NodeOptions,
-    topics: Sequence[KeptTopic],
+    given: GivenTopics,
+    overrides: Mapping[str, int],
     runner: Callable[[], asyncio.Runner],
 ) -> NoReturn:
     """Run a keeper, then end the process."""
@@ -190,11 +204,11 @@ def run_keeper(
     from kukuri_sidecar.rpc.lifetime import EXIT_INTERNAL_ERROR, EndWatch
     from kukuri_sidecar.rpc.logs import install
 
-    end = EndWatch(0, os.getppid(), 2 * KEEPER_STOP_S)
+    end = EndWatch(0, os.getppid(), KEEPER_END_S)
     logs = install(arguments.log_level, arguments.log_format)
     with runner() as loop:
         try:
-            code = loop.run(_keep(arguments, options, topics, end, logs))
+            code = loop.run(_keep(arguments, options, given, overrides, end, logs))
         except Exception:  # log it here, because exit_now prints no traceback
             import logging
 
@@ -207,53 +221,83 @@ def run_keeper(
 async def _keep(
     arguments: argparse.Namespace,
     options: NodeOptions,
-    topics: Sequence[KeptTopic],
+    given: GivenTopics,
+    overrides: Mapping[str, int],
     end: EndWatch,
     logs: LogHandler,
 ) -> int:
     import asyncio
-    import json
     from functools import partial
 
+    import anyio
+
     from kukuri_sidecar.errors import SidecarError
-    from kukuri_sidecar.node.servers.keeper import keep, overridden
-    from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS
+    from kukuri_sidecar.node.servers.keeper import Keeper
     from kukuri_sidecar.rpc.exit_codes import EXIT_CODES
     from kukuri_sidecar.rpc.lifetime import EXIT_INTERNAL_ERROR
     from kukuri_sidecar.rpc.node_task import NodeTask
 
     crash, has_ended = "the node ended by itself", asyncio.Event()
     end.on_end(partial(_wake, asyncio.get_running_loop(), has_ended))
-    nodes, defaults = NodeTask(partial(end.end, crash)), DEFAULT_LIMITS
-    given = {field: getattr(arguments, field) for field in defaults.__struct_fields__}
-    overrides = {field: value for field, value in given.items() if value is not None}
-    code = 0
+    nodes, code, served = NodeTask(partial(end.end, crash)), 0, 0
     try:
-        overridden(defaults, overrides)  # A bad limit is refused before a socket is opened.
         node = await nodes.open(options, lambda event: None)
         log = node.context.config.log
         logs.follow(log.level, log.format, log.modules)
-        topic_ids = await keep(node, topics, defaults, overrides)
+        keeper = Keeper(node, overrides)
+        # A thousand topics take long to join, and a SIGTERM must not wait for that.
+        with anyio.CancelScope() as scope:
+            ending = asyncio.create_task(has_ended.wait())
+            ending.add_done_callback(lambda _: scope.cancel())
+            await _begin_keeping(node, keeper, given, has_bind=bool(arguments.bind))
+            await _follow_changes(keeper, given, logs)
+        served = len(keeper.topic_ids)
     except SidecarError as exc:
         _tell(exc.message)
         code = EXIT_CODES.get(type(exc), EXIT_USAGE)
-    else:
-        for warning in _warnings(node, has_bind=bool(arguments.bind)):
-            _tell(f"warning: {warning}")
-        line = {
-            "ticket": node.local.ticket("iroh", "all")[0],
-            "endpoint_id": node.endpoint_id.hex(),
-            "addresses": [str(address) for address in node.local.addresses()],
-            "topic_ids": [topic_id.hex() for topic_id in topic_ids],
-        }
-        sys.stdout.write(json.dumps(line) + "\n")
-        sys.stdout.flush()
-        await has_ended.wait()
-    report = await nodes.stop(KEEPER_STOP_S)
+    report = await nodes.stop(KEEPER_STOP_S + KEEPER_STOP_PER_TOPIC_S * served)
     if report and report.storage_error:
         _tell(f"not everything is saved: {report.storage_error}")
         return EXIT_USAGE
     return code or (EXIT_INTERNAL_ERROR if report is None or end.reason == crash else 0)
+
+
+async def _begin_keeping(node: Node, keeper: Keeper, given: GivenTopics, *, has_bind: bool) -> None:
+    """Join the topics and print the line of JSON. Raises InvalidConfig if all of them fail."""
+    import json
+
+    from kukuri_sidecar.errors import InvalidConfig
+
+    problems = await keeper.keep(given.topics)
+    if problems and not keeper.topic_ids:
+        raise InvalidConfig(problems[0])
+    for warning in (*_warnings(node, has_bind=has_bind), *_some([*given.problems, *problems])):
+        _tell(f"warning: {warning}")
+    line = {
+        "ticket": node.local.ticket("iroh", "all")[0],
+        "endpoint_id": node.endpoint_id.hex(),
+        "addresses": [str(address) for address in node.local.addresses()],
+        "topic_ids": [topic_id.hex() for topic_id in keeper.topic_ids],
+    }
+    sys.stdout.write(json.dumps(line) + "\n")
+    sys.stdout.flush()
+
+
+async def _follow_changes(keeper: Keeper, given: GivenTopics, logs: LogHandler) -> None:
+    while True:
+        await given.changed()
+        before = set(keeper.topic_ids)
+        problems = [*given.problems, *await keeper.keep(given.topics, is_urgent=True)]
+        after = set(keeper.topic_ids)
+        summary = f"topics: {len(after)} served, {len(after - before)} added, {len(before - after)} removed"
+        # The log's writer never blocks, so a reader of stderr that has stopped cannot stop the keeper.
+        for text in (*(f"warning: {problem}" for problem in _some(problems)), summary):
+            logs.stderr.write(f"{KEEPER_PREFIX}{text}\n".encode(errors="replace"))
+
+
+def _some(problems: list[str]) -> list[str]:
+    more = len(problems) - TOLD_PROBLEMS
+    return [*problems[:TOLD_PROBLEMS], f"and {more} more lines are not served"] if more > 0 else problems
 
 
 def _wake(loop: asyncio.AbstractEventLoop, event: asyncio.Event) -> None:
@@ -267,7 +311,7 @@ def _warnings(node: Node, *, has_bind: bool) -> list[str]:
 
 
 def _tell(text: str) -> None:
-    sys.stderr.write(f"kukuri-sidecar serve keeper: {text}\n")
+    sys.stderr.write(f"{KEEPER_PREFIX}{text}\n")
     sys.stderr.flush()
 
 

@@ -13,11 +13,13 @@ from string import Template
 import anyio
 import pytest
 from anyio.streams.buffered import BufferedByteReceiveStream
+from msgspec.structs import replace
 
 from e2e.hosts import until
 from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
-from kukuri_sidecar.node.topics.invitation import decode_invitation
-from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_MESSAGES
+from kukuri_sidecar.node.persistence.memory import TRACES_FILE
+from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
+from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_FOREVER_BYTES, MAX_MESSAGES
 from lab.net import lab, needs_lab
 from peers.serve import serving
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command, node
@@ -38,12 +40,12 @@ def line(tmp_path):
 
 
 @asynccontextmanager
-async def keeper(*line, stderr=None, stdin=subprocess.DEVNULL):
+async def keeper(*line, stderr=None, stdin=subprocess.DEVNULL, start_s=DEADLINE_S):
     """Yield its line of JSON; then end it as systemd does or, if it has a pipe, by closing that."""
     process = await anyio.open_process(line, stdin=stdin, stderr=stderr, env=ENV)
     try:
-        with anyio.fail_after(DEADLINE_S):
-            first = await BufferedByteReceiveStream(process.stdout).receive_until(b"\n", 1 << 16)
+        with anyio.fail_after(start_s):
+            first = await BufferedByteReceiveStream(process.stdout).receive_until(b"\n", 1 << 17)
         yield json.loads(first)
         if process.stdin:
             await process.stdin.aclose()
@@ -132,7 +134,7 @@ async def test_a_bad_line_is_named_by_its_number_and_not_quoted(line, tmp_path):
         (good[:-9] + "\udcff", "cut short"),
         (unsigned, "mode auto cannot have history"),
     ):
-        file.write_text(f"# ours\n{good}\n\n{bad}\n", errors="surrogateescape")
+        file.write_text(f"# ours\n\n\n{bad}\n", errors="surrogateescape")
         said = await refusal(*line, "--invitations", str(file))
         assert "line 4: " in said
         assert advice in said
@@ -140,6 +142,102 @@ async def test_a_bad_line_is_named_by_its_number_and_not_quoted(line, tmp_path):
     for option in ("--topic", "--invitations"):
         assert member[20:40] not in await refusal(*line, option, member)
     assert not (tmp_path / "keeper").exists()
+    file.write_text(f"{member}\n{good}\n")
+    with (tmp_path / "stderr").open("wb") as stderr:
+        async with keeper(*line, "--invitations", str(file), stderr=stderr) as served:
+            assert served["topic_ids"] == [topic]
+    assert "warning: --invitations, line 1: this is a member's" in (tmp_path / "stderr").read_text()
+
+
+async def test_the_keeper_follows_its_file_and_a_removed_topic_loses_nothing(line, tmp_path):
+    keys, file, log = [secrets.token_hex(32) for _ in "ab"], tmp_path / "invitations.txt", tmp_path / "stderr"
+
+    async def says(text):
+        async def has_said():
+            return text in log.read_text()
+
+        await until(has_said, text)
+
+    file.touch()
+    line += ["--invitations", str(file), "--max-topics", "1"]
+    with log.open("wb") as stderr:
+        async with keeper(*line, stderr=stderr) as served, node() as b:
+            assert served["topic_ids"] == []
+            async with node() as a:
+                first, second = [await join(a, key_hex=key, history={}) for key in keys]
+                for_first, for_second = [await invite(a, topic, "keeper") for topic in (first, second)]
+                file.write_text(f"{for_first[:-9]}\n{for_first}\n{for_second}\n")
+                await says("topics: 1 served, 1 added, 0 removed")
+                assert "line 1: cut short" in log.read_text()
+                assert "line 3: the limit of 1 topics is reached" in log.read_text()
+                await a.wait("topic.neighbor_up", topic_id=first)
+                await hand_over(a, first, PLAINTEXT)
+                file.unlink()
+                await says("the file is gone; the topics stay as they are")
+                await hand_over(a, first, b"still served")
+                file.write_text(for_second)
+                await a.wait("topic.neighbor_down", topic_id=first)
+                await a.wait("topic.neighbor_up", topic_id=second)
+            file.write_text(for_first)
+            await join(b, key_hex=keys[0], history={}, bootstrap=[served["ticket"]])
+            assert await fetched(b, first, 2) == [PLAINTEXT, b"still served"]
+    assert for_first[20:40] not in log.read_text()
+
+
+@pytest.mark.parametrize(
+    ("invited", "options", "stored"),
+    [
+        ({"max_messages": 1}, ["--max-messages", "3"], {"max_messages": 3}),
+        (
+            {"max_messages": 1},
+            ["--forever", f"--max-bytes={MAX_BYTES + 1}"],
+            {"forever_bytes": MAX_BYTES + 1},
+        ),
+        ({"forever": True}, [], {"forever_bytes": 1 << 30}),
+    ],
+)
+async def test_a_restart_without_options_lowers_no_limit(line, tmp_path, invited, options, stored):
+    key, file, said = secrets.token_hex(32), tmp_path / "invitations.txt", [b"1", b"2", b"3"]
+    line += ["--invitations", str(file)]
+    async with node() as a:
+        topic = await join(a, key_hex=key, history=invited)
+        file.write_text(await invite(a, topic, "keeper"))
+        async with keeper(*line, *options):
+            await a.wait("topic.neighbor_up", topic_id=topic)
+            await hand_over(a, topic, *said)
+        await join(a, key_hex=key, history={"max_messages": 1})
+        file.write_text(await invite(a, topic, "keeper"))
+    async with keeper(*line) as served, node() as b:
+        await join(b, key_hex=key, history={}, bootstrap=[served["ticket"]])
+        assert await fetched(b, topic, 3) == said
+    assert limits_in(tmp_path / "keeper").items() >= stored.items()
+
+
+def limits_in(profile):
+    (trace,) = json.loads((profile / TRACES_FILE).read_text())["traces"]
+    return trace["history"]
+
+
+@pytest.mark.long
+async def test_a_thousand_topics_are_served_and_one_more_is_not(line, tmp_path):
+    key, file = secrets.token_hex(32), tmp_path / "invitations.txt"
+    async with node() as a, node() as b:
+        topic = await join(a, key_hex=key, history={})
+        oldest = await invite(a, topic, "keeper")
+        others = [
+            encode_invitation(replace(decode_invitation(oldest), topic=secrets.token_bytes(64), members=[]))
+            for _ in range(1_000)
+        ]
+        file.write_text("\n".join([oldest, *others]))
+        with (tmp_path / "stderr").open("wb") as stderr:
+            async with keeper(*line, "--invitations", str(file), stderr=stderr, start_s=300) as served:
+                assert len(served["topic_ids"]) == 1_000
+                await a.wait("topic.neighbor_up", topic_id=topic)
+                await hand_over(a, topic, PLAINTEXT)
+                await a.call("topic.leave", topic_id=topic)
+                await join(b, key_hex=key, history={}, bootstrap=[served["ticket"]])
+                assert await fetched(b, topic, 1) == [PLAINTEXT]
+    assert "line 1001: the limit of 1000 topics is reached" in (tmp_path / "stderr").read_text()
 
 
 async def test_a_members_profile_is_refused(line, tmp_path):
@@ -155,6 +253,11 @@ async def test_bad_options_are_refused(line):
     assert "one IPv4" in await refusal(*line, "--bind", "127.0.0.1:0", "--bind", "127.0.0.2:0")
     assert "bind_v4" in await refusal(*line, "--bind", "127.0.0.1:65536")
     assert "--hours: expected a number >= 1" in await refusal(*line, "--hours", "0")
+    assert "--max-bytes alone" in await refusal(*line, "--forever", "--hours", "1")
+    assert "limits.topics" in await refusal(*line, "--max-topics", "1025")
+    assert f"<= {MAX_FOREVER_BYTES}" in await refusal(
+        *line, "--forever", f"--max-bytes={MAX_FOREVER_BYTES + 1}"
+    )
     most = {"--hours": LONGEST_HOURS, "--max-messages": MAX_MESSAGES, "--max-bytes": MAX_BYTES}
     for option, bound in most.items():
         assert f"{option}: expected a number <= {bound}" in await refusal(*line, option, str(bound + 1))
@@ -172,10 +275,10 @@ def test_systemd_accepts_the_unit(tmp_path):
     assert unit.name not in checked.stderr  # An unknown setting is only a warning.
 
 
-def command_of_the_unit(state, credentials):
+def command_of_the_unit(state, configuration):
     program, *words = shlex.split(re.search(r"^ExecStart=(.*)", UNIT.replace("\\\n", " "), re.MULTILINE)[1])
     assert program == PROGRAM
-    folders = {"STATE_DIRECTORY": state, "CREDENTIALS_DIRECTORY": credentials}
+    folders = {"STATE_DIRECTORY": state, "CONFIGURATION_DIRECTORY": configuration}
     return [*command(), *(Template(word).substitute(folders) for word in words)]
 
 
@@ -183,7 +286,7 @@ def command_of_the_unit(state, credentials):
 @needs_lab
 async def test_a_writes_and_quits_and_b_reads_it_later_from_the_units_keeper(tmp_path):
     """A and B are behind different routers, and B gets nothing but the invitation."""
-    state, credential = tmp_path / "state", re.search(r"^LoadCredential=(\w+):", UNIT, re.MULTILINE)[1]
+    state = tmp_path / "state"
     state.mkdir(mode=0o700)
     with lab(delay_s=0.01, network="11.201") as net:
         relay, server, homes = net.host(), net.host(), [net.host(nat="home") for _ in "ab"]
@@ -199,7 +302,7 @@ async def test_a_writes_and_quits_and_b_reads_it_later_from_the_units_keeper(tmp
 
             await until(has_relay, "relay")
             topic = await join(a, topic="family", key_hex=secrets.token_hex(32), history={})
-            (tmp_path / credential).write_text(await invite(a, topic, "keeper"))
+            (tmp_path / "invitations").write_text(await invite(a, topic, "keeper"))
             async with keeper(*server.prefix, *command_of_the_unit(state, tmp_path)) as served:
                 assert f"{server.address}:4433" in served["addresses"]
                 await a.wait("topic.neighbor_up", topic_id=topic, endpoint_id=served["endpoint_id"])

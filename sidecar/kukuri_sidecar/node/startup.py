@@ -29,7 +29,7 @@ class NodeOptions:
     """Options for starting a node.
 
     ``config`` holds the application's configuration values, not yet validated. ``bundle`` is the content of
-    the ``--config`` file.
+    the ``--config`` file. ``defaults`` replace the built-in ones, below every other layer.
     """
 
     # This is the profile folder. None selects the default folder for ``client_name``.
@@ -39,6 +39,7 @@ class NodeOptions:
     secret_key_seed: bytes | None = field(default=None, repr=False)
     config: Layer = field(default_factory=dict)
     bundle: ConfigFile | None = None
+    defaults: Layer = field(default_factory=dict)
 
 
 def open_profile(options: NodeOptions) -> Profile | None:
@@ -57,7 +58,9 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     Blocks on the disk when there is a profile. Raises InvalidConfig, IdentityCorrupt or StorageError.
     """
     harden()
-    settings = Settings(bundle=options.bundle, host=options.config, profile=profile)
+    settings = Settings(
+        bundle=options.bundle, host=options.config, profile=profile, defaults=options.defaults
+    )
     config, warnings = settings.config, list(settings.warnings)
     secret, origin = identity.choose(options.secret_key_seed, profile)
     files = Memory(profile) if profile else None

@@ -10,33 +10,41 @@ from kukuri_sidecar.event_loop import make_runner
 from kukuri_sidecar.node.config.fields import OFF
 from kukuri_sidecar.node.config.file import read_bundle
 from kukuri_sidecar.node.config.layers import Layer
-from kukuri_sidecar.node.servers.keeper import invited, named
+from kukuri_sidecar.node.servers.keeper import check_overrides, named
 from kukuri_sidecar.node.startup import NodeOptions
-from kukuri_sidecar.serve import run_keeper
+from kukuri_sidecar.serve import DEFAULT_KEPT_TOPICS, run_keeper
 from kukuri_sidecar.terminal.decoding import UnusableInput
-from kukuri_sidecar.terminal.secret_files import read_invitation_lines
+from kukuri_sidecar.terminal.keeper_topics import GivenTopics
 from kukuri_sidecar.terminal.session import profile_path
 from kukuri_sidecar.wire.pasted import clean_address
+
+# Every member that is online may want a connection, so a keeper takes as many as the configuration allows.
+DEFAULTS: Layer = {"max_peers": 200, "limits": {"topics": DEFAULT_KEPT_TOPICS}}
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the keeper until the process exits. Raises UnusableInput before any socket is opened."""
-    path = arguments.invitations
-    lines = {} if path is None else read_invitation_lines(path, "--invitations")
+    limits = {name: getattr(arguments, name) for name in ("forever", "hours", "max_messages", "max_bytes")}
+    overrides = {name: value for name, value in limits.items() if value is not None}
     try:
-        topics = [invited(f"--invitations, line {number}", line) for number, line in lines.items()]
-        topics += map(named, arguments.topic)
+        check_overrides(overrides)
+        given = GivenTopics(arguments.invitations, [named(name) for name in arguments.topic])
         bundle = None if arguments.config is None else read_bundle(arguments.config, allow_pipe=False)
     except InvalidConfig as exc:
         raise UnusableInput(exc.message) from None
     except OSError as exc:
         raise UnusableInput(str(exc.strerror)) from None
-    if not topics:
-        raise UnusableInput("no topic to keep: give --invitations with at least one invitation, or --topic")
+    if not given.topics and given.problems:
+        raise UnusableInput(given.problems[0])
+    if not given.topics and not given.can_change:
+        raise UnusableInput("no topic to keep: give --invitations with a file of invitations, or --topic")
+    config = dict(_binds(arguments.bind))
+    if arguments.max_topics is not None:
+        config["limits"] = {"topics": arguments.max_topics}
     options = NodeOptions(
-        Path(profile_path(arguments.data_dir)), config=_binds(arguments.bind), bundle=bundle
+        Path(profile_path(arguments.data_dir)), config=config, bundle=bundle, defaults=DEFAULTS
     )
-    return run_keeper(arguments, options, topics, make_runner)
+    return run_keeper(arguments, options, given, overrides, make_runner)
 
 
 def _binds(addresses: list[str]) -> Layer:

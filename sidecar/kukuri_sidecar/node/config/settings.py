@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import EnvLocked, StorageError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, replace_target
 from kukuri_sidecar.node.config.layers import Effective, Layer, changes_of, resolve, value_of, with_changes
-from kukuri_sidecar.node.config.sources import load, merge, user_file
+from kukuri_sidecar.node.config.sources import ConfigSource, load, merge, user_file
 from kukuri_sidecar.node.storage.profile import Profile
 
 
@@ -29,7 +29,14 @@ class ConfigChange(Struct, frozen=True):
 class Settings:
     """Holds all configuration layers. The constructor and ``save`` block on disk I/O: use a thread."""
 
-    def __init__(self, *, bundle: ConfigFile | None, host: Layer, profile: Profile | None) -> None:
+    def __init__(
+        self,
+        *,
+        bundle: ConfigFile | None,
+        host: Layer,
+        profile: Profile | None,
+        defaults: Layer | None = None,
+    ) -> None:
         """Merge the given layers with the profile's configuration file and the environment variables.
 
         Raises InvalidConfig or StorageError.
@@ -37,6 +44,8 @@ class Settings:
         self._profile = profile
         sources = load(bundle, profile.path if profile else None)
         sources["host"].values.update(host)
+        if defaults:
+            sources = {"defaults": ConfigSource(dict(defaults)), **sources}
         self.warnings = [warning for source in sources.values() for warning in source.warnings]
         self._layers: dict[str, Layer] = {name: source.values for name, source in sources.items()}
         self.effective = merge(sources)

@@ -297,6 +297,13 @@ class PeerPool(Service):
             peer.dial.is_given_up = True
             peer.dial.scope.cancel()
 
+    def hurry(self, endpoint_id: EndpointId) -> None:
+        """Let a dial that waits behind those of other topics start now."""
+        if (peer := self._peers.get(endpoint_id)) and peer.dial:
+            self._dials.withdraw(peer)
+            if peer.dial is None:
+                self._dials.start(endpoint_id, peer, is_urgent=True)
+
     def retry_at(self, endpoint_id: EndpointId) -> float:
         """Return the monotonic time at which the peer's dial backoff ends, or -inf if it has none."""
         peer = self._peers.get(endpoint_id)

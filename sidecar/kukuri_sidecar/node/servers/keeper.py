@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 from msgspec.structs import asdict, replace
 
-from kukuri_sidecar.errors import DecodeError, InvalidConfig, SidecarError
+from kukuri_sidecar.errors import DecodeError, InvalidConfig, LimitReached, SidecarError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import Invitation, decode_invitation, is_invitation
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.node.topics.settings import JoinRequest
-from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, HistoryLimits
 from kukuri_sidecar.wire.hashes import derive_topic_id
 from kukuri_sidecar.wire.ids import TopicId
 
@@ -29,7 +29,8 @@ MEMBERS_INVITATION = (
 class KeptTopic:
     """A topic to keep. ``label`` tells in an error where it was given, so that no secret is quoted."""
 
-    label: str
+    label: str = field(compare=False)
+    topic_id: TopicId
     source: Invitation | JoinRequest
 
 
@@ -37,16 +38,16 @@ def invited(label: str, pasted: str) -> KeptTopic:
     """Return the topic of an invitation. Raises InvalidConfig unless it is one for a keeper."""
     try:
         invitation = decode_invitation(pasted)
-        settings = accept(invitation, Config()).invited
+        request = accept(invitation, Config())
     except DecodeError as exc:
         raise InvalidConfig(f"{label}: {exc.reason}") from None
     if invitation.access == "private":
         raise InvalidConfig(f"{label}: {MEMBERS_INVITATION}")
-    if settings and settings.mode is not Mode.SIGNED:
+    if (settings := request.invited) and settings.mode is not Mode.SIGNED:
         raise InvalidConfig(
             f"{label}: a topic in mode {settings.mode} cannot have history; its members must use mode signed"
         )
-    return KeptTopic(label, invitation)
+    return KeptTopic(label, request.topic_id, invitation)
 
 
 def named(name: str) -> KeptTopic:
@@ -58,37 +59,92 @@ def named(name: str) -> KeptTopic:
     except DecodeError as exc:
         raise InvalidConfig(f"--topic: {exc.reason}") from None
     # A name does not tell whether all members sign, so the keeper forwards the others' messages too.
-    return KeptTopic("--topic", JoinRequest(topic_id, name, (), Mode.SIGNED, None, allow_unsigned=True))
+    request = JoinRequest(topic_id, name, (), Mode.SIGNED, None, allow_unsigned=True)
+    return KeptTopic("--topic", topic_id, request)
 
 
-def overridden(limits: HistoryLimits, overrides: Mapping[str, int]) -> HistoryLimits:
-    """Return ``limits`` with some fields replaced. Raises InvalidConfig, which names the option."""
-    for field, value in overrides.items():
+def check_overrides(overrides: Mapping[str, int]) -> None:
+    """Raise InvalidConfig, which names the option, unless ``overrides`` are valid limits of a history."""
+    for name, value in overrides.items():
+        option = f"--{name.replace('_', '-')}"
+        if overrides.get("forever") and name in ("hours", "max_messages"):
+            raise InvalidConfig(f"{option}: a history with --forever is limited by --max-bytes alone")
+        if name == "forever":
+            continue
         try:
-            limits = msgspec.convert(asdict(limits) | {field: value}, HistoryLimits)
+            stored_as = "forever_bytes" if overrides.get("forever") and value > 0 else name
+            msgspec.convert(asdict(DEFAULT_LIMITS) | {stored_as: value}, HistoryLimits)
         except msgspec.ValidationError as exc:
             expected = str(exc).partition(" - at ")[0].replace("Expected `int`", "expected a number")
-            raise InvalidConfig(f"--{field.replace('_', '-')}: {expected}") from None
-    return limits
+            raise InvalidConfig(f"{option}: {expected}") from None
 
 
-async def keep(
-    node: Node, topics: Sequence[KeptTopic], defaults: HistoryLimits, overrides: Mapping[str, int]
-) -> list[TopicId]:
-    """Join the topics with history, and return their ids. Raises InvalidConfig.
+class Keeper:
+    """Keeps a node in the topics that it was last given.
 
     They are not remembered, so the profile holds no secret of theirs and each start keeps what it is given.
     """
-    if any(topic.access == "private" for topic in node.topics.list(None)):
-        raise InvalidConfig("--data-dir: this profile holds a member's key; give the keeper its own folder")
-    joined: dict[TopicId, None] = {}
-    for topic in topics:
-        source = topic.source
-        request = accept(source, node.context.config) if isinstance(source, Invitation) else source
-        limits = overridden((request.invited and request.invited.history) or defaults, overrides)
-        try:
-            await node.topics.join(replace(request, history=limits.as_named()))
-        except SidecarError as exc:
-            raise InvalidConfig(f"{topic.label}: {exc.message}") from None
-        joined[request.topic_id] = None
-    return list(joined)
+
+    def __init__(self, node: Node, overrides: Mapping[str, int]) -> None:
+        """``overrides`` are fields of ``history`` for all topics. Raises InvalidConfig."""
+        if any(topic.access == "private" for topic in node.topics.list(None)):
+            raise InvalidConfig(
+                "--data-dir: this profile holds a member's key; give the keeper its own folder"
+            )
+        self._node = node
+        self._overrides = overrides
+        self._joined: dict[TopicId, list[KeptTopic]] = {}
+
+    @property
+    def topic_ids(self) -> list[TopicId]:
+        """The topics that are served."""
+        return list(self._joined)
+
+    async def keep(self, topics: Sequence[KeptTopic], *, is_urgent: bool = False) -> list[str]:
+        """Serve these topics and leave all others, which deletes nothing. Return why some are not served.
+
+        With ``is_urgent``, the members of new topics are dialled before the absent ones of older topics.
+        """
+        wanted: dict[TopicId, list[KeptTopic]] = {}
+        for topic in topics:
+            wanted.setdefault(topic.topic_id, []).append(topic)
+        for topic_id, joined in list(self._joined.items()):
+            # A topic whose line was replaced is left too, as a joined one would keep its settings.
+            if any(one not in wanted.get(topic_id, ()) for one in joined):
+                del self._joined[topic_id]
+                await self._node.topics.release(topic_id)
+                await self._node.history.release(topic_id)
+        problems = []
+        for topic in topics:
+            if topic in self._joined.get(topic.topic_id, ()):
+                continue
+            request = self._request(topic)
+            try:
+                await self._node.topics.join(request)
+            except LimitReached:
+                most = self._node.context.config.limits.topics
+                problems.append(f"{topic.label}: the limit of {most} topics is reached; see --max-topics")
+            except SidecarError as exc:
+                problems.append(f"{topic.label}: {exc.message}")
+            else:
+                self._joined.setdefault(topic.topic_id, []).append(topic)
+                for hint in request.bootstrap if is_urgent else ():
+                    self._node.peers.hurry(hint.endpoint_id)
+        return problems
+
+    def _request(self, topic: KeptTopic) -> JoinRequest:
+        source, trace = topic.source, self._node.topics.traces.of(topic.topic_id)
+        request = accept(source, self._node.context.config) if isinstance(source, Invitation) else source
+        wished = (request.invited and request.invited.history) or DEFAULT_LIMITS
+        return replace(request, history=_limits(wished, trace.history if trace else None, self._overrides))
+
+
+def _limits(
+    wished: HistoryLimits, stored: HistoryLimits | None, overrides: Mapping[str, int]
+) -> dict[str, int]:
+    """Return the ``history`` of a join. Only an override goes below ``stored``, as that deletes messages."""
+    limits = {name: max(value, getattr(stored or wished, name)) for name, value in asdict(wished).items()}
+    forever_bytes = limits.pop("forever_bytes", 0)
+    if "hours" in overrides or "max_messages" in overrides or not (forever_bytes or overrides.get("forever")):
+        return {**limits, **overrides}
+    return {"forever": True, **({"max_bytes": forever_bytes} if forever_bytes else {}), **overrides}

@@ -153,6 +153,7 @@ class Topics(Service):
                 await anyio.sleep(SETTLE_POLL_S)
         for topic in list(self._topics.values()):
             self._close(topic, TopicState.LEFT)
+        self._let_go()
         with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S):
             await self._peers.links.wait_acknowledged()
         self.is_flushed = self._peers.links.backlog_bytes == 0
@@ -212,6 +213,7 @@ class Topics(Service):
             state, topic.is_left = TopicState.LEFT if forget else TopicState.PAUSED, forget
             if topic.is_open:
                 self._close(topic, state)
+                self._let_go()
             elif forget and topic_id in self._paused:
                 del self._paused[topic_id]
                 self._context.emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
@@ -222,6 +224,11 @@ class Topics(Service):
                 self._paused[topic_id] = topic
                 await topic.save()
             return state
+
+    async def release(self, topic_id: TopicId) -> None:
+        """Leave a topic and free its place, but erase nothing. Raises UnknownTopic."""
+        await self.leave(topic_id, forget=False)
+        del self._paused[topic_id]
 
     def publish(
         self,
@@ -476,6 +483,8 @@ class Topics(Service):
         del self._topics[topic.topic_id]
         topic.close()
         self._context.emit(TopicStateEvent(topic.topic_id.hex(), state.value, 0, None, None))
+
+    def _let_go(self) -> None:
         self._peers.let_go(but={peer for other in self._topics.values() for peer in other.join.candidates})
 
     def _parts_of(self, topic_id: TopicId) -> Sequence[Part]:

@@ -1,0 +1,70 @@
+"""The topics that ``serve keeper`` is given, and the changes of its file of invitations."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Sequence
+from dataclasses import replace
+
+import anyio
+
+from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.node.servers.keeper import KeptTopic, invited
+from kukuri_sidecar.terminal.decoding import UnusableInput
+from kukuri_sidecar.terminal.secret_files import read_invitation_lines
+
+POLL_S = 0.5
+
+
+class GivenTopics:
+    """``topics`` are those of the file and the ``fixed`` ones; ``problems`` name the unusable lines."""
+
+    def __init__(self, path: str | None, fixed: Sequence[KeptTopic]) -> None:
+        """Read the file, if there is one. Raises UnusableInput."""
+        self.topics = list(fixed)
+        self.problems: list[str] = []
+        self._path = path
+        self._fixed = fixed
+        self._decoded: dict[str, KeptTopic] = {}
+        self._version = self._stat()
+        self.can_change = self._version is not None
+        self._read()
+
+    async def changed(self) -> None:
+        """Wait for a change of the file and read it. If that fails, ``topics`` stay as they are."""
+        seen = self._version
+        while True:
+            await anyio.sleep(POLL_S if self.can_change else float("inf"))
+            before, seen = seen, await anyio.to_thread.run_sync(self._stat)
+            # A file that is still being written would seem to have lost lines.
+            if self._version != seen == before:
+                break
+        self._version = seen
+        try:
+            if seen is None:
+                raise UnusableInput("--invitations: the file is gone")
+            await anyio.to_thread.run_sync(self._read)
+        except UnusableInput as exc:
+            self.problems = [f"{exc}; the topics stay as they are"]
+
+    def _stat(self) -> tuple[int, ...] | None:
+        """Return what changes with the file; None if it is missing, or a pipe, which is read only once."""
+        try:
+            status = os.stat(os.path.expanduser(self._path or ""))
+        except OSError:
+            return None
+        version = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
+        return version if stat.S_ISREG(status.st_mode) else None
+
+    def _read(self) -> None:
+        lines = {} if self._path is None else read_invitation_lines(self._path, "--invitations")
+        decoded: dict[str, KeptTopic] = {}
+        problems = []
+        for number, line in lines.items():
+            label, known = f"--invitations, line {number}", self._decoded.get(line)
+            try:
+                decoded.setdefault(line, replace(known, label=label) if known else invited(label, line))
+            except InvalidConfig as exc:
+                problems.append(exc.message)
+        self._decoded, self.topics, self.problems = decoded, [*decoded.values(), *self._fixed], problems
