@@ -10,7 +10,8 @@ from pathlib import Path
 import anyio
 import pytest
 
-from kukuri_sidecar.terminal.backlog import PAGE_MESSAGES, in_authors_order
+from kukuri_sidecar.node.topics.invitation import decode_invitation
+from kukuri_sidecar.terminal.chat_history import PAGE_MESSAGES, in_authors_order
 from peers import released
 from peers.sidecar import node
 from terminal.test_commands import run, terminal
@@ -73,6 +74,86 @@ def test_a_history_of_about_one_page_is_read_whole(tmp_path: Path) -> None:
             assert [json.loads(b64decode(one["payload_b64"]))["text"] for one in kept] == said
             said += lines
             ann.until(re.escape(said[-1]))
+
+
+def test_a_long_history_is_shown_page_by_page_and_survives_a_run_without_forever(tmp_path: Path) -> None:
+    said = [f"ann: line {number}." for number in range(2 * PAGE_MESSAGES + 1)]
+    as_bob = (*CHAT, "--data-dir", str(tmp_path))
+    with terminal(*CHAT, "--forever") as keeper:
+        via = ("--peer", keeper.until(TICKET)[1])
+        lines = "\n".join(one.removeprefix("ann: ") for one in said)
+        assert run(*CHAT, "--name", "ann", *via, said=lines).returncode == 0
+        with terminal(*as_bob, "--forever", *via) as bob:
+            bob.until(r"(?s)(?=.*-- caught up --)(?=.*line 100\.).*older messages arrived")
+            assert messages_in(bob.seen) == said[-PAGE_MESSAGES:]
+            bob.type("/more\n/more\n")
+            bob.until("nothing older")
+            assert messages_in(bob.seen)[PAGE_MESSAGES:] == [*said[1:-PAGE_MESSAGES], said[0]]
+            bob.type("\x04")
+            assert bob.end() == 0
+    with terminal(*as_bob, "--history", "--invite", "member") as bob:
+        bob.until("/more shows older messages")
+        assert messages_in(bob.seen) == said[-PAGE_MESSAGES:]
+        assert decode_invitation(bob.until(r"(kukuritopic\w+)\W")[1]).forever_bytes == 1 << 30
+        bob.type("\x04")
+        assert bob.end() == 0
+    assert messages_in(run(*as_bob, "--history").stdout) == said
+
+
+def test_it_says_that_members_hold_older_messages() -> None:
+    async def main() -> None:
+        async with node() as host:
+            topic = (await host.call("topic.join", topic=CHAT[1], mode="signed", history={}))["topic_id"]
+            for payload in (b"one", b"two", b"three"):
+                await host.publish(topic, payload, if_isolated="queue")
+            async with node() as inviter:
+                await inviter.join(topic, mode="signed", history={"max_messages": 2})
+                invitation = (await inviter.call("topic.invite", topic_id=topic))["invitation"]
+            with terminal("chat", invitation, "--peer", host.address) as bob:
+                await anyio.to_thread.run_sync(bob.until, "members hold older messages")
+
+    anyio.run(main)
+
+
+def test_undo_takes_back_the_last_line_for_everybody(tmp_path: Path) -> None:
+    as_bob = (*WITH_HISTORY, "--name", "bob", "--data-dir", str(tmp_path))
+    with terminal(*WITH_HISTORY) as ann:
+        via_ann = ("--peer", ann.until(TICKET)[1])
+        assert run(*as_bob, *via_ann, said="stays\noops\n").returncode == 0
+        ann.until("bob.*oops")
+        ann.type("/undo\n")
+        ann.until("no recent message to take back")
+        with terminal(*as_bob, *via_ann) as bob:
+            bob.until("-- now --")
+            bob.type("typo\n")
+            ann.until("bob.*typo")
+            bob.type("/undo\n/UNDO\n")
+            ann.until(r"(?s)(taken back by its author: the line of \d\d:\d\d bob.*){2}")
+            bob.type("\x04")
+            assert bob.end() == 0
+        with terminal(*WITH_HISTORY, *via_ann) as cy:
+            cy.until("(?s)(?=.*-- caught up --).*stays")
+            assert messages_in(cy.seen) == ["bob: stays"]
+    assert messages_in(run(*as_bob).stdout) == ["bob: stays"]
+    assert "/undo needs --history" in run(*CHAT, said="/undo\n").stdout
+
+
+def test_json_lines_of_live_messages_keep_their_fields() -> None:
+    async def main() -> None:
+        async with node() as host, node() as plain:
+            topic = (await host.call("topic.join", topic=CHAT[1], mode="signed"))["topic_id"]
+            await plain.join(topic, host.address, mode="signed")
+            await host.wait("topic.neighbor_up")
+            with terminal(*WITH_HISTORY, "--json", "--peer", host.address) as bob:
+                await anyio.to_thread.run_sync(bob.until, '"topic.synced"')
+                await host.publish(topic, b"hello")
+                line = await anyio.to_thread.run_sync(bob.until, r'\{.*"topic.message".*\}\r')
+            printed, event = json.loads(line[0]), await plain.wait("topic.message")
+            assert printed.keys() >= event.keys()
+            own = ("seq", "ts_ms", "round", "delivered_from")
+            assert all(printed[key] == value for key, value in event.items() if key not in own)
+
+    anyio.run(main)
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ DETACHED = (sys.executable, "-c", "import os, sys; os.setsid(); os.execvp(sys.ar
 
 @pytest.fixture(scope="module")
 def invitations():
-    made = run("chat", "family", "--private", "--invite", "keeper", "--json")
+    made = run("chat", "family", "--private", "--forever", "--invite", "keeper", "--json")
     lines = [one for one in map(json.loads, made.stdout.splitlines()) if one["type"] == "invitation"]
     assert [(one["role"], one["access"]) for one in lines] == [("member", "private"), ("keeper", "private")]
     return {one["role"]: one["invitation"] for one in lines}

@@ -72,6 +72,9 @@ def make_parser() -> argparse.ArgumentParser:
         action="store_true",
         help="show and pass on the last 24 hours; hears only members who sign, as this option does",
     )
+    chat.add_argument(
+        "--forever", action="store_true", help="like --history, without a limit of age or number; up to 1 GiB"
+    )
     _add_private_options(chat)
 
     for command in (doctor, watch, chat):

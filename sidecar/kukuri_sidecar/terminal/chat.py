@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 import threading
 from base64 import b64decode, b64encode
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 
-from kukuri_sidecar.terminal.backlog import Backlog, read_history
+from kukuri_sidecar.terminal.chat_history import CURSOR_NAME, ChatHistory
 from kukuri_sidecar.terminal.chat_people import HELP, NAME_CHARS, SHORT, People
 from kukuri_sidecar.terminal.chat_topic import choose_topic
 from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
@@ -35,9 +35,10 @@ INVITATION_LABELS = {
 class Chat:
     """Prints events above the line that is being typed, and tracks the delivery of our messages."""
 
-    def __init__(self, *, as_json: bool, kept_messages: int) -> None:
-        self.backlog = Backlog()
-        self._has_history = kept_messages > 0
+    def __init__(self, *, as_json: bool, has_history: bool) -> None:
+        has_pages = sys.stdout.isatty() and not as_json
+        self.history = ChatHistory(self, has_pages=has_pages) if has_history else None
+        self.follow = {"past": not has_pages, "name": CURSOR_NAME}
         self._as_json = as_json
         self.outbox = ChatOutbox(lambda text: self._print(lambda: warn(text)))
         self._people = People(lambda line: self.say(line, style="dim"))
@@ -47,29 +48,22 @@ class Chat:
 
             self.editor = LineEditor()
         self._screen = console()
-        # Ids of the messages already printed, so that rereading the chat history prints nothing twice. An id
-        # must stay here as long as its message stays in the history; the factor 4 is a safety margin for
-        # messages that arrive out of order.
-        self._shown_ids: deque[str] = deque(maxlen=4 * kept_messages)
         self._printing = threading.Lock()
-        # This lock blocks history reads until a publish call has returned its message id. Otherwise we could
-        # find our own message in the history and print it again.
-        self._publishing = threading.Lock()
 
     def on_event(self, event: Json) -> None:
         """Print an event from the sidecar, and update the delivery status of our messages."""
         self.outbox.on_event(event)
-        with self._printing:
-            self._show_event(event)
+        if self.history:
+            self.history.on_event(event)
+        if event["type"] != "topic.entry":
+            with self._printing:
+                self._show_event(event)
 
     def _show_event(self, event: Json) -> None:
-        if event["type"] == "topic.message":
-            if event["late"] and self._has_history:
-                self.backlog.on_late_message()
-            elif not (self._has_history and event["message_id"] in self._shown_ids):
-                self._show_message(event)
-        elif self._as_json:
+        if self._as_json:
             print_json(event)
+        elif event["type"] == "topic.message":
+            self._show_message(event)
         elif event["type"] == "topic.gap" and event["keep"]:
             count = event["last_seq"] - event["first_seq"] + 1
             lines = "1 line" if count == 1 else f"{count} lines"
@@ -78,14 +72,35 @@ class Chat:
             self._people.on_event(event)
 
     def _show_message(self, message: Json) -> None:
-        self._shown_ids.append(message["message_id"])
-        if self._as_json:
-            print_json(message)
-            return
+        head, text = self._head_and_text(message)
+        self.say(f"{head}  ", text, style="bold cyan")
+
+    def _head_and_text(self, message: Json) -> tuple[str, str]:
         name, text = _read(message, self._people.name(message["author"] or message["delivered_from"]))
         time_ms = message["author_time_ms"]
-        time = f"{_local_time(time_ms)} " if self._has_history and time_ms is not None else ""
-        self.say(f"{time}{name}  ", text, style="bold cyan")
+        return f"{_local_time(time_ms)} {name}" if self.history and time_ms is not None else name, text
+
+    def show(self, messages: list[Json], *, is_past: bool) -> None:
+        """Print entries of the cursor, or a page of the history."""
+        with self._printing:
+            if is_past:
+                self.note("said earlier")
+            for message in messages:
+                if self._as_json:
+                    print_json(_as_line(message, is_past=is_past))
+                else:
+                    self._show_message(message)
+            if is_past:
+                self.note("now")
+
+    def show_retraction(self, message: Json) -> None:
+        """Say which line was taken back, without repeating it."""
+        self.note(f"taken back by its author: the line of {self._head_and_text(message)[0]}")
+
+    def note(self, text: str) -> None:
+        """Print a remark, unless the output is for a program."""
+        if not self._as_json:
+            self.say(f"-- {text} --", style="dim")
 
     def introduce(self, name: str, joined: Json, hint: str | None, invitations: dict[str, str]) -> None:
         """Print which topic this is, and how others get into it."""
@@ -105,21 +120,6 @@ class Chat:
                     INVITATION_LABELS[role] if access == "private" else "invitation: ", text, style="dim"
                 )
 
-    def show_history(self, host: Host, topic_id: str) -> None:
-        """Print the messages of the sidecar's history that are not on the screen yet."""
-        with self._publishing:
-            messages = read_history(host, topic_id)
-        with self._printing:
-            shown_ids = {*self._shown_ids}
-            messages = [message for message in messages if message["message_id"] not in shown_ids]
-            is_framed = messages and not self._as_json
-            if is_framed:
-                self.say("-- said earlier --", style="dim")
-            for message in messages:
-                self._show_message({"type": "history", "topic_id": topic_id, **message})
-            if is_framed:
-                self.say("-- now --", style="dim")
-
     @contextmanager
     def reading(self) -> Iterator[Iterator[str]]:
         """Yield an iterator over the input lines. Warn if no peer joins the topic within DELIVERY_S."""
@@ -136,28 +136,41 @@ class Chat:
         for number, line in enumerate(lines, 1):
             try:
                 text = decode_text(line, f"line {number}")
-                if text.strip().lower() in ("/who", "/help") and not self._as_json:
-                    self.say(self._people.who() if "who" in text.lower() else HELP, style="dim")
-                elif text.strip():
+                if not self._as_json and self._obey(text.strip().lower()):
+                    continue
+                if text.strip():
                     payload = json.dumps({"name": name, "text": text}, ensure_ascii=False).encode()
-                    self.outbox.on_sent(self._publish(host, topic_id, payload))
+                    self._publish(host, topic_id, payload)
             except (RpcError, UnusableInput) as exc:
                 self.outbox.on_refused(exc)
 
-    def _publish(self, host: Host, topic_id: str, payload: bytes) -> str:
-        """Send a message and return its id. Raises RpcError."""
-        with self._publishing:
-            message_id: str = host.call(
-                "topic.publish",
-                topic_id=topic_id,
-                payload_b64=b64encode(payload).decode(),
-                if_isolated="queue",
-                if_busy="wait",
-                confirm=True,
-            )["message_id"]
-            with self._printing:
-                self._shown_ids.append(message_id)
-        return message_id
+    def _obey(self, line: str) -> bool:
+        """Carry out a command; return False if the line is none."""
+        if line in ("/who", "/help"):
+            self.say(self._people.who() if line == "/who" else HELP, style="dim")
+        elif line not in ("/more", "/undo"):
+            return False
+        elif self.history is None:
+            self.note(f"{line} needs --history or --forever")
+        elif line == "/more":
+            self.history.more()
+        else:
+            self.history.undo()
+        return True
+
+    def _publish(self, host: Host, topic_id: str, payload: bytes) -> None:
+        """Send a message. Raises RpcError."""
+        message_id = host.call(
+            "topic.publish",
+            topic_id=topic_id,
+            payload_b64=b64encode(payload).decode(),
+            if_isolated="queue",
+            if_busy="wait",
+            confirm=True,
+        )["message_id"]
+        self.outbox.on_sent(message_id)
+        if self.history:
+            self.history.on_sent(message_id)
 
     def say(self, head: str, text: str = "", *, style: str = "") -> None:
         """Print a line."""
@@ -177,11 +190,12 @@ class Chat:
 def run(arguments: argparse.Namespace) -> int:
     """Publish each line of stdin and print incoming messages; return 1 if a line was not delivered."""
     topic = choose_topic(arguments)
-    chat = Chat(as_json=arguments.json, kept_messages=topic.kept_messages)
+    chat = Chat(as_json=arguments.json, has_history=topic.has_history)
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
-        host.call("events.subscribe", types=["topic.*"])
-        initialize(host, options_of(arguments))
-        joined = host.call("topic.join", bootstrap=arguments.peer, **topic.params)
+        host.call("events.subscribe", types=_cursor_types() if chat.history else ["topic.*"])
+        own_id = initialize(host, options_of(arguments))["endpoint_id"]
+        follow = {"follow": chat.follow} if chat.history else {}
+        joined = host.call("topic.join", bootstrap=arguments.peer, **topic.params, **follow)
         topic_id = joined["topic_id"]
         if joined["mode"] == "signed":
             state = {"name": plain(arguments.name)[:NAME_CHARS]} if arguments.name else {}
@@ -198,8 +212,8 @@ def run(arguments: argparse.Namespace) -> int:
             with chat.reading() as lines:
                 hint = None if "member" in invitations else _how_to_join(topic.params, ticket)
                 chat.introduce(arguments.topic or joined["name"] or "(no name)", joined, hint, invitations)
-                if topic.kept_messages:
-                    stack.enter_context(chat.backlog.following(lambda: chat.show_history(host, topic_id)))
+                if chat.history:
+                    stack.enter_context(chat.history.following(host, joined, own_id))
                 try:
                     chat.send_lines(host, topic_id, arguments.name, lines)
                 except UnusableInput as exc:
@@ -207,6 +221,22 @@ def run(arguments: argparse.Namespace) -> int:
             chat.outbox.wait()
         chat.outbox.close()
     return EXIT_UNDELIVERED if chat.outbox.has_loss else 0
+
+
+def _cursor_types() -> list[str]:
+    """Return the events of topics without ``topic.message``, which would repeat each entry of the cursor."""
+    from kukuri_sidecar.events import EVENTS
+
+    types = (str(event.__struct_config__.tag) for event in EVENTS)
+    return [one for one in types if one.startswith("topic.") and one != "topic.message"]
+
+
+def _as_line(message: Json, *, is_past: bool) -> Json:
+    """Return an entry of the cursor as the line of ``--json``: of type history, or like a topic.message."""
+    if is_past:
+        return {**message, "type": "history"}
+    scope = "neighbors" if message["round"] is None and not message["stored"] else "swarm"
+    return {**message, "type": "topic.message", "scope": scope, "verified": message["author"] is not None}
 
 
 def _how_to_join(params: Json, ticket: str | None) -> str | None:
@@ -218,9 +248,10 @@ def _how_to_join(params: Json, ticket: str | None) -> str | None:
 
 
 def _local_time(time_ms: int) -> str:
-    """Format a Unix time as hours and minutes, preceded by the weekday unless it is today."""
+    """Format a Unix time as hours and minutes, preceded by the weekday or date unless it is today."""
     time = datetime.fromtimestamp(time_ms / 1000)
-    return time.strftime("%H:%M" if time.date() == datetime.now().date() else "%a %H:%M")
+    days = (datetime.now().date() - time.date()).days
+    return time.strftime("%H:%M" if days == 0 else "%a %H:%M" if abs(days) < 7 else "%Y-%m-%d %H:%M")
 
 
 def _read(event: Json, who: str) -> tuple[str, str]:

@@ -9,7 +9,6 @@ import warnings
 from dataclasses import dataclass, field
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.terminal.backlog import HISTORY
 from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Json
 from kukuri_sidecar.terminal.screen import warn
@@ -23,16 +22,19 @@ KEEPERS_INVITATION = (
 
 @dataclass(frozen=True, slots=True)
 class ChatTopic:
-    """How to join. ``kept_messages`` is the size of the history, or 0 if there is none."""
+    """How to join."""
 
     params: Json = field(repr=False)
-    kept_messages: int
+    has_history: bool
 
 
 def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
     """Read the secret, if any, from its file or the terminal. Raises UnusableInput."""
     # Without a history of its own, a member would fetch nothing from the keeper that it invites.
-    history = HISTORY if arguments.history or arguments.invite == "keeper" else None
+    # A limit that is not named never goes down, so a run without --forever deletes nothing.
+    history: Json | None = {} if arguments.history or arguments.invite == "keeper" else None
+    if arguments.forever:
+        history = {"forever": True}
     has_lock = arguments.private or arguments.ask_password or arguments.password_file is not None
     if arguments.pasted_invitation:
         if has_lock or arguments.invitation_file is not None:
@@ -50,10 +52,10 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
         params["password"] = _password(arguments.password_file)
     else:
         params["allow_unsigned"] = True  # The `chat` of release 0.1.0 does not sign.
-    return ChatTopic(params, history["max_messages"] if history else 0)
+    return ChatTopic(params, history is not None)
 
 
-def _invited(pasted: str, label: str, history: dict[str, int] | None) -> ChatTopic:
+def _invited(pasted: str, label: str, history: Json | None) -> ChatTopic:
     # Imported late, because it loads libsodium and much of the node.
     from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
 
@@ -64,10 +66,9 @@ def _invited(pasted: str, label: str, history: dict[str, int] | None) -> ChatTop
     if invitation.access == "keeper":
         raise UnusableInput(KEEPERS_INVITATION)
     params = {"invitation": encode_invitation(invitation)}
-    if invitation.history:
-        _, max_messages, _ = invitation.history
-        return ChatTopic(params, max_messages)
-    return ChatTopic({**params, "history": history}, history["max_messages"] if history else 0)
+    if invitation.history and not history:
+        return ChatTopic(params, has_history=True)
+    return ChatTopic({**params, "history": history}, history is not None)
 
 
 def _password(path: str | None) -> str:

@@ -15,8 +15,8 @@ from kukuri_sidecar.terminal.screen import warn
 from kukuri_sidecar.wire.pasted import clean_id
 from kukuri_sidecar.wire.topic_names import tidy_name
 
-# Also matches an invitation that lost its end or its prefix ("tqa" begins its body), but no likely name.
-_INVITATION = re.compile("kukuritopic(?:tqa|[a-z2-7]{64})|tqa[a-z2-7]{100}")
+# Also matches an invitation that lost its end or its prefix ("tqa" or "tua" begins it), but no likely name.
+_INVITATION = re.compile("kukuritopic(?:t[qu]a|[a-z2-7]{64})|t[qu]a[a-z2-7]{100}")
 
 
 def read_text_arguments(arguments: argparse.Namespace) -> None:
