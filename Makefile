@@ -204,6 +204,13 @@ bench-idle: $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone an
 bench-history: $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has 1,000 messages, and what that costs live ones (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/late_joiner.py $(ARGS)
 
+bench-archive: $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer"]: a history of a million messages: memory, pages, catching up beside Hypercore
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/archive.py $(ARGS)
+
+tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
+	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
+	@touch $@
+
 bench-many: $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/many.py $(ARGS)
 

@@ -1,0 +1,61 @@
+"""Hypercore's side of the archive benchmark: a newcomer fetches a whole log from one provider."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from archive_messages import CACHE, PAYLOAD_BYTES
+from host import cpu_seconds, peak_rss_mb
+
+from peers.sidecar import ROOT
+
+# Hypercore's native modules crash on Node 20.
+PEER = [str(ROOT / ".cache/runtimes/newest/bin/node"), str(Path(__file__).parent / "hypercore" / "peer.mjs")]
+
+
+class Fetch(NamedTuple):
+    """What catching up has cost. The start of the processes is left out."""
+
+    seconds: float
+    newcomer_cpu_s: float
+    provider_cpu_s: float
+    newcomer_peak_mb: float
+
+
+def fetch(count: int, scratch: Path) -> Fetch:
+    """Fetch ``count`` entries into ``scratch``."""
+    log = CACHE / f"hypercore-{count}"  # It is used in place, as Hypercore refuses a copied folder.
+    subprocess.run([*PEER, "fill", log, str(count), str(PAYLOAD_BYTES)], check=True)
+    with (
+        _peer("provide", log) as (provider, served),
+        _peer("fetch", scratch, served["key"], served["port"]) as (newcomer, _),
+    ):
+        assert newcomer.stdin is not None
+        assert newcomer.stdout is not None
+        before, start = [cpu_seconds(one.pid) for one in (newcomer, provider)], time.perf_counter()
+        print(file=newcomer.stdin, flush=True)
+        assert json.loads(newcomer.stdout.readline()) == {"length": count, "complete": True}
+        return Fetch(
+            time.perf_counter() - start,
+            cpu_seconds(newcomer.pid) - before[0],
+            cpu_seconds(provider.pid) - before[1],
+            peak_rss_mb(newcomer.pid),
+        )
+
+
+@contextmanager
+def _peer(*arguments: object) -> Iterator[tuple[subprocess.Popen[str], Any]]:
+    line = [*PEER, *map(str, arguments)]
+    with subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        try:
+            yield process, json.loads(process.stdout.readline())
+        except BaseException:
+            process.kill()
+            raise

@@ -1,0 +1,46 @@
+// One side of a Hypercore replication over TCP on loopback; it prints lines of JSON and ends with its stdin.
+//
+//   node peer.mjs fill FOLDER COUNT BYTES
+//   node peer.mjs provide FOLDER
+//   node peer.mjs fetch FOLDER KEY PORT      begins when a line arrives on stdin
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
+import Hypercore from "hypercore";
+
+const BATCH = 1000;
+const [role, folder, ...rest] = process.argv.slice(2);
+const say = (value) => console.log(JSON.stringify(value));
+const core = new Hypercore(folder, role === "fetch" ? Buffer.from(rest[0], "hex") : undefined);
+await core.ready();
+
+function replicate(socket, isInitiator) {
+  const stream = core.replicate(isInitiator);
+  for (const one of [socket, stream]) one.on("error", () => {}); // The other side exits without a goodbye.
+  socket.setNoDelay(true).pipe(stream).pipe(socket);
+}
+
+if (role === "fill") {
+  const [count, bytes] = rest.map(Number);
+  while (core.length < count) {
+    await core.append(Array.from({ length: Math.min(BATCH, count - core.length) }, () => randomBytes(bytes)));
+  }
+} else {
+  const ended = once(process.stdin, "end");
+  if (role === "provide") {
+    const server = createServer((socket) => replicate(socket, false)).listen(0, "127.0.0.1");
+    await once(server, "listening");
+    say({ key: core.key.toString("hex"), port: server.address().port });
+  } else {
+    say({});
+    await once(process.stdin, "data");
+    replicate(connect(Number(rest[1]), "127.0.0.1"), true);
+    await once(core, "append");
+    await core.download({ start: 0, end: core.length }).done();
+    say({ length: core.length, complete: await core.has(0, core.length) });
+  }
+  process.stdin.resume();
+  await ended;
+}
+await core.close();
+process.exit(0);
