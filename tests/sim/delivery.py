@@ -25,6 +25,7 @@ from trio.testing import MockClock
 
 from sim.delivery_plan import draw
 from sim.delivery_run import Run
+from sim.history_judge import judge_histories
 from sim.judge import Verdict, judge, spans
 
 SHOWN_FAULTS = 6
@@ -52,10 +53,12 @@ def simulate(seed: int, *, is_verbose: bool = False, is_private: bool = False) -
             verdict = Verdict(["crash: " + "".join(traceback.format_exception(error, limit=-6))], Counter())
         else:
             verdict = judge(run.hosts, is_mild=plan.is_mild)
+            if plan.has_history:
+                verdict.faults += judge_histories(run.hosts)
             if plan.is_mild:
                 verdict.faults += [f"not accepted: {talk}" for talk in run.unsaid]
     if is_verbose:
-        print(plan, *plan.talks, *plan.faults, sep="\n")
+        print(plan, *plan.talks, *plan.faults, *plan.retractions, *plan.absences, sep="\n")
         for at, text in sorted([*run.story, *timeline(run)], key=lambda line: line[0]):
             print(f"{at:8.3f}  {text}")
     return verdict
@@ -82,9 +85,17 @@ def timeline(run: Run) -> Iterator[tuple[float, str]]:
             session, seq = labels.get(event.get("message_id"), ("?", 0))
             if kind == "topic.message":
                 add(at, f"{host.name} hears {'late ' * event['late']}from {session}", seq)
+            elif kind == "topic.entry":
+                add(
+                    at,
+                    f"{host.name}'s cursor gives {'late ' * event['late']}{event['kind']} of {session}",
+                    seq,
+                )
+            elif kind == "topic.retracted":
+                add(at, f"{host.name} learns of the retraction of {session}", seq)
             elif kind in ("topic.published", "topic.restored"):
                 add(at, f"{session} {event.get('state', 'restored')}", seq)
-            elif kind not in ("topic.state", "peer.state"):
+            elif kind not in ("topic.state", "peer.state", "topic.syncing"):
                 fields = {key: value for key, value in event.items() if key not in ("type", "topic_id")}
                 words = [f"{key}={names.get(str(value), value)}" for key, value in fields.items()]
                 yield at, f"{host.name} {kind} {' '.join(words)}"

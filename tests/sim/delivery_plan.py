@@ -32,6 +32,22 @@ class Fault:
 
 
 @dataclass
+class Retraction:
+    member: int
+    at: float
+    share: float  # which of the member's stored messages so far: 0 is the first, 1 the latest
+
+
+@dataclass
+class Absence:
+    """A host closes its cursor, and later goes on from its position."""
+
+    member: int
+    at: float
+    for_s: float
+
+
+@dataclass
 class Plan:
     is_mild: bool  # only loss, wrong clocks and stalls below 10 s, one at a time
     has_history: bool
@@ -40,8 +56,11 @@ class Plan:
     bytes_per_s: float
     joins_at: list[float]
     clocks_ms: list[int]
+    limits: list[str] = field(default_factory=list)  # of each member's history
     talks: list[Talk] = field(default_factory=list, repr=False)
     faults: list[Fault] = field(default_factory=list, repr=False)
+    retractions: list[Retraction] = field(default_factory=list, repr=False)
+    absences: list[Absence] = field(default_factory=list, repr=False)
 
 
 def draw(seed: int) -> Plan:
@@ -60,6 +79,8 @@ def draw(seed: int) -> Plan:
     )
     _add_talks(plan, rng, size)
     (_add_mild_faults if plan.is_mild else _add_wild_faults)(plan, rng, size)
+    if plan.has_history:
+        _add_history(plan, Random(f"history {seed}"), size)
     return plan
 
 
@@ -87,6 +108,17 @@ def _during_a_talk(plan: Plan, rng: Random) -> float:
     return round(
         max(START_S, talk.at + rng.choice([-1, 0, 0.5, 1, 1]) * rng.random() * talk.count / talk.per_s), 2
     )
+
+
+def _add_history(plan: Plan, rng: Random, size: int) -> None:
+    choices = ["forever", "roomy", *rng.choice([[], ["small"], ["small", "full"]])]
+    plan.limits = [rng.choice(choices) for _ in range(size)]
+    for _ in range(rng.choice([0, 2, 8])):
+        talk = rng.choice(plan.talks)
+        at = talk.at + rng.random() * talk.count / talk.per_s + rng.choice([0, 0, 1, 20])
+        plan.retractions.append(Retraction(talk.member, round(at, 2), rng.choice([1, rng.random()])))
+    for member in rng.sample(range(size), rng.randint(0, 2)):
+        plan.absences.append(Absence(member, _during_a_talk(plan, rng), rng.choice([0.01, 1, 10, 60])))
 
 
 def _add_mild_faults(plan: Plan, rng: Random, size: int) -> None:

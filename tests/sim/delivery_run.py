@@ -11,20 +11,31 @@ import anyio
 import msgspec
 from msgspec.structs import replace
 
-from kukuri_sidecar.errors import LimitReached, NoNeighbors, RateLimited
-from kukuri_sidecar.events import Event
+from kukuri_sidecar.errors import LimitReached, NoNeighbors, RateLimited, UnknownMessage
+from kukuri_sidecar.events import Event, TopicEntryEvent
+from kukuri_sidecar.node.history.cursors import Position
+from kukuri_sidecar.node.history.stream import HISTORY_STREAM
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
+from kukuri_sidecar.proto.history.exchange import REFRESH_S
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.hashes import message_id
+from kukuri_sidecar.wire.ids import MessageId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import TopicKeys
-from sim.delivery_plan import Fault, Plan, Talk
+from kukuri_sidecar.wire.reconcile import Kind
+from sim.delivery_plan import Absence, Fault, Plan, Retraction, Talk
 from sim.faulty_net import FaultyNet
-from sim.judge import Host, Sent
+from sim.judge import NEWS, Frame, Host, Sent
 from sim.keepers import Member
 from sim.nodes import TOPIC
 
-ROOMY = HistoryLimits(72, 10_000, 64 << 20)  # No plan makes history evict a message.
+ROOMY = {
+    "forever": HistoryLimits.forever(),
+    "roomy": HistoryLimits(72, 10_000, 64 << 20),
+}  # No plan fills them.
+LIMITS = ROOMY | {"small": HistoryLimits(72, 20, 64 << 20), "full": HistoryLimits.forever(300_000)}
 STORED_BYTES = 250_000  # History keeps no larger messages.
 PATIENCE_S = 60.0  # A host gives up a talk when one message has been refused for this long.
 QUIET_S = 60.0  # A run has settled when no host has seen anything for this long.
@@ -35,6 +46,8 @@ class Process(Member):
     """A node that can be stopped and killed. ``host`` is what its host has seen."""
 
     host: Host
+    cursor: int | None = None
+    position: str | None = None  # what the host has saved; it outlasts the process
 
     async def live(self, folder: Path | None, *, task_status) -> None:
         async with anyio.create_task_group() as self._services:
@@ -53,6 +66,24 @@ class Process(Member):
         if self.is_running:
             seen = msgspec.to_builtins(event, builtin_types=(bytes,))
             self.host.events.append((anyio.current_time(), seen))
+            if isinstance(event, TopicEntryEvent):
+                self.position = event.position
+
+    def note_frame(self, peer: bytes, stream: bytes, body: bytes) -> None:
+        self.host.frames.append(Frame(anyio.current_time(), peer.hex(), stream != HISTORY_STREAM))
+
+    def follow(self, topic_id: TopicId) -> None:
+        history = self.history.open[topic_id]
+        after = Position.parse(self.position) if self.position else None
+        self.cursor, self.position = self.history.following.follow(
+            history.topic, history, None, after, past=True
+        )
+
+    def note_store(self, topic_id: TopicId) -> None:
+        access = self.history.open[topic_id].topic.access
+        self.host.stored = {message_id(row.content).hex() for row in self.rows(topic_id)}
+        retractions = self.rows(topic_id, Kind.RETRACTION)
+        self.host.retractions = {access.open(parse_envelope(row.content)).hex() for row in retractions}
 
     @property
     def is_running(self) -> bool:
@@ -98,12 +129,21 @@ class Run:
                     script.start_soon(self._talk, talk, Random(self.rng.random()))
                 for fault in plan.faults:
                     script.start_soon(self._strike, fault)
+                for retraction in plan.retractions:
+                    script.start_soon(self._retract, retraction)
+                for absence in plan.absences:
+                    script.start_soon(self._stay_away, absence)
                 for member, at in enumerate(plan.joins_at):
                     await anyio.sleep_until(at)
                     async with self._turns[member]:
                         await self._start(member)
             self._tell("talks and faults are over")
             await self._settle()
+            if plan.has_history:
+                await anyio.sleep(2 * REFRESH_S)  # The second refresh must find nothing to do.
+                for process in self._current.values():
+                    if process.is_running:
+                        process.note_store(self._topic_id)
             self._processes.cancel_scope.cancel()
 
     def _tell(self, text: str) -> None:
@@ -113,8 +153,7 @@ class Run:
         quiet_at, limit = anyio.current_time() + QUIET_S, anyio.current_time() + SETTLE_S
         while anyio.current_time() < min(quiet_at, limit):
             await anyio.sleep_until(min(quiet_at, limit))
-            news = ("topic.message", "topic.gap", "topic.neighbor_up", "topic.neighbor_down")
-            quiet_at = QUIET_S + max((at for host in self.hosts for at, _ in host.of(*news)), default=0)
+            quiet_at = QUIET_S + max((at for host in self.hosts for at, _ in host.of(*NEWS)), default=0)
 
     async def _start(self, member: int) -> None:
         plan, secret = self.plan, self._secrets[member]
@@ -134,7 +173,12 @@ class Run:
         request = JoinRequest(
             self._topic_id, None, tuple(one.hint for one in known), Mode.SIGNED, 1 << 20, keys=self._keys
         )
-        await process.topics.join(replace(request, history=ROOMY.as_named() if plan.has_history else None))
+        limits = LIMITS[plan.limits[member]].as_named() if plan.has_history else None
+        await process.topics.join(replace(request, history=limits))
+        if plan.has_history:
+            process.host.evicts = plan.limits[member] not in ROOMY
+            process.position = self._current[member].position if earlier else None
+            process.follow(self._topic_id)
         self._current[member] = process
         self._tell(f"{process.host.name} joins through {[one.host.name for one in known]}")
 
@@ -165,6 +209,38 @@ class Run:
             if fault.kind == "restart":
                 await anyio.sleep(fault.for_s)
                 await self._start(member)
+
+    async def _running(self, member: int, at: float) -> Process | None:
+        """Wait until that time, and until a stall is over."""
+        await anyio.sleep_until(at)
+        if process := self._current.get(member):
+            await self.net.awake(process.endpoint)
+        return process if process and process.is_running else None
+
+    async def _retract(self, retraction: Retraction) -> None:
+        process = await self._running(retraction.member, retraction.at)
+        own = [host for host in self.hosts if process and host.endpoint_id == process.host.endpoint_id]
+        if stored := [one for host in own for one in host.sent if one.is_stored]:
+            one = stored[round(retraction.share * (len(stored) - 1))]
+            name = MessageId(bytes.fromhex(one.message_id))
+            try:
+                await process.history.retract(process.history.of(self._topic_id), name)
+            except UnknownMessage:
+                if process.is_running and not process.host.evicts and one in process.host.sent:
+                    raise
+            else:
+                one.is_retracted = True
+                process.host.retracted.add(one.message_id)
+
+    async def _stay_away(self, absence: Absence) -> None:
+        if process := await self._running(absence.member, absence.at):
+            self._tell(f"{process.host.name} closes its cursor for {absence.for_s} s at {process.position}")
+            process.history.following.unfollow(process.cursor)
+            process.host.was_absent = True
+            await anyio.sleep(absence.for_s)
+            await self.net.awake(process.endpoint)
+            if process.is_running:
+                process.follow(self._topic_id)
 
     async def _talk(self, talk: Talk, rng: Random) -> None:
         await anyio.sleep_until(talk.at)

@@ -6,12 +6,13 @@ It imports nothing of the program, so that it serves for simulated and for real 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
 
 LIVE_S = 120.0  # Older messages may come as `late` without any other reason.
+NEWS = ("topic.message", "topic.retracted", "topic.gap", "topic.neighbor_up", "topic.neighbor_down")
 
 Json = dict[str, Any]
 
@@ -26,6 +27,15 @@ class Sent:
     keep: bool = True
     confirm: bool = False
     is_stored: bool = False  # history owes it also to members that come later
+    is_retracted: bool = False  # then it is owed to nobody
+
+
+class Frame(NamedTuple):
+    """Something that a history has sent."""
+
+    at: float
+    peer: str
+    is_offer: bool
 
 
 @dataclass(eq=False)
@@ -38,6 +48,13 @@ class Host:
     sent: list[Sent] = field(default_factory=list)
     events: list[tuple[float, Json]] = field(default_factory=list)
     ended_at: float = inf
+    evicts: bool = False  # its history may be too small for all messages
+    was_absent: bool = False  # its cursor was closed for a while
+    retracted: set[str] = field(default_factory=set)  # the ids of the messages that it has taken back
+    frames: list[Frame] = field(default_factory=list)
+    # The ids in its history at the end.
+    stored: set[str] = field(default_factory=set)
+    retractions: set[str] = field(default_factory=set)
 
     def of(self, *types: str) -> Iterator[tuple[float, Json]]:
         return ((at, event) for at, event in self.events if event["type"] in types)
@@ -90,6 +107,8 @@ class _Judge:
         self.by_id = {one.message_id: (s, seq) for s in self.sessions for seq, one in enumerate(s.sent, 1)}
         self.heard: dict[Host, set[Sent]] = {host: set() for host in hosts}
         self.gapped: dict[Host, set[Sent]] = {host: set() for host in hosts}
+        outcomes = (event for host in hosts for _, event in host.of("topic.published"))
+        self.expired = {event["message_id"] for event in outcomes if event["state"] == "expired"}
         self.counts: Counter[str] = Counter()
         self.found: dict[str, list[int]] = defaultdict(list)  # a fault, and the numbers that it concerns
 
@@ -113,9 +132,10 @@ class _Judge:
         """Check each event against what was published, and against the events before it."""
         newest: Counter[_Session] = Counter()
         entered_at = host.entered_at
+        retracted = {event["message_id"]: at for at, event in host.of("topic.retracted")}
         for at, event in host.of("topic.message", "topic.gap"):
             if event["type"] == "topic.gap":
-                self.read_gap(host, event, entered_at)
+                self.read_gap(host, event, entered_at, {name for name, t in retracted.items() if t < at})
                 continue
             session, seq = self.by_id.get(event["message_id"], (None, event["author_seq"] or 0))
             if session is None:
@@ -139,7 +159,7 @@ class _Judge:
                 newest[session] = seq
             self.heard[host].add(one)
 
-    def read_gap(self, host: Host, gap: Json, entered_at: float) -> None:
+    def read_gap(self, host: Host, gap: Json, entered_at: float, retracted: set[str]) -> None:
         first, last = gap["first_seq"], gap["last_seq"]
         own = [s for s in self.sessions if (s.author.endpoint_id, s.keep) == (gap["author"], gap["keep"])]
         # If nobody has heard a message of a session, its number is unknown.
@@ -152,6 +172,8 @@ class _Judge:
                 self.gapped[host].add(one)
                 if one in self.heard[host]:
                     self.fault("gap of heard messages", host, session, seq)
+                elif one.message_id in retracted:
+                    self.fault("gap of retracted messages", host, session, seq)
                 elif self.is_mild and entered_at < one.at:
                     self.fault("gap after mild faults", host, session, seq)
 
@@ -165,6 +187,8 @@ class _Judge:
             outcomes = states[one.message_id]
             if len(outcomes) > 1 or (one.confirm and not outcomes and author.ended_at == inf):
                 self.fault(f"{len(outcomes)} outcomes", author, session, seq)
+            elif one.is_retracted:
+                continue
             elif outcomes == ["acked"]:
                 # A neighbour may have ended while the message waited for its predecessors.
                 if not any(one in self.heard[h] or one.at <= h.ended_at < inf for h in others):
@@ -175,6 +199,11 @@ class _Judge:
     def check_complete(self, host: Host) -> None:
         swarm = list(self.hosts) if self.is_mild else self.swarm_of(host)
         in_reach = {one for member in swarm for one in (*member.sent, *self.heard[member])}
+        # The past travels from history to history, so only through those that have room for it.
+        keepers = self.swarm_of(host, lambda other: not other.evicts) if not host.evicts else []
+        in_history = {one for member in keepers for one in (*member.sent, *self.heard[member])}
+        if not any(other.evicts for other in self.hosts):
+            in_history = in_reach
         # A restarted process does not report again what its profile holds.
         is_new = sum(other.endpoint_id == host.endpoint_id for other in self.hosts) == 1
         entered_at = host.entered_at
@@ -186,6 +215,10 @@ class _Judge:
                     continue
                 if one in self.heard[host]:
                     self.counts["heard"] += 1
+                elif one.is_retracted or (one.message_id in self.expired and session.author.evicts):
+                    continue
+                elif one.at <= entered_at and one in in_reach and one not in in_history:
+                    continue
                 elif one in self.gapped[host]:
                     self.counts["gapped"] += 1
                 elif one in in_reach:
@@ -194,9 +227,9 @@ class _Judge:
                 else:
                     self.counts["excused"] += 1
 
-    def swarm_of(self, host: Host) -> list[Host]:
+    def swarm_of(self, host: Host, counts: Callable[[Host], bool] = lambda _: True) -> list[Host]:
         """Return the running hosts that a chain of neighbours connects with ``host`` at the end."""
-        running = {one: one.neighbors for one in self.hosts if one.ended_at == inf}
+        running = {one: one.neighbors for one in self.hosts if one.ended_at == inf and counts(one)}
         swarm = [host]
         for member in swarm:
             for other, neighbors in running.items():

@@ -41,7 +41,7 @@ class Member(Node):
         write = streams._write
 
         def note(peer, stream, body) -> None:
-            (self.sent if stream == HISTORY_STREAM else self.offers).append(body)
+            self.note_frame(peer, stream, body)
             write(peer, stream, body)
 
         streams._write = note
@@ -52,6 +52,9 @@ class Member(Node):
         finally:
             if self.profile:
                 self.profile.close()
+
+    def note_frame(self, peer: bytes, stream: bytes, body: bytes) -> None:
+        (self.sent if stream == HISTORY_STREAM else self.offers).append(body)
 
     async def enter(self, *others: Node, limits: HistoryLimits | None = DAY) -> None:
         request = JoinRequest(TOPIC, None, tuple(other.hint for other in others), Mode.SIGNED, None)
