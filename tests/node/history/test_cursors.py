@@ -9,8 +9,10 @@ import pytest
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import TopicEntryEvent
+from kukuri_sidecar.node.history import topic_history
 from kukuri_sidecar.node.history.cursors import ENTRY_BYTES, MAX_WAITING_BYTES, STEP_ROWS, Position
 from kukuri_sidecar.node.history.following import MAX_CURSORS
+from sim.delivery import simulate
 from sim.keepers import Member, Village
 from sim.nodes import TOPIC, until
 
@@ -156,3 +158,14 @@ async def test_a_restarted_host_goes_on_in_the_middle_of(
         rest = [*said, b"live", b"missed"][count:]
         assert sorted(reader.payloads) == sorted(rest)
         assert [one for one in reader.payloads if one in said] == said[count:]
+
+
+@pytest.mark.parametrize("number", [100, 213, 220])
+def test_messages_that_the_history_fetches_for_a_hole_keep_their_order(number: int) -> None:
+    assert simulate(number).faults == []
+
+
+@pytest.mark.parametrize("bound", ["DUE_S", "DUE_BYTES"])
+def test_those_that_cannot_wait_for_their_turn_come_late(bound: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(topic_history, bound, 0)
+    assert simulate(220).faults == []

@@ -18,7 +18,7 @@ from kukuri_sidecar.node.history.stream import HistorySender, TopicLines
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.history.exchange import HistoryExchange, HistoryMessage, Synced
+from kukuri_sidecar.proto.history.exchange import REPEAT_S, HistoryExchange, HistoryMessage, Synced
 from kukuri_sidecar.proto.history.limits import MS_PER_HOUR, HistoryLimits
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope
@@ -31,6 +31,9 @@ SAVE_S = 0.05  # New rows are saved together after this long, or once they have 
 SAVE_BYTES = 256 << 10
 FOLLOWED_SAVE_S = 0.005  # Saves are at least this far apart while a cursor waits for them.
 BURST_S = 2.0  # Cursors get fetched messages, sorted, when the fetch ends and at the latest after this long.
+# A fetched message that delivery passes on in its turn is stored then, so that cursors keep that order.
+# Those that have waited this long, or have this size together, are stored as late ones.
+DUE_S, DUE_BYTES = 10.0, 8 << 20
 POLL_S = 0.002  # While a frame is blocked, we try again at this interval.
 STALLED_POLL_S = 0.25  # The interval grows up to this limit while nothing can be sent.
 EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
@@ -76,7 +79,8 @@ class TopicHistory:
         self._changed = changed
         self._ahead_s = ahead_s
         self._burst_until = inf
-        self._burst_sources: dict[bytes, None] = {}
+        self._due: dict[bytes, tuple[EndpointId, Envelope, bytes]] = {}  # By position, with who sent it.
+        self._due_bytes, self._due_until = 0, inf
         self._marks = deque([(now, store.last)])  # (time, highest arrival number at that time)
         self._expire_at = now + EXPIRY_S
         self._sent_at, self._saved_at, self._save_at = now, -inf, inf
@@ -115,10 +119,12 @@ class TopicHistory:
 
     def record(self, content: bytes, envelope: Envelope, flags: int = 0) -> bool:
         """Add a verified message; return False for a duplicate, and True also if it cannot be stored."""
+        if self._due and (due := self._due.pop(position_of(envelope), None)):
+            self._due_bytes -= len(due[2])
+            self.exchange.offer_again(anyio.current_time() + REPEAT_S, but=due[0])
+            self.wake()
         if not self.can_store(len(content)):
             return True
-        if envelope.session_key in self._burst_sources:  # Earlier numbers of its source wait to be sorted.
-            flags |= SORTED
         self.newest = self._add(Kind.MESSAGE, envelope, content, flags)
         return self.newest is not None
 
@@ -200,7 +206,7 @@ class TopicHistory:
 
     def _take(self, peer: EndpointId, kind: int, envelope: Envelope, content: bytes) -> bool:
         topic, position = self.topic, position_of(envelope)
-        if not self.store.wants(kind, position):
+        if not self.store.wants(kind, position) or (kind == Kind.MESSAGE and position in self._due):
             return False
         if kind == Kind.RETRACTION:
             if name := self.add_retraction(envelope, content):
@@ -213,10 +219,22 @@ class TopicHistory:
         delivery = topic.part(Delivery)
         standing = delivery.standing(envelope)
         if standing == "due":
-            self._burst_sources[envelope.session_key] = None
-        self._add(kind, envelope, content, {"heard": HEARD, "due": SORTED, "late": SORTED | LATE}[standing])
+            if not self._due:
+                self._due_until = anyio.current_time() + DUE_S
+            self._due[position] = (peer, envelope, content)
+            self._due_bytes += len(content)
+        else:
+            self._add(kind, envelope, content, HEARD if standing == "heard" else SORTED | LATE)
         delivery.deliver_late(peer, envelope, content)
+        if self._due_bytes > DUE_BYTES:
+            self._store_due()
         return True
+
+    def _store_due(self) -> None:
+        for _, envelope, content in self._due.values():
+            self._add(Kind.MESSAGE, envelope, content, SORTED | LATE)
+        self._due, self._due_bytes = {}, 0
+        self.offer()
 
     # --- saving --------------------------------------------------------------------------------------------
 
@@ -293,6 +311,8 @@ class TopicHistory:
         store, exchange, topic = self.store, self.exchange, self.topic
         if now >= self._expire_at:
             self._expire(now)
+        if self._due and now >= self._due_until:
+            self._store_due()
         is_failing = store.database.trouble is not None or not self.is_whole
         # Until an old file is read, fetching would give the host its messages a second time.
         may_fetch = not is_failing and not (self.saver and self.saver.has_unread)
@@ -312,12 +332,12 @@ class TopicHistory:
             else:
                 self._sender.send(peer, encode_reconcile(message))
         if self._burst_until < inf and (now >= self._burst_until or not exchange.is_fetching):
-            self._burst_until, self._burst_sources, self.burst_end = inf, {}, store.last
+            self._burst_until, self.burst_end = inf, store.last
             self.save()
         elif not store.is_saved or store.lost or store.database.trouble:
             self._book_save(now + SAVE_S)
         synced = exchange.synced(now) if may_fetch or not exchange.partners else Synced(False, False)
-        self.catch_up.update(synced, is_alone=not exchange.partners)
+        self.catch_up.update(None if self._due else synced, is_alone=not exchange.partners)
         pause_s = min(STALLED_POLL_S, max(POLL_S, (now - self._sent_at) / 4))
         due_at = min(max(exchange.deadline(now), now + pause_s), self._expire_at, self._burst_until)
-        self._context.timer_queue.set(self, due_at, self._poll)
+        self._context.timer_queue.set(self, min(due_at, self._due_until if self._due else inf), self._poll)

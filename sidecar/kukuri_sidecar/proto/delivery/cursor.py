@@ -52,15 +52,16 @@ def hand_over(topic: TopicState, session: Session, envelope: Envelope, message: 
             message.is_late = True
         else:
             session.reported = 0  # The message is newer than its gap, so the gap was a lie.
-    store = topic.driver.store if session.keep and envelope.seq not in session.fetched else None
+    store, is_fetched = topic.driver.store if session.keep else None, envelope.seq in session.fetched
     # The history also refuses numbers below an evicted one, which this process may never have delivered.
     if (
         store is None
         or store.record(message.content, envelope)
+        or is_fetched
         or (not store.holds(session.key, envelope.seq) and topic.is_of_our_time(session, envelope, now))
     ):
         topic.driver.deliver(envelope, message)
-    if store and message.is_late:
+    if store and message.is_late and not is_fetched:
         store.offer()  # A neighbour that came after this message takes it only as history.
     message.id = b""
 

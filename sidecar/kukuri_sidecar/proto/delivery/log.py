@@ -51,7 +51,7 @@ class Session(Struct, eq=False):
     size_bytes: int = 0
     total_bytes: int = 0
     delivered: NumberSet = field(default_factory=NumberSet)
-    # The numbers that our history has fetched ahead of the cursor: stored there, but not delivered yet.
+    # The numbers that our history has fetched ahead of the cursor: perhaps stored, but not delivered yet.
     fetched: NumberSet = field(default_factory=NumberSet)
     heard_at: float = -inf
     upstream: EndpointId | None = None  # The neighbour that brought the latest message.
