@@ -169,3 +169,18 @@ def test_messages_that_the_history_fetches_for_a_hole_keep_their_order(number: i
 def test_those_that_cannot_wait_for_their_turn_come_late(bound: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(topic_history, bound, 0)
     assert simulate(220).faults == []
+
+
+async def test_a_position_outlasts_a_join_without_history(village: Village, tmp_path: Path) -> None:
+    member, said = await writer(village, 3, tmp_path)
+    first = Reader(member, past=True)
+    await anyio.sleep(1)
+    member.publish(b"unread", queue=True, ttl_s=None)
+    await anyio.sleep(1)
+    await member.kill()
+    member = await village.member(0, tmp_path)
+    await member.enter(limits=None)
+    reader = Reader(member, first.entries[0].position)
+    await member.enter()
+    await anyio.sleep(1)
+    assert reader.payloads == [*said[1:], b"unread"]

@@ -91,7 +91,11 @@ class TopicCursors(Watcher):
         """Read from this history, which a later join may have added."""
         self._history, history.watcher = history, self
         for cursor in self.cursors.values():
-            cursor.position.live = cursor.position.sorted = cursor.stored_until = history.store.last
+            cursor.stored_until = last = history.store.last
+            if cursor.position == Position():
+                cursor.position = Position(last, last)
+            _number_after(history, cursor.position)
+        self._book(0.0)
 
     def add(self, number: int, name: str | None, after: Position | None, *, past: bool) -> Position:
         """Open a cursor, and return its position."""
@@ -104,8 +108,8 @@ class TopicCursors(Watcher):
                 min(last, history.burst_end) if history and history.last_sorted > history.burst_end else last
             )
             after = Position(last, 0, last, is_past=True) if past and last else Position(last, burst_from)
-        if history:  # The position may stem from rows that a restored backup lacks.
-            history.store.number_after(max(after.live, after.sorted, after.until))
+        if history:
+            _number_after(history, after)
         self.cursors[number] = Cursor(number, name, replace(after), last, deque())
         self._book(0.0)
         return after
@@ -281,6 +285,11 @@ class TopicCursors(Watcher):
 
     def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:
         self._context.emit(replace(event, cursor=cursor.number, position=str(cursor.position)))
+
+
+def _number_after(history: TopicHistory, position: Position) -> None:
+    """Keep new rows behind a position, which may stem from rows that a restored backup lacks."""
+    history.store.number_after(max(position.live, position.sorted, position.until))
 
 
 def _end_burst(cursor: Cursor) -> None:
