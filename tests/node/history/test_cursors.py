@@ -184,3 +184,15 @@ async def test_a_position_outlasts_a_join_without_history(village: Village, tmp_
     await member.enter()
     await anyio.sleep(1)
     assert reader.payloads == [*said[1:], b"unread"]
+
+
+async def test_a_made_up_position_does_not_spoil_later_ones(village: Village) -> None:
+    member, _ = await writer(village, 1)
+    Reader(member, "9" * 18 + ".0")
+    reader = Reader(member)
+    for payload in (b"one", b"two"):
+        member.publish(payload, queue=True, ttl_s=None)
+    await anyio.sleep(1)
+    resumed = Reader(member, reader.entries[0].position)
+    await anyio.sleep(1)
+    assert resumed.payloads == [b"two"]

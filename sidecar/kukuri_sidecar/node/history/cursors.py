@@ -30,6 +30,7 @@ SORTED_ROWS = 10_000  # A burst is sorted in portions of this size.
 MAX_WAITING_BYTES = 1 << 20  # Live entries beyond this do not wait for a save or for the stored ones.
 ENTRY_BYTES = 400  # What a waiting entry takes besides its payload.
 PAUSE_S, HOST_POLL_S = 0.001, 0.02
+LAST_ARRIVAL = 10**17  # A position that is made up must not push the numbers beyond what positions can hold.
 
 _POSITION = r"(\d{1,18})\.(\d{1,18})(?:\.([pb])([1-9]\d{0,17})\.((?:[0-9a-f]{92})?))?"
 
@@ -289,7 +290,7 @@ class TopicCursors(Watcher):
 
 def _number_after(history: TopicHistory, position: Position) -> None:
     """Keep new rows behind a position, which may stem from rows that a restored backup lacks."""
-    history.store.number_after(max(position.live, position.sorted, position.until))
+    history.store.number_after(min(LAST_ARRIVAL, max(position.live, position.sorted, position.until)))
 
 
 def _end_burst(cursor: Cursor) -> None:
