@@ -6,14 +6,15 @@ const { Kukuri } = await import(pathToFileURL(`${process.argv[2]}/node/client.mj
 const rooms = new Map(); // topic id → { room, view }
 let node;
 
-function watch(room) {
+/** `positions` are those that an earlier run has saved, by topic id. */
+function watch(room, positions = {}) {
   if (rooms.get(room.id)?.room !== room) {
     const view = { heard: [], rejoins: 0, ended: null };
     rooms.set(room.id, { room, view });
     room.on("rejoin", () => view.rejoins++);
     const read = async () => {
-      for await (const { id, data, own, time, session, seq } of room.messages()) {
-        view.heard.push({ id, data, own, time, session, seq });
+      for await (const { id, data, own, time, session, seq, position = null } of room.messages({ after: positions[room.id] })) {
+        view.heard.push({ id, data, own, time, session, seq, position });
       }
     };
     read().catch((error) => (view.ended = String(error)));
@@ -30,11 +31,13 @@ const actions = {
   },
   pid: () => node.sidecar.pid,
   call: ({ method, params }) => node.call(method, params),
-  join: async ({ which, options }) => watch(await node.join(which, options)),
-  remembered: async ({ options }) => (await node.remembered(options)).map(watch),
+  join: async ({ which, options, positions }) => watch(await node.join(which, options), positions),
+  remembered: async ({ options, positions }) => (await node.remembered(options)).map((room) => watch(room, positions)),
   invite: ({ topic_id, role }) => roomOf(topic_id).invite(role),
   set_me: ({ topic_id, me }) => roomOf(topic_id).setMe(me),
   send: async ({ topic_id, data }) => (await roomOf(topic_id).send(data)).id,
+  retract: ({ topic_id, id }) => roomOf(topic_id).retract(id),
+  synced: ({ topic_id }) => roomOf(topic_id).synced(),
   share: ({ topic_id, text }) => roomOf(topic_id).share(Buffer.from(text)),
   fetch: async ({ topic_id, file }) => Buffer.from((await roomOf(topic_id).fetch(file)).bytes).toString(),
   async leave({ topic_id }) {

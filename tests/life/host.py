@@ -26,11 +26,11 @@ class Actions:
     def call(self, method: str, params: Json) -> Json:
         return self.node.call(method, **params)
 
-    def join(self, which: str, options: Json) -> Json:
-        return self._watch(self.node.join(which, **options))
+    def join(self, which: str, options: Json, positions: Json | None = None) -> Json:
+        return self._watch(self.node.join(which, **options), positions)
 
-    def remembered(self, options: Json) -> list[Json]:
-        return [self._watch(room) for room in self.node.remembered(**options)]
+    def remembered(self, options: Json, positions: Json | None = None) -> list[Json]:
+        return [self._watch(room, positions) for room in self.node.remembered(**options)]
 
     def invite(self, topic_id: str, role: str) -> str:
         return self._rooms[topic_id].invite(role)
@@ -40,6 +40,12 @@ class Actions:
 
     def send(self, topic_id: str, data: Any) -> str:
         return self._rooms[topic_id].send(data).id
+
+    def retract(self, topic_id: str, id: str) -> None:
+        self._rooms[topic_id].retract(id)
+
+    def synced(self, topic_id: str) -> Json:
+        return vars(self._rooms[topic_id].synced())
 
     def share(self, topic_id: str, text: str) -> Json:
         return self._rooms[topic_id].share(text.encode())
@@ -58,12 +64,15 @@ class Actions:
             for topic_id, room in self._rooms.items()
         }
 
-    def _watch(self, room: Room) -> Json:
+    def _watch(self, room: Room, positions: Json | None) -> Json:
+        """``positions`` are those that an earlier run has saved, by topic id."""
         if self._rooms.get(room.id) is not room:
             self._rooms[room.id] = room
             self._views[room.id] = view = {"heard": [], "rejoins": 0, "ended": None}
             room.on("rejoin", lambda _: view.update(rejoins=view["rejoins"] + 1))
-            threading.Thread(target=read, args=(room.messages(), view), daemon=True).start()
+            after = (positions or {}).get(room.id)
+            messages = room.messages(after=after) if after else room.messages()
+            threading.Thread(target=read, args=(messages, view), daemon=True).start()
         return {"topic_id": room.id, "access": room.access, "note": getattr(room, "note", None)}
 
 
@@ -72,6 +81,7 @@ def read(messages: Messages, view: Json) -> None:
         for one in messages:
             view["heard"].append(
                 {name: getattr(one, name) for name in ("id", "data", "own", "time", "session", "seq")}
+                | {"position": getattr(one, "position", None)}
             )
     except Exception as error:
         view["ended"] = repr(error)

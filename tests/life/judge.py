@@ -76,6 +76,7 @@ def nothing_stored_is_lost(model: Model, person: Person, view: View) -> Iterator
         elif len(history) < seat.limits["max_messages"]:
             oldest_ms = view.now_ms - seat.limits["hours"] * 3_600_000 + AGE_MARGIN_MS
             due = {name for name, (time_ms, _) in seat.stored.items() if time_ms > oldest_ms}
+            due -= model.retracted
             if lost := due - {one["message_id"] for one in history}:
                 yield f"{room} lacks {len(lost)} of {len(due)} messages within {seat.limits}"
 
@@ -89,6 +90,20 @@ def messages_are_as_signed(model: Model, person: Person, view: View) -> Iterator
         for one in room["heard"]:
             if signed.get(one["id"], told := (one["time"], one["session"], one["seq"])) != told:
                 yield f"{one['data']!r} has time, session and seq {told} instead of {signed[one['id']]}"
+
+
+def messages_come_once(model: Model, person: Person, view: View) -> Iterator[str]:
+    for room, seat in person.open_seats.items():
+        for one in view.rooms[model.ids[room]]["heard"][seat.read :]:
+            if one["id"] in seat.handled:
+                yield f"gets {one['data']!r} again in {room}"
+
+
+def retracted_messages_stay_away(model: Model, person: Person, view: View) -> Iterator[str]:
+    for room, seat in person.open_seats.items():
+        for one in view.histories.get(model.ids[room], []):
+            if one["message_id"] in seat.retracted:
+                yield f"has {b64decode(one['payload_b64'])!r} again in {room}"
 
 
 def own_files_are_untouched(model: Model, person: Person, view: View) -> Iterator[str]:
@@ -105,6 +120,8 @@ RULES = [
     me_is_kept,
     nothing_stored_is_lost,
     messages_are_as_signed,
+    messages_come_once,
+    retracted_messages_stay_away,
     own_files_are_untouched,
 ]
 

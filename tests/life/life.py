@@ -14,7 +14,7 @@ from kukuri_client import TestNetwork
 
 from life import judge
 from life.hosts import IDLE_START_S, Clock, Host, HostError, Product
-from life.model import ROOMS, SECRETS, Person, Seat, cast
+from life.model import FOREVER, ROOMS, SECRETS, Person, Seat, cast
 from life.plan import Plan, Step, access_by
 from peers.sidecar import DEADLINE_S, Json
 
@@ -52,7 +52,7 @@ def live(
         life = Life(Outcome(seed), folder, product, clock, network.config, is_timed)
         for host in life.hosts.values():
             stack.callback(host.close)
-        life.run(steps or Plan(Random(seed), life.model).steps())
+        life.run(steps or Plan(Random(seed), life.model, is_released=product != Product()).steps())
     return life.outcome
 
 
@@ -75,6 +75,7 @@ class Life:
             try:
                 getattr(self, step.action)(**step.args)
                 self._meet()
+                self._resume()
                 self._look()
             except HostError as error:
                 self._fault("calls_succeed", str(error))
@@ -96,8 +97,10 @@ class Life:
         allowed, seat = person.outcomes(room, offered), person.seats.get(room)
         invitation, limits = self.model.invitations.get((room, offered), (None, None))
         was_open = room in person.open_seats
+        resumes = bool(seat and seat.position and seat.access == offered and options.get("history"))
+        positions = {self.model.ids[room]: seat.position} if resumes else {}
         try:
-            joined = self._join(self.hosts[who], room, by, invitation, options)
+            joined = self._join(self.hosts[who], room, by, invitation, options, positions)
         except HostError as error:
             if error.kind in allowed:
                 return
@@ -108,6 +111,8 @@ class Life:
         if seat is None or seat.access != access:
             seat = person.seats[room] = Seat(access)
         seat.is_open = True
+        if not was_open:
+            seat.begin_loop(resumes=resumes)
         self._apply(who, room, options, limits if "invitation" in by and not was_open else None)
         if not joined["note"] and (reason := judge.needs_note(person, room, by, options)):
             self._fault("joins_warn", f"{who} gets no note that {reason}")
@@ -124,6 +129,31 @@ class Life:
                     yield f"{person.name} lacks {len(missing)} of {count}"
 
         self._until("messages_arrive", unheard)
+
+    def retract(self, who: str, room: str, share: float) -> None:
+        """``share`` chooses among the host's stored messages: 0 is the newest, 1 the oldest."""
+        host, topic_id = self.hosts[who], self.model.ids[room]
+        own = [one["message_id"] for one in _history(host, topic_id) if one["author"] == host.id]
+        name = own[round(share * (len(own) - 1))] if own else self._say(who, room)
+        if name is None:
+            return
+        readers = self.model.present(room, self.model.people[who].seats[room].access)
+        host.ask("retract", topic_id=topic_id, id=name)
+        self.model.retracted.add(name)
+
+        def holders() -> Iterable[str]:
+            return (f"{one.name} still has it" for one in readers if name in self._stored(one.name, room))
+
+        self._until("retractions_arrive", holders)
+        for seat in (one.seats[room] for one in readers):
+            if name in seat.stored:
+                seat.retracted.add(name)
+
+    def catch_up(self) -> None:
+        for person, _ in self._online():
+            for room, seat in person.open_seats.items():
+                if person.role == "member" and seat.has_history and seat.access != "keeper":
+                    self._catch_up(person, room)
 
     def set_me(self, who: str, room: str, me: Json) -> None:
         self.hosts[who].ask("set_me", topic_id=self.model.ids[room], me=me)
@@ -167,7 +197,12 @@ class Life:
     def start(self, who: str, persist_peers: bool, options: Json) -> None:
         person = self.model.people[who]
         self._start(who, persist_peers)
-        found = {one["topic_id"] for one in self.hosts[who].ask("remembered", options=options)}
+        for seat in person.open_seats.values():
+            seat.begin_loop(resumes=seat.has_history and seat.position is not None)
+        seats = person.open_seats.items()
+        positions = {self.model.ids[room]: seat.position for room, seat in seats if seat.is_resuming}
+        remembered = self.hosts[who].ask("remembered", options=options, positions=positions)
+        found = {one["topic_id"] for one in remembered}
         for room in person.open_seats:
             if self.model.ids[room] not in found:
                 self._give_up("rooms_stay_until_left", f"{who} does not remember {room}")
@@ -185,9 +220,13 @@ class Life:
         person = self.model.people[who]
         person.seats[room].apply(options, invited_limits, time.monotonic(), persists=person.persists)
 
-    def _join(self, host: Host, room: str, by: str, invitation: str | None, options: Json) -> Json:
+    def _join(
+        self, host: Host, room: str, by: str, invitation: str | None, options: Json, positions: Json
+    ) -> Json:
         if by == "name":
-            joined = host.ask("join", which=room.split()[0], options=options | SECRETS.get(room, {}))
+            joined = host.ask(
+                "join", which=room.split()[0], options=options | SECRETS.get(room, {}), positions=positions
+            )
         elif by in ("id", "invitation as topic"):
             # Only `call` has these spellings. The topic's own invitation then makes it a room.
             which = {"topic_id": self.model.ids[room], **ROOM_PARAMS} if by == "id" else {"topic": invitation}
@@ -195,9 +234,9 @@ class Life:
             if joined["topic_id"] == self.model.ids[room]:
                 role = "keeper" if joined["access"] == "keeper" else "member"
                 own = host.call("topic.invite", topic_id=joined["topic_id"], role=role)["invitation"]
-                joined["note"] = host.ask("join", which=own, options=options)["note"]
+                joined["note"] = host.ask("join", which=own, options=options, positions=positions)["note"]
         else:
-            joined = host.ask("join", which=invitation, options=options)
+            joined = host.ask("join", which=invitation, options=options, positions=positions)
         return {name: joined[name] for name in ("topic_id", "access", "note")}
 
     def _invite(self, person: Person, room: str) -> None:
@@ -254,6 +293,34 @@ class Life:
         if self._is_timed and took_s > allowed_s:
             self._fault("members_meet_in_time", f"for {took_s:.1f} s instead of {allowed_s:.1f} s, {last}")
 
+    def _resume(self) -> None:
+        for person, _ in self._online():
+            for room, seat in person.open_seats.items():
+                if seat.is_resuming:
+                    self._catch_up(person, room)
+
+    def _catch_up(self, person: Person, room: str) -> None:
+        """A history for ever gets all that the others have, and a resumed loop gives all that is new."""
+        seat, host, topic_id = person.seats[room], self.hosts[person.name], self.model.ids[room]
+        others = [one.name for one in self.model.present(room, seat.access) if one is not person]
+        if others and (synced := host.ask("synced", topic_id=topic_id))["state"] != "synced":
+            self._give_up("members_catch_up", f"{person.name} in {room} is {synced}")
+
+        def missing() -> Iterable[str]:
+            stored = self._stored(person.name, room)
+            for other in others if seat.limits == FOREVER else ():
+                if lacking := self._stored(other, room) - stored - self.model.retracted:
+                    yield f"{person.name} lacks {len(lacking)} messages of {other}'s history of {room}"
+            heard = {one["id"] for one in host.ask("rooms")[topic_id]["heard"]}
+            if seat.is_resuming and (lacking := stored - seat.known - heard):
+                yield f"{person.name}'s loop after {seat.position} omits {len(lacking)} messages of {room}"
+
+        self._until("members_catch_up", missing)
+        seat.is_resuming = False
+
+    def _stored(self, who: str, room: str) -> set[str]:
+        return {one["message_id"] for one in _history(self.hosts[who], self.model.ids[room]) or ()}
+
     def _look(self) -> None:
         for person, host in self._online():
             rooms, topics = host.ask("rooms"), _topics(host)
@@ -264,7 +331,8 @@ class Life:
                     self._fault(rule.__name__, f"{person.name}: {text}")
             for room, seat in person.open_seats.items():
                 if seat.has_history:
-                    seat.note(histories.get(self.model.ids[room], []), time.monotonic())
+                    topic_id = self.model.ids[room]
+                    seat.note(histories.get(topic_id, []), rooms[topic_id]["heard"], time.monotonic())
 
     def _until(self, rule: str, wrong: Callable[[], Iterable[str]]) -> tuple[float, str]:
         """Wait until nothing is wrong. Return how long that took, and what was wrong last."""

@@ -1,6 +1,7 @@
 """What the hosts have asked for, and so may expect. It knows the documents, and nothing of the processes."""
 
 from dataclasses import dataclass, field
+from math import inf
 
 from peers.sidecar import Json
 
@@ -14,6 +15,7 @@ LIMITS = [
     {"hours": 8_760, "max_messages": 3},
     {"hours": 1, "max_messages": 1_000},
 ]
+FOREVER = {"hours": inf, "max_messages": inf}
 LOWEST_LIMITS = {"hours": 1, "max_messages": 3}
 
 
@@ -30,6 +32,12 @@ class Seat:
     limits: Json | None = None  # The real ones may be higher.
     limits_at: float = 0.0
     stored: dict[str, tuple[int, float]] = field(default_factory=dict)  # id -> author's ms, when first seen
+    retracted: set[str] = field(default_factory=set)  # what the host has stored, and has seen taken back
+    position: str | None = None  # of the last message that its loop gave in a room with history
+    read: int = 0  # how many messages of this run's loop are noted
+    handled: set[str] = field(default_factory=set)  # given by its loops, and stored ever since
+    known: set[str] = field(default_factory=set)  # given or stored at any time
+    is_resuming: bool = False  # its loop has just gone on from `position`
 
     def apply(self, options: Json, invited_limits: Json | None, now: float, *, persists: bool) -> None:
         """Take over the options of a join. What they leave out stays."""
@@ -37,24 +45,36 @@ class Seat:
         if self.access != "keeper":
             self.me = options.get("me", self.me)
         history, before = options.get("history"), self.limits
-        if isinstance(history, dict):
+        if history == "forever":
+            self.limits = FOREVER
+        elif isinstance(history, dict):
             self.limits = history
         elif history or invited_limits:
             self.limits = self.limits or invited_limits or DEFAULT_LIMITS
         self.has_history = self.has_history or bool(history or invited_limits)
         if self.limits != before:
             self.limits_at = now
+            self.retracted = set()  # A retraction may have grown too old, and its message now fits again.
         if options.get("remember") is False:
             self.saved = None
         elif self.remember and persists:
             self.saved = self.me, self.has_history
 
-    def note(self, history: list[Json], now: float) -> None:
-        """What the host has read in its history must stay there."""
+    def begin_loop(self, *, resumes: bool) -> None:
+        self.read, self.is_resuming = 0, resumes
+        if not resumes:
+            self.position, self.handled = None, set()
+
+    def note(self, history: list[Json], heard: list[Json], now: float) -> None:
+        """What the host has read in its history must stay there, and its loops must not give it again."""
         self.stored = {
             one["message_id"]: self.stored.get(one["message_id"], (one["author_time_ms"], now))
             for one in history
         }
+        given = {one["id"] for one in heard[self.read :]}
+        self.handled = (self.handled | given) & self.stored.keys()
+        self.known |= given | self.stored.keys()
+        self.read, self.position = len(heard), heard[-1]["position"] if heard else self.position
 
     def lose_since(self, moment: float) -> None:
         """A killed sidecar may not have written the latest changes of a history."""
@@ -101,6 +121,7 @@ class Model:
     ids: dict[str, str] = field(default_factory=dict)  # room -> topic id
     invitations: dict[tuple[str, str], tuple[str, Json | None]] = field(default_factory=dict)
     """By room and access: the latest invitation, and the limits of its history."""
+    retracted: set[str] = field(default_factory=set)
 
     def present(self, room: str, access: str | None) -> list[Person]:
         """Return who is online in a room. Its public twin, with the same id, is another room."""

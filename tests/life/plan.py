@@ -7,7 +7,7 @@ from random import Random
 from life.model import LIMITS, ROOMS, SECRETS, Model, Person
 from peers.sidecar import Json
 
-STEPS = 24
+STEPS = 22
 RESTARTS = 3  # Starts are most of what a life costs.
 ENDS = ["close", "kill host", "kill both"]
 JUMPS_DAYS = [2, 2, 30, 400]
@@ -29,8 +29,9 @@ def step(action: str, **args: object) -> Step:
 class Plan:
     """Reads the model after each step, so it only chooses what is possible."""
 
-    def __init__(self, rng: Random, model: Model) -> None:
+    def __init__(self, rng: Random, model: Model, *, is_released: bool = False) -> None:
         self._rng, self._model = rng, model
+        self._is_released = is_released  # That product knows no "forever", `retract` or `synced`.
         self._restarts = RESTARTS
         private = rng.choice(list(SECRETS))
         # Most steps concern one room, because faults need several steps in the same.
@@ -51,6 +52,7 @@ class Plan:
             self._send: 6,
             self._restart: 4,
             self._leave: 2,
+            self._retract: 0 if self._is_released else 3,
             self._set_me: 1,
             self._jump: 1,
         }
@@ -61,6 +63,8 @@ class Plan:
         for person in people.values():
             if not person.is_online:
                 yield from self._start(person)
+        if not self._is_released:
+            yield step("catch_up")
         yield step("list_files", who=rng.choice(["ada", "ben"]))
 
     def _join(self, person: Person, room: str | None = None) -> Iterator[Step]:
@@ -91,9 +95,9 @@ class Plan:
         return found + (["id"] if room in self._model.ids else [])
 
     def _options(self) -> Json:
-        rng = self._rng
+        rng, forever = self._rng, [] if self._is_released else ["forever"] * 3
         options = {
-            "history": rng.choice([None, True, True, True, LIMITS[0], LIMITS[0], *LIMITS]),
+            "history": rng.choice([None, True, True, True, LIMITS[0], LIMITS[0], *LIMITS, *forever]),
             "remember": rng.choice([None, None, None, True, True, False]),
             "me": rng.choice([None, self._me()]),
         }
@@ -111,6 +115,13 @@ class Plan:
             yield step("send", who=person.name, room=room, count=self._rng.choice([1, 1, 4]))
         else:
             yield from self._join(person)
+
+    def _retract(self, person: Person) -> Iterator[Step]:
+        room = self._room_of(person)
+        if person.role == "member" and room and person.seats[room].has_history:
+            yield step("retract", who=person.name, room=room, share=self._rng.choice([0, 0.5, 1]))
+        else:
+            yield from self._send(person)
 
     def _set_me(self, person: Person) -> Iterator[Step]:
         if person.role == "member" and (room := self._room_of(person)):
