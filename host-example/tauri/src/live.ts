@@ -6,6 +6,7 @@ import { EVERY_MS, keep, sample, WINDOW_MS } from "./figures.ts";
 import type { World } from "./world.ts";
 
 const TYPES = ["topic.state", "topic.neighbor_*", "topic.invalid", "peer.state", "node.changed", "health.changed"] as const;
+const CATCH_UP = ["topic.syncing", "topic.synced"] as const;
 /** Several events in a row are one look. */
 const LOOK_MS = 120;
 
@@ -14,11 +15,12 @@ export class Live {
   /** Looks of the last seconds, to tell rates by. */
   #looks: { figures: MetricsGetResult; at: number }[] = [];
 
-  /** `changed` draws; `onRunning` is called for each process of the sidecar. */
+  /** `changed` draws; `onRunning` is called for each process of the sidecar, `onFetched` when a history has grown. */
   constructor(
     private readonly world: World,
     private readonly changed: () => void,
     private readonly onRunning: () => Promise<void>,
+    private readonly onFetched: (topic: string) => void,
   ) {}
 
   run() {
@@ -44,8 +46,11 @@ export class Live {
   }
 
   async #listen() {
-    for await (const event of await subscribe({ types: TYPES })) {
-      if (event.type !== "topic.invalid") this.lookSoon();
+    for await (const event of await subscribe({ types: [...TYPES, ...CATCH_UP] })) {
+      if (event.type === "topic.syncing" || event.type === "topic.synced") {
+        this.world.catchUp[event.topic_id] = event.type === "topic.synced" ? { older: event.older } : { progress: event };
+        this.onFetched(event.topic_id);
+      } else if (event.type !== "topic.invalid") this.lookSoon();
       else if (event.reason === "unsigned") this.world.unsigned[event.topic_id] = event.count;
       this.changed();
     }
@@ -133,7 +138,7 @@ export class Live {
 }
 
 /** A process that has just ended has a successor, which brings us here again. */
-function ignoreEnd(error: unknown) {
+export function ignoreEnd(error: unknown) {
   if (!(error instanceof KukuriError && error.kind === "sidecar_ended")) throw error;
 }
 

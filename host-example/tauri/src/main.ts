@@ -8,6 +8,7 @@ import { Live } from "./live.ts";
 import { Shell } from "./shell.ts";
 import { Talks } from "./talks.ts";
 import { app } from "./view/app.ts";
+import { keepingPlace } from "./view/scroll.ts";
 import { claimedNames, emptyWorld, restore, save } from "./world.ts";
 
 const world = emptyWorld();
@@ -18,14 +19,15 @@ let drawing = 0;
 shell.draw = () => {
   drawing ||= requestAnimationFrame(() => {
     drawing = 0;
-    shell.names = claimedNames(world);
+    shell.talks.display(shell.openTopic);
+    shell.names = claimedNames(world, shell.talks.pages?.messages);
     document.documentElement.lang = shell.choices.language;
     document.documentElement.dataset.theme = shell.choices.theme;
-    render(app(shell), document.querySelector("#app") as HTMLElement);
+    keepingPlace(shell, () => render(app(shell), document.querySelector("#app") as HTMLElement));
   });
 };
 shell.talks = new Talks(world, shell.draw, () => (document.hidden ? null : shell.openTopic), () => shell.ownName);
-shell.live = new Live(world, shell.draw, () => shell.talks.resume());
+shell.live = new Live(world, shell.draw, () => shell.talks.resume(), (id) => shell.talks.refreshSoon(id));
 
 // Before the first look no topic is known to be public, and saving would drop what was restored.
 const keep = () => world.info && localStorage.setItem("world", save(world));

@@ -29,7 +29,8 @@ export class Shell {
   #noticeTimer: ReturnType<typeof setTimeout> | undefined;
   /** Why the text in the join field was refused; empty if it was not. */
   refusal = "";
-  leaving = false;
+  /** What waits for a second click, because it cannot be undone. */
+  asked: string | null = null;
   /** Names that people use, by key; found anew for each drawing. */
   names = new Map<string, string>();
 
@@ -80,7 +81,7 @@ export class Shell {
     const [at, id] = location.hash.slice(1).split("/");
     if (at === "topic" && id) this.page = { at, id };
     else this.page = { at: at === "network" || at === "settings" ? at : "welcome" };
-    this.leaving = false;
+    this.asked = null;
     this.chosen = null;
     this.read();
     if (at === "settings") this.live.lookAtSettings().catch((error) => this.say(reasonOf(error)));
@@ -101,6 +102,13 @@ export class Shell {
     localStorage.setItem("choices", JSON.stringify(this.choices));
     if ("name" in choices || "language" in choices) this.talks.rename().catch((error) => this.say(reasonOf(error)));
     this.draw();
+  }
+
+  /** True at the second click in a row on `what`. */
+  confirms(what: string): boolean {
+    this.asked = this.asked === what ? null : what;
+    this.draw();
+    return this.asked === null;
   }
 
   say(notice: string) {

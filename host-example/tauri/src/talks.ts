@@ -1,15 +1,25 @@
 /** Kanoko's topics are rooms: this joins them, and writes what happens in them into the world. */
 import { call, Kukuri } from "tauri-plugin-kukuri-api";
-import type { JoinOptions, Room, SharedFile } from "tauri-plugin-kukuri-api";
+import type { HistoryParams, JoinOptions, Room, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
 
+import { ignoreEnd } from "./live.ts";
+import { PAGE_MESSAGES, Pages } from "./pages.ts";
 import { shrink } from "./photos.ts";
-import { FATES, hear, HISTORY, type World } from "./world.ts";
+import { FATES, forget, hear, type Message, type World } from "./world.ts";
 
 const KEY_BYTES = 32;
-/** `chat` and earlier versions of Kanoko use the sidecar's default size of a message. */
-const SETTINGS = { history: HISTORY, params: { max_message_bytes: null } };
+/** `history: true` leaves a topic's limits as they are. `chat` and earlier versions of Kanoko use the default size of a message. */
+const SETTINGS = { history: true, params: { max_message_bytes: null } };
+/** The sidecar's defaults. Only limits that a join names can go down. */
+const ONE_DAY = { hours: 24, max_messages: 1000 };
+/** While a history grows, the pages on the screen are read again this often. */
+const REFRESH_MS = 250;
 
 export class Talks {
+  /** Of the topic on the screen. */
+  pages: Pages | null = null;
+  #displayed: Room | undefined;
+  #refresh: ReturnType<typeof setTimeout> | undefined;
   #rooms = new Map<string, Room>();
 
   /** `changed` draws, `open` names the topic that is being read, and `name` is ours. */
@@ -23,6 +33,7 @@ export class Talks {
   async resume() {
     const node = await Kukuri.open();
     for (const room of await node.remembered({ ...SETTINGS, me: { name: this.name() } })) this.#follow(room);
+    await Promise.all(Array.from(this.#rooms.values(), (room) => this.#look(room)));
   }
 
   /** Only the sidecar keeps a private topic's key. */
@@ -30,6 +41,7 @@ export class Talks {
     const node = await Kukuri.open();
     const room = await node.join(which, { ...SETTINGS, me: { name: this.name() }, remember: true, ...options });
     this.#follow(room);
+    await this.#look(room);
     return room;
   }
 
@@ -42,16 +54,61 @@ export class Talks {
   async leave(id: string) {
     const { world } = this;
     await (this.#rooms.get(id)?.leave() ?? call("topic.leave", { topic_id: id }));
-    const photos = (world.messages[id] ?? []).flatMap(({ photo }) => photo ?? []);
+    const messages = this.#messagesOf(id);
     this.#rooms.delete(id);
-    for (const table of [world.messages, world.members, world.unread, world.gaps]) delete table[id];
-    const elsewhere = new Set(Object.values(world.messages).flatMap((all) => all.map(({ photo }) => photo?.hash)));
-    for (const { hash, ticket } of photos.filter(({ hash }) => !elsewhere.has(hash))) {
-      const shown = world.photos[ticket];
-      if (typeof shown === "object" && "url" in shown) URL.revokeObjectURL(shown.url);
-      delete world.photos[ticket];
-      await call("blob.remove", { hash }).catch(() => {}); // One that was never fetched is unknown to the sidecar.
+    if (this.#displayed?.id === id) this.display(null);
+    const { members, unread, gaps, positions, limits, catchUp } = world;
+    for (const table of [world.messages, members, unread, gaps, positions, limits, catchUp]) delete table[id];
+    await this.#removePhotos(messages);
+  }
+
+  /** Keeps a topic's history for ever, or its last day again. */
+  async keep({ topic_id, access }: TopicInfo, forever: boolean) {
+    await this.#limit(topic_id, access, forever ? { forever } : ONE_DAY);
+    this.refreshSoon(topic_id);
+  }
+
+  async retract(id: string, message: string) {
+    const retracted = this.#messagesOf(id).filter((one) => one.id === message);
+    await this.#room(id).retract(message);
+    this.#forget(id, message);
+    await this.#removePhotos(retracted);
+  }
+
+  /** Names the topic on the screen, which begins with its newest page. */
+  display(id: string | null) {
+    const room = id === null ? undefined : this.#rooms.get(id);
+    if (room === this.#displayed) return;
+    this.#displayed = room;
+    this.pages = room && room.access !== "keeper" ? new Pages(room) : null;
+    void this.turn("refresh");
+  }
+
+  async turn(how: "older" | "newer" | "refresh") {
+    if (!this.pages) return;
+    try {
+      await this.pages[how]();
+    } catch (error) {
+      return ignoreEnd(error); // Drawing would ask for the same page again at once.
     }
+    this.#releasePhotos();
+    this.changed();
+  }
+
+  toNewest() {
+    if (!this.pages) return;
+    this.pages.isFollowing = true;
+    if (this.pages.hasNewer) this.#displayed = undefined; // The next drawing begins anew.
+    this.changed();
+  }
+
+  refreshSoon(id: string) {
+    if (id !== this.#displayed?.id) return;
+    this.#refresh ??= setTimeout(() => {
+      this.#refresh = undefined;
+      if (this.pages?.isBusy) this.refreshSoon(id);
+      else void this.turn("refresh");
+    }, REFRESH_MS);
   }
 
   async rename() {
@@ -61,12 +118,13 @@ export class Talks {
   async say(id: string, text: string) {
     const sent = await this.#room(id).send({ name: this.name(), text });
     if (sent.id) this.world.fates[sent.id] ??= sent.state === "queued" ? "waiting" : "sending";
-    this.changed();
+    this.toNewest();
   }
 
   /** `text` is for members that cannot show a picture. */
   async show(id: string, picture: Blob, text: string) {
     await this.#room(id).share(await shrink(picture), { name: "picture.jpg", fields: { name: this.name(), text } });
+    this.toNewest();
   }
 
   async fetch(id: string, photo: SharedFile) {
@@ -88,6 +146,54 @@ export class Talks {
     return room;
   }
 
+  #messagesOf(id: string): Message[] {
+    const stored = id === this.#displayed?.id ? this.pages?.messages : undefined;
+    return [...(stored ?? []), ...(this.world.messages[id] ?? [])];
+  }
+
+  #forget(id: string, message: string) {
+    forget(this.world, id, message);
+    if (id === this.#displayed?.id) this.pages?.remove(message);
+    this.#releasePhotos();
+    this.changed();
+  }
+
+  /** Frees the pictures that no message in the window has, and returns the others. */
+  #releasePhotos(): SharedFile[] {
+    const { messages, photos } = this.world;
+    const used = [this.pages?.messages ?? [], ...Object.values(messages)].flat().flatMap(({ photo }) => photo ?? []);
+    for (const [ticket, shown] of Object.entries(photos)) {
+      if (shown === "loading" || used.some((photo) => photo.ticket === ticket)) continue;
+      if ("url" in shown) URL.revokeObjectURL(shown.url);
+      delete photos[ticket];
+    }
+    return used;
+  }
+
+  /** Deletes the pictures of messages that are gone, unless another message has them too. */
+  async #removePhotos(gone: Message[]) {
+    const used = new Set(this.#releasePhotos().map(({ hash }) => hash));
+    for (const hash of new Set(gone.flatMap(({ photo }) => photo?.hash ?? []))) {
+      // One that was never fetched is unknown to the sidecar.
+      if (!used.has(hash)) await call("blob.remove", { hash }).catch(() => {});
+    }
+  }
+
+  /** A join changes only what it names, and answers with the limits in force. */
+  async #limit(topic_id: string, access: Room["access"], history: HistoryParams) {
+    this.world.limits[topic_id] = (await call("topic.join", { topic_id, access, mode: "signed", history })).history;
+    this.changed();
+  }
+
+  /** Asks for what events tell only when it changes. */
+  async #look(room: Room) {
+    await this.#limit(room.id, room.access, {});
+    const { state, older } = await room.synced({ timeoutMs: 0 });
+    if (state !== "syncing") this.world.catchUp[room.id] = { older };
+    this.refreshSoon(room.id);
+    this.changed();
+  }
+
   #follow(room: Room) {
     if (this.#rooms.get(room.id) === room) return;
     this.#rooms.set(room.id, room);
@@ -104,13 +210,30 @@ export class Talks {
       if (author && keep) world.gaps[room.id] = true;
       changed();
     });
-    void this.#read(room);
+    room.on("retracted", ({ id }) => this.#forget(room.id, id));
+    void this.#read(room).catch(ignoreEnd);
+  }
+
+  /** Only messages carry a position, and none may come before the window is closed. */
+  async #notePosition(room: Room) {
+    const { positions } = this.world;
+    if (positions[room.id]) return;
+    const { cursor, position } = await call("topic.follow", { topic_id: room.id });
+    if (this.#rooms.get(room.id) === room) positions[room.id] ??= position;
+    await call("topic.unfollow", { cursor });
   }
 
   async #read(room: Room) {
+    const { world } = this;
+    let count = 0;
     try {
-      for await (const message of room.messages({ past: true })) {
-        hear(this.world, room.id, message, this.open());
+      // From a position the loop also brings what was taken back meanwhile, which the saved messages may still hold.
+      const messages = room.messages({ after: world.positions[room.id] ?? null });
+      if (room.access !== "keeper") void this.#notePosition(room).catch(ignoreEnd);
+      for await (const message of messages) {
+        hear(world, room.id, message, this.open());
+        // The world keeps the newest messages only, so the pages have to take the others over.
+        if (message.late || ++count % PAGE_MESSAGES === 0) this.refreshSoon(room.id);
         this.changed();
       }
     } finally {

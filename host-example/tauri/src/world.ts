@@ -3,6 +3,7 @@ import type {
   ConfigGetResult,
   DiagnosticsRunResult,
   HealthGetResult,
+  HistoryParams,
   MetricsGetResult,
   NodeInfoResult,
   PeerInfo,
@@ -17,10 +18,8 @@ import type {
 import type { Sample } from "./figures.ts";
 import { PHOTO_BYTES } from "./photos.ts";
 
-/** Kept per topic. */
+/** How many of the messages that it has heard the window keeps per topic. Others are read in pages from the sidecar. */
 export const KEPT_MESSAGES = 500;
-/** What the sidecar keeps of each topic, and passes on to whoever joins later. */
-export const HISTORY = { hours: 24, max_messages: KEPT_MESSAGES };
 
 export interface Message {
   id: string;
@@ -48,6 +47,12 @@ export interface World {
   topics: TopicInfo[];
   peers: PeerInfo[];
   messages: Record<string, Message[]>;
+  /** How far each topic's messages and retractions have been heard. */
+  positions: Record<string, string>;
+  /** What the sidecar keeps of each topic, and passes on to whoever joins later. */
+  limits: Record<string, HistoryParams | null>;
+  /** `progress` while messages are fetched; afterwards, whether members have `older` ones than our limits take. */
+  catchUp: Record<string, { progress?: { fetched: number; expected: number }; older?: boolean }>;
   /** The others who say that they are in a topic. */
   members: Record<string, RoomMember[]>;
   /** By ticket. */
@@ -75,6 +80,9 @@ export const emptyWorld = (): World => ({
   topics: [],
   peers: [],
   messages: {},
+  positions: {},
+  limits: {},
+  catchUp: {},
   members: {},
   photos: {},
   unread: {},
@@ -90,21 +98,37 @@ export const emptyWorld = (): World => ({
   pulse: { via: "", author: "", count: 0 },
 });
 
+export function messageOf({ id, author, data, time, session, seq }: RoomMessage): Message {
+  return { id, author, ...read(data), ts_ms: time, ...(seq !== null && { session: session!, seq }) };
+}
+
 /** Take a message in. `open` is the topic that is being read. */
 export function hear(world: World, topic: string, heard: RoomMessage, open: string | null) {
-  const { id, author, time, session, seq, via, hops } = heard;
-  const place = seq === null ? {} : { session: session!, seq };
-  const message = remember(world, topic, { id, author, ...read(heard.data), ts_ms: time, ...place });
-  // Only a message that has just arrived has a `via`; one that has it already, or `late`, was counted.
-  if (!message || !via || message.via || message.late || heard.own) return;
+  const { id, author, via, hops, position } = heard;
+  if (position) world.positions[topic] = position;
+  const isKnown = world.messages[topic]?.some((message) => message.id === id);
+  const message = remember(world, topic, messageOf(heard));
+  if (!message || isKnown || heard.own) return;
   if (topic !== open) world.unread[topic] = (world.unread[topic] ?? 0) + 1;
   if (heard.late) {
     // The author may have left long ago, so the picture of the neighbourhood stays as it is.
     message.late = true;
     return;
   }
+  if (!via) return; // It has come while the page was not there.
   Object.assign(message, { via, hops });
   world.pulse = { via, author, count: world.pulse.count + 1 };
+}
+
+/** Drop a message that its author has taken back. */
+export function forget(world: World, topic: string, id: string) {
+  const messages = world.messages[topic] ?? [];
+  const at = messages.findIndex((message) => message.id === id);
+  if (at < 0) return;
+  const unread = world.unread[topic] ?? 0;
+  if (at >= messages.length - unread) world.unread[topic] = unread - 1;
+  messages.splice(at, 1);
+  delete world.fates[id];
 }
 
 /** The others in a topic. A neighbour is here even if it is an earlier version, which does not say so. */
@@ -123,7 +147,7 @@ export function remember(world: World, topic: string, message: Message): Message
 }
 
 /** Messages stand by time, but an author's numbers come first: clocks can be set back, and times can be equal. */
-function indexFor({ author, session, seq, ts_ms }: Message, messages: Message[]): number {
+export function indexFor({ author, session, seq, ts_ms }: Message, messages: Message[]): number {
   const byTime = messages.findLastIndex((other) => other.ts_ms <= ts_ms) + 1;
   if (seq === undefined) return byTime;
   const isSameSession = (other: Message) => other.author === author && other.session === session;
@@ -149,10 +173,10 @@ function clean(name: unknown): string | null {
   return line ? Array.from(line).slice(0, 32).join("") : null;
 }
 
-/** By key: the name that its holder last used. */
-export function claimedNames(world: World): Map<string, string> {
+/** By key: the name that its holder last used. `stored` are the pages on the screen. */
+export function claimedNames(world: World, stored: Message[] = []): Map<string, string> {
   const names = new Map<string, string>();
-  for (const messages of Object.values(world.messages)) {
+  for (const messages of [stored, ...Object.values(world.messages)]) {
     for (const { author, name } of messages) if (name) names.set(author, name);
   }
   for (const { id, state } of Object.values(world.members).flat()) {
@@ -169,12 +193,12 @@ export function titleOf({ topics }: World, { topic_id, name, access }: TopicInfo
   return hasTwin ? `${name} · ${topic_id.slice(0, 4)}` : name;
 }
 
-const SAVED = ["messages", "unread"] as const;
+const SAVED = ["messages", "unread", "positions"] as const;
 
 /** Only messages of topics that are known to be public are saved: the sidecar keeps the others encrypted. */
-export function save({ topics, messages, unread }: World): string {
+export function save({ topics, messages, unread, positions }: World): string {
   const ids = topics.filter(({ access }) => access === "public").map(({ topic_id }) => topic_id);
-  return JSON.stringify({ messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread });
+  return JSON.stringify({ messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread, positions });
 }
 
 export function restore(world: World, saved: string | null) {

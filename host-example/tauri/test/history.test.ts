@@ -4,14 +4,14 @@ import { test } from "node:test";
 
 import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
 
-import { emptyWorld, hear, KEPT_MESSAGES, restore, save, type World } from "../src/world.ts";
+import { emptyWorld, forget, hear, KEPT_MESSAGES, restore, save, type World } from "../src/world.ts";
 
 const TOPIC = "aa".repeat(32);
 
 const kept = (author: string, seq: number, time: number, session = 1): RoomMessage => ({
   id: `${author} ${session} ${seq}`,
   data: { name: author, text: "hi" },
-  ...{ author, session, seq, time, size: 1, own: author === "me", late: false, via: null, hops: null },
+  ...{ author, session, seq, time, size: 1, own: author === "me", late: false, via: null, hops: null, position: null },
 });
 type Kept = RoomMessage;
 
@@ -50,12 +50,22 @@ test("after a restart the sidecar's history fills the gaps, and nothing stands t
   recall(world, TOPIC, said.toReversed());
   assert.deepEqual(shown(world), expected(said));
   assert.deepEqual(world.messages[TOPIC]?.map(({ late }) => late), [true, undefined, undefined]);
-  assert.equal(world.unread[TOPIC], 1);
+  assert.equal(world.unread[TOPIC], 2, "what came while the page was away is unread too");
 });
 
-test("a late message is unread once, also when a page of history had it first", () => {
+test("a message that was taken back is neither saved nor unread, and the position is saved", () => {
+  const [before, after] = [emptyWorld(), emptyWorld()];
+  before.topics = [{ topic_id: TOPIC, access: "public" } as TopicInfo];
+  const [read, unread, left] = [1, 2, 3].map((seq) => ({ ...kept("ada", seq, seq), position: `${seq}.0` }));
+  hear(before, TOPIC, read!, TOPIC);
+  recall(before, TOPIC, [unread!, left!]);
+  for (const id of [read!.id, unread!.id, "unknown"]) forget(before, TOPIC, id);
+  restore(after, save(before));
+  assert.deepEqual([shown(after), after.unread[TOPIC], after.positions[TOPIC]], [expected([left!]), 1, "3.0"]);
+});
+
+test("a late message is unread once", () => {
   const [world, message] = [emptyWorld(), kept("ada", 1, 10)];
-  recall(world, TOPIC, [message]);
   arrive(world, message);
   arrive(world, message);
   assert.deepEqual(shown(world), expected([message]));

@@ -1,13 +1,13 @@
 import { html, nothing } from "lit-html";
-import { ref } from "lit-html/directives/ref.js";
 import { repeat } from "lit-html/directives/repeat.js";
 import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
-import { HISTORY, type Message, othersIn, titleOf } from "../world.ts";
+import { type Message, othersIn, titleOf } from "../world.ts";
 import { alone } from "./alone.ts";
 import { dot } from "./dot.ts";
+import { kept, newestButton, retractButton } from "./history.ts";
 import { lock } from "./lock.ts";
 import { photo, photoButton } from "./photo.ts";
 
@@ -17,15 +17,14 @@ const BREATH_MS = 4 * 60_000;
 export function talk(shell: Shell, id: string) {
   const { words, world } = shell;
   const topic = world.topics.find((one) => one.topic_id === id);
-  const messages = world.messages[id] ?? [];
+  const { pages } = shell.talks;
+  const heard = world.messages[id] ?? [];
+  const messages = pages?.shown(heard) ?? heard;
+  const isQuiet = messages.length === 0 && !pages?.isBusy && !world.catchUp[id]?.progress;
   const others = topic ? othersIn(world, topic).length : 0;
   const unsigned = world.unsigned[id];
   const leave = async () => {
-    if (!shell.leaving) {
-      shell.leaving = true;
-      shell.draw();
-      return;
-    }
+    if (!shell.confirms("leave")) return;
     await shell.talks.leave(id);
     await shell.live.look();
     shell.go({ at: "welcome" });
@@ -37,12 +36,12 @@ export function talk(shell: Shell, id: string) {
         ${topic ? access(shell, topic) : nothing}
         <p>${others ? words.topic.here(others) : words.topic.searching}</p>
       </div>
-      <button class="quiet" @click=${leave}>${shell.leaving ? words.topic.leaveSure : words.topic.leave}</button>
+      <button class="quiet" @click=${leave}>${shell.asked === "leave" ? words.topic.leaveSure : words.topic.leave}</button>
     </header>
-    <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0" ${ref(stayAtTheEnd)}>
-      ${others === 0 && topic ? alone(shell, topic) : nothing}
-      ${messages.length === 0 && others > 0 && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
-      <p class="kept">${words.topic.kept(HISTORY.hours)}</p>
+    ${topic ? kept(shell, topic) : nothing}
+    <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0">
+      ${others === 0 && topic && !pages?.hasOlder ? alone(shell, topic) : nothing}
+      ${isQuiet && others > 0 && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
       <ol>
         ${repeat(
           messages,
@@ -52,6 +51,7 @@ export function talk(shell: Shell, id: string) {
       </ol>
       ${world.gaps[id] ? html`<p class="still">${words.topic.gap}</p>` : nothing}
       ${unsigned ? html`<p class="still">${words.topic.unsigned}</p>` : nothing}
+      ${newestButton(shell)}
     </div>
     ${topic?.access === "keeper" ? nothing : composer(shell, id)}
   `;
@@ -69,7 +69,8 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
   const opens = before?.author !== author || before.late !== late || ts_ms - before.ts_ms > BREATH_MS;
   const at = new Date(ts_ms);
   const time = at.toLocaleTimeString(choices.language, { hour: "numeric", minute: "2-digit" });
-  const day = at.toLocaleDateString(choices.language, { month: "long", day: "numeric", weekday: "long" });
+  const year = at.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
+  const day = at.toLocaleDateString(choices.language, { year, month: "long", day: "numeric", weekday: "long" });
   const isNewDay = new Date(before?.ts_ms ?? Date.now()).toDateString() !== at.toDateString();
   const how = message.via ? words.topic.by(shell.nameOf(message.via), message.hops ?? 0) : "";
   return html`
@@ -80,6 +81,7 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
             ${author === shell.me ? html`<small class="you">${words.you}</small>` : nothing}
             <time datetime=${at.toISOString()}>${time}</time>`
         : nothing}
+      ${author === shell.me ? retractButton(shell, id, message.id) : nothing}
       ${message.photo ? photo(shell, id, message, message.photo) : html`<p>${text}</p>`}
       ${fate && words.topic.fate[fate] ? html`<small class="fate ${fate}">${words.topic.fate[fate]}</small>` : nothing}
     </li>
@@ -131,17 +133,3 @@ function composer(shell: Shell, id: string) {
     </form>
   `;
 }
-
-/** New messages push the view along, unless somebody reads farther up. */
-function stayAtTheEnd(element?: Element) {
-  if (!element || watched.has(element)) return;
-  watched.add(element);
-  let atEnd = true;
-  const toEnd = () => atEnd && (element.scrollTop = element.scrollHeight);
-  element.addEventListener("scroll", () => {
-    atEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 60;
-  });
-  new MutationObserver(toEnd).observe(element, { childList: true, subtree: true });
-  new ResizeObserver(toEnd).observe(element);
-}
-const watched = new WeakSet<Element>();

@@ -81,9 +81,24 @@ export const en = {
       hops > 0 ? `Signed. Came by way of ${name}, ${hops + 1} steps` : `Signed. Came straight from its author`,
     gap: "Some messages may be missing here. Nobody could pass them on.",
     unsigned: "Somebody here writes without a signature. Those messages are not shown.",
-    kept: (hours: number) => `Whoever joins this topic can read its last ${hours} hours.`,
     away: "↑ Said before you came",
     quiet: "Nothing was said yet. You could begin.",
+  },
+
+  history: {
+    hours: (hours: number) => `Whoever joins this topic can read its last ${hours > 48 ? `${Math.round(hours / 24)} days` : `${hours} hours`}.`,
+    forever: "This computer keeps this topic for ever, also for whoever joins later.",
+    keep: "Keep for ever",
+    forget: "Keep one day only",
+    forgetSure: "Delete older messages from this computer’s history?",
+    fetching: (fetched: number, expected: number) =>
+      `Catching up: ${fetched.toLocaleString("en")} of about ${expected.toLocaleString("en")} messages`,
+    older: "Others here have older messages than this computer keeps.",
+    newest: "↓ To the newest",
+    retract: "Take back",
+    retractSure: "Take back for everybody?",
+    retracted: "Taken back. Whoever has copied it, or uses an earlier Kanoko, still has it.",
+    tooOld: "This message has left the history, so it can no longer be taken back.",
   },
 
   photo: {

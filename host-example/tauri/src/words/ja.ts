@@ -123,9 +123,24 @@ export const ja: Words = {
       hops > 0 ? `署名あり。${name}さんを通って、${hops + 1}歩で届きました` : "署名あり。本人から直接届きました",
     gap: "誰からも受け取れず、抜けているメッセージがあるかもしれません。",
     unsigned: "署名のないメッセージを書く人がいます。それらは表示しません。",
-    kept: (hours) => `この話題に参加した人は、過去${hours}時間の会話を読めます。`,
     away: "↑ あなたが来る前の会話",
     quiet: "まだ何も話されていません。最初のひとことをどうぞ。",
+  },
+
+  history: {
+    hours: (hours) => `この話題に参加した人は、過去${hours > 48 ? `${Math.round(hours / 24)}日間` : `${hours}時間`}の会話を読めます。`,
+    forever: "このコンピューターは会話をずっと保存し、あとから来る人にも渡します。",
+    keep: "ずっと保存する",
+    forget: "1日分だけ保存する",
+    forgetSure: "それより古い会話を、このコンピューターの履歴から消しますか?",
+    fetching: (fetched, expected) =>
+      `これまでの会話を受け取っています: 約${expected.toLocaleString("ja")}件中${fetched.toLocaleString("ja")}件`,
+    older: "このコンピューターが保存する範囲より古い会話を、ほかの人が持っています。",
+    newest: "↓ 最新へ",
+    retract: "取り消す",
+    retractSure: "全員の画面から取り消しますか?",
+    retracted: "取り消しました。コピーした人や、古いKanokoを使う人の手元には残ります。",
+    tooOld: "このメッセージはもう履歴にないため、取り消せません。",
   },
 
   photo: {
