@@ -115,6 +115,12 @@ class TopicCursors(Watcher):
         self._book(0.0)
         return after
 
+    def drain(self, number: int) -> None:
+        """Pass on what waits in a cursor that is being replaced, as the next lacks what is not stored."""
+        if self._history:
+            self._history.save()
+        self._pass_waiting(self.cursors[number], is_forced=True)
+
     def close(self) -> None:
         """Stop listening."""
         self._topic.on_heard = None

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.history.cursors import Cursor, Position, TopicCursors
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
-MAX_CURSORS = 256
+MAX_CURSORS = 2_048  # A room takes two, and hosts can raise ``limits.topics``.
 
 
 class Following:
@@ -53,6 +53,7 @@ class Following:
             raise ModeMismatch("a keeper cannot read: join with a member's invitation")
         self.require_room(topic.topic_id, name)
         for old in self._named(topic.topic_id, name):
+            self.topics[topic.topic_id].drain(old)
             self.unfollow(old)
         number = next(self._numbers)
         return number, str(self._of(topic, history).add(number, name, after, past=past))
