@@ -12,7 +12,7 @@ from kukuri_sidecar.node.config.layers import Layer
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.memory import DhtMemory
 from kukuri_sidecar.node.discovery.freshness import Freshness
-from kukuri_sidecar.node.history.files import trace_files
+from kukuri_sidecar.node.history.file_traces import trace_files
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.persistence.memory import Memory, members_of
 from kukuri_sidecar.node.persistence.startup_state import Opened, StartupState

@@ -5,8 +5,9 @@
 - ``store.py`` reads the rows. ``ledger.py`` changes them, ``retention.py`` chooses what goes, and ``sums.py``
   keeps the sums for reconciliation. ``database.py`` has the SQLite file.
 - ``saver.py`` does what waits for the disk: checkpoints, retries and imports (``old_files.py``).
-- ``cursors.py`` passes stored and live messages to the host, and ``catch_up.py`` reports the progress.
+- ``cursors.py`` passes stored and live messages to the host, and ``following.py`` is their registry.
+- ``catch_up.py`` reports the progress, and ``retraction.py`` takes a message back.
 - ``stream.py`` and ``inbox.py`` pace the frames of all topics.
 
-Only ``history``, ``part``, ``files``, ``stream`` and ``inbox`` are imported at the start.
+No module that needs SQLite is imported before a topic has history.
 """
