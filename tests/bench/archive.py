@@ -34,7 +34,7 @@ STORED, NEWCOMER, TOPICS, PER_TOPIC = 1_000_000, 100_000, 64, 10_000
 PAGE, SAMPLED_PAGES, LIVE_PER_S = 50, 200, 100
 REST_S, POLL_S, PATIENCE_S = 3.0, 0.01, 600.0
 TOPIC_ID = keys_of(0).topic_id.hex()
-PAGE_OF_RESULTS = ROOT / "docs" / "performance.md"
+PAGE_OF_RESULTS = ROOT / "docs/performance.md"
 TABLE = re.compile(r"(?<=<!-- bench-archive -->\n).*?(?=<!-- /bench-archive -->)", re.DOTALL)
 
 
