@@ -18,11 +18,10 @@ if TYPE_CHECKING:
     from anyio.abc import TaskGroup
 
     from kukuri_sidecar.node.node import Node
-    from kukuri_sidecar.node.servers.keeper import Keeper
+    from kukuri_sidecar.node.servers.keeper import Keeper, TopicSource
     from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.rpc.lifetime import EndWatch
     from kukuri_sidecar.rpc.logs import LogHandler
-    from kukuri_sidecar.terminal.keeper_topics import GivenTopics
 
     Start = Callable[[TaskGroup], Awaitable[dict[str, list[str]]]]
     """A function that starts the servers and returns the addresses to print as JSON.
@@ -195,7 +194,7 @@ async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
 def run_keeper(
     arguments: argparse.Namespace,
     options: NodeOptions,
-    given: GivenTopics,
+    given: TopicSource,
     overrides: Mapping[str, int],
     runner: Callable[[], asyncio.Runner],
 ) -> NoReturn:
@@ -221,7 +220,7 @@ def run_keeper(
 async def _keep(
     arguments: argparse.Namespace,
     options: NodeOptions,
-    given: GivenTopics,
+    given: TopicSource,
     overrides: Mapping[str, int],
     end: EndWatch,
     logs: LogHandler,
@@ -262,7 +261,7 @@ async def _keep(
     return code or (EXIT_INTERNAL_ERROR if report is None or end.reason == crash else 0)
 
 
-async def _begin_keeping(node: Node, keeper: Keeper, given: GivenTopics, *, has_bind: bool) -> None:
+async def _begin_keeping(node: Node, keeper: Keeper, given: TopicSource, *, has_bind: bool) -> None:
     """Join the topics and print the line of JSON. Raises InvalidConfig if all of them fail."""
     import json
 
@@ -283,7 +282,7 @@ async def _begin_keeping(node: Node, keeper: Keeper, given: GivenTopics, *, has_
     sys.stdout.flush()
 
 
-async def _follow_changes(keeper: Keeper, given: GivenTopics, logs: LogHandler) -> None:
+async def _follow_changes(keeper: Keeper, given: TopicSource, logs: LogHandler) -> None:
     while True:
         await given.changed()
         before = set(keeper.topic_ids)

@@ -2,7 +2,7 @@
 
     make bench-archive [ARGS="--tenth --only newcomer"]
 
-Linux. The first run signs and stores the messages below .cache/bench/archive, which takes 3 GB.
+Linux. The first run signs and stores the messages below .cache/bench/archive, which takes 2 GB.
 """
 
 from __future__ import annotations

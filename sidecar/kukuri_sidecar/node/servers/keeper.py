@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Protocol
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -32,6 +33,16 @@ class KeptTopic:
     label: str = field(compare=False)
     topic_id: TopicId
     source: Invitation | JoinRequest
+
+
+class TopicSource(Protocol):
+    """The topics that a keeper is given, and why some of what it is given is unusable."""
+
+    topics: list[KeptTopic]
+    problems: list[str]
+
+    async def changed(self) -> None:
+        """Wait until either has changed."""
 
 
 def invited(label: str, pasted: str) -> KeptTopic:
