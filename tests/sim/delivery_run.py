@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached, NoNeighbors, RateLimited, UnknownMessage
-from kukuri_sidecar.events import Event, TopicEntryEvent
+from kukuri_sidecar.events import Event, TopicEntryEvent, TopicGapEvent
 from kukuri_sidecar.node.history.cursors import Position
 from kukuri_sidecar.node.history.stream import HISTORY_STREAM
 from kukuri_sidecar.node.topics.envelopes import Mode
@@ -68,6 +68,11 @@ class Process(Member):
             self.host.events.append((anyio.current_time(), seen))
             if isinstance(event, TopicEntryEvent):
                 self.position = event.position
+            elif isinstance(event, TopicGapEvent) and event.keep:
+                source = bytes.fromhex(event.author) + event.author_session.to_bytes(4)
+                for history in self.history.open.values():
+                    stored = history.numbered(source, event.first_seq, event.last_seq)
+                    seen["retracted"] = [seq for seq, content in stored if not content]
 
     def note_frame(self, peer: bytes, stream: bytes, body: bytes) -> None:
         self.host.frames.append(Frame(anyio.current_time(), peer.hex(), stream != HISTORY_STREAM))

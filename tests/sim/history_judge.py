@@ -59,7 +59,9 @@ def _entries(runs: Sequence[Host], payloads: dict[str, object]) -> Found:
 def _omissions(runs: Sequence[Host]) -> Found:
     host = runs[-1]
     given = {(entry["kind"], entry["message_id"]) for run in runs for _, entry in run.of("topic.entry")}
-    due = {("message", name) for name in host.stored} | {("retraction", name) for name in host.retractions}
+    due = {("message", name) for name in host.stored}
+    if not host.evicts:
+        due |= {("retraction", name) for name in host.retractions if ("message", name) in given}
     if not host.was_absent:  # What is not stored passes a closed cursor by.
         heard = {event["message_id"] for _, event in host.of("topic.message") if not event["late"]}
         own = {one.message_id for one in host.sent}
@@ -68,13 +70,16 @@ def _omissions(runs: Sequence[Host]) -> Found:
 
 
 def _retractions(host: Host, hosts: Sequence[Host]) -> Found:
-    known = host.retracted | {event["message_id"] for _, event in host.of("topic.retracted")}
+    reported = {event["message_id"] for _, event in host.of("topic.retracted")}
+    known = host.retracted | host.retractions | reported
     for other in hosts:
         if other.ended_at == inf and other.endpoint_id in host.neighbors:
             known |= other.retractions
     yield from (("retracted text is stored", name) for name in known & host.stored)
     if not host.evicts:
         yield from (("retraction is not stored", name) for name in known - host.retractions)
+        heard = {event["message_id"] for _, event in host.of("topic.message")}
+        yield from (("retraction is not reported", name) for name in (heard & known) - reported)
 
 
 def _chatter(hosts: Sequence[Host]) -> Iterator[str]:

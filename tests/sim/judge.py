@@ -132,10 +132,9 @@ class _Judge:
         """Check each event against what was published, and against the events before it."""
         newest: Counter[_Session] = Counter()
         entered_at = host.entered_at
-        retracted = {event["message_id"]: at for at, event in host.of("topic.retracted")}
         for at, event in host.of("topic.message", "topic.gap"):
             if event["type"] == "topic.gap":
-                self.read_gap(host, event, entered_at, {name for name, t in retracted.items() if t < at})
+                self.read_gap(host, event, entered_at)
                 continue
             session, seq = self.by_id.get(event["message_id"], (None, event["author_seq"] or 0))
             if session is None:
@@ -159,7 +158,7 @@ class _Judge:
                 newest[session] = seq
             self.heard[host].add(one)
 
-    def read_gap(self, host: Host, gap: Json, entered_at: float, retracted: set[str]) -> None:
+    def read_gap(self, host: Host, gap: Json, entered_at: float) -> None:
         first, last = gap["first_seq"], gap["last_seq"]
         own = [s for s in self.sessions if (s.author.endpoint_id, s.keep) == (gap["author"], gap["keep"])]
         # If nobody has heard a message of a session, its number is unknown.
@@ -172,8 +171,10 @@ class _Judge:
                 self.gapped[host].add(one)
                 if one in self.heard[host]:
                     self.fault("gap of heard messages", host, session, seq)
-                elif one.message_id in retracted:
+                elif seq in gap.get("retracted", ()):  # The simulation adds what the history held then.
                     self.fault("gap of retracted messages", host, session, seq)
+                elif one.is_retracted and any(other.evicts for other in self.hosts):
+                    continue  # A history that is too small neither takes a retraction nor passes it on.
                 elif self.is_mild and entered_at < one.at:
                     self.fault("gap after mild faults", host, session, seq)
 
@@ -207,6 +208,7 @@ class _Judge:
         # A restarted process does not report again what its profile holds.
         is_new = sum(other.endpoint_id == host.endpoint_id for other in self.hosts) == 1
         entered_at = host.entered_at
+        lacks_older = host.evicts and any(event["older"] for _, event in host.of("topic.synced"))
         for session in self.sessions:
             if session.author.endpoint_id == host.endpoint_id:
                 continue
@@ -221,7 +223,7 @@ class _Judge:
                     continue
                 elif one in self.gapped[host]:
                     self.counts["gapped"] += 1
-                elif one in in_reach:
+                elif one in in_reach and not (one.is_stored and lacks_older):
                     self.counts["lost"] += 1
                     self.fault("lost" if entered_at < one.at else "not in history", host, session, seq)
                 else:

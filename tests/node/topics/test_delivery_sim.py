@@ -5,13 +5,16 @@ from random import Random
 
 import pytest
 
+from kukuri_sidecar.node.history.topic_history import TopicHistory
 from sim.delivery import simulate
 from sim.delivery_plan import START_S, Plan, Talk
 from sim.delivery_run import Run
 from sim.judge import judge
 
 
-@pytest.mark.parametrize("number", [0, 6, 11, 68, 72, 438, 694, pytest.param(17, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "number", [0, 6, 11, 68, 72, 438, 694, 799, pytest.param(17, marks=pytest.mark.long)]
+)
 def test_hosts_see_the_delivery_contract_kept(number: int) -> None:
     verdict = simulate(number)
     assert verdict.faults == []
@@ -23,6 +26,24 @@ def test_a_private_topic_keeps_the_contract_too(number: int) -> None:
     verdict = simulate(number, is_private=True)
     assert verdict.faults == []
     assert verdict.counts["heard"]
+
+
+@pytest.mark.parametrize(
+    ("method", "broken", "fault"),
+    [
+        (
+            "_expire",
+            lambda history, now: (setattr(history, "_expire_at", now + 60), history.offer()),
+            "not silent",
+        ),
+        ("add_retraction", lambda *_: None, "retracted text is stored"),
+    ],
+)
+def test_the_judge_finds_a_broken_history(
+    monkeypatch: pytest.MonkeyPatch, method: str, broken, fault: str
+) -> None:
+    monkeypatch.setattr(TopicHistory, method, broken)
+    assert fault in {one.partition(":")[0] for one in simulate(799).faults}
 
 
 @pytest.mark.anyio
