@@ -12,6 +12,8 @@ from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history import topic_history
 from kukuri_sidecar.node.history.cursors import ENTRY_BYTES, MAX_WAITING_BYTES, STEP_ROWS, Position
 from kukuri_sidecar.node.history.following import MAX_CURSORS
+from kukuri_sidecar.node.topics.delivery import Delivery
+from kukuri_sidecar.wire.hashes import message_id
 from sim.delivery import simulate
 from sim.keepers import Member, Village
 from sim.nodes import TOPIC, until
@@ -196,3 +198,18 @@ async def test_a_made_up_position_does_not_spoil_later_ones(village: Village) ->
     resumed = Reader(member, reader.entries[0].position)
     await anyio.sleep(1)
     assert resumed.payloads == [b"two"]
+
+
+async def test_a_fetched_message_that_is_retracted_before_its_turn_reaches_nobody(village: Village) -> None:
+    a, b, said = await village.talkers(1)
+    reader, driver = Reader(b), b.topics.require(TOPIC).part(Delivery).driver
+    driver.has_room = lambda: False
+    for payload in (b"regret", b"next"):
+        a.publish(payload)
+    a.history.of(TOPIC).offer()
+    await anyio.sleep(2)
+    await a.history.retract(a.history.of(TOPIC), message_id(a.rows()[1].content))
+    await anyio.sleep(2)
+    del driver.has_room
+    await anyio.sleep(5)
+    assert (b.received, b.kept, reader.payloads) == ([*said, b"next"], [*said, b"next"], [b"next"])

@@ -45,7 +45,7 @@ def advance(topic: TopicState, session: Session, now: float, newest: Envelope | 
 
 
 def hand_over(topic: TopicState, session: Session, envelope: Envelope, message: Logged, now: float) -> None:
-    """Record a message in the history and deliver it, unless an earlier process has done so."""
+    """Record a message in the history and deliver it, unless an earlier process did or it is retracted."""
     session.delivered.add(envelope.seq)
     if envelope.seq <= session.reported:
         if topic.age_ms(session, envelope) >= 1000 * (now - session.reported_at) - MAX_AHEAD_MS:
@@ -57,7 +57,7 @@ def hand_over(topic: TopicState, session: Session, envelope: Envelope, message: 
     if (
         store is None
         or store.record(message.content, envelope)
-        or is_fetched
+        or (is_fetched and all(text for _, text in store.numbered(session.key, envelope.seq, envelope.seq)))
         or (not store.holds(session.key, envelope.seq) and topic.is_of_our_time(session, envelope, now))
     ):
         topic.driver.deliver(envelope, message)
