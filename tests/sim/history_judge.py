@@ -97,4 +97,4 @@ def _chatter(hosts: Sequence[Host]) -> Iterator[str]:
             extra = [frame for frame in frames if frame.is_offer][1:]
             extra += [frame for frame in frames if not any(0 <= frame.at - at < ROUND_S for at in rounds)]
             if extra:
-                yield f"not silent: {host.name} sends {peer[:10]} {len(extra)} frames from {extra[0].at:.0f} s"
+                yield f"not silent: {host.name} sends {peer[:10]} {len(extra)} frames, {extra[0].at:.0f} s"

@@ -215,11 +215,10 @@ class _Judge:
             for seq, one in enumerate(session.sent, 1):
                 if one.at <= entered_at and not (one.is_stored and host.has_history and is_new):
                     continue
+                is_gone = one.is_retracted or (one.message_id in self.expired and session.author.evicts)
                 if one in self.heard[host]:
                     self.counts["heard"] += 1
-                elif one.is_retracted or (one.message_id in self.expired and session.author.evicts):
-                    continue
-                elif one.at <= entered_at and one in in_reach and one not in in_history:
+                elif is_gone or (one.at <= entered_at and one in in_reach and one not in in_history):
                     continue
                 elif one in self.gapped[host]:
                     self.counts["gapped"] += 1
