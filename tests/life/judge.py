@@ -73,7 +73,7 @@ def nothing_stored_is_lost(model: Model, person: Person, view: View) -> Iterator
             continue
         if (history := view.histories.get(model.ids[room])) is None:
             yield f"{room} has no history"
-        elif len(history) < seat.limits["max_messages"]:
+        elif len(history) + len(model.retracted) < seat.limits["max_messages"]:  # A retraction takes a place.
             oldest_ms = view.now_ms - seat.limits["hours"] * 3_600_000 + AGE_MARGIN_MS
             due = {name for name, (time_ms, _) in seat.stored.items() if time_ms > oldest_ms}
             due -= model.retracted
