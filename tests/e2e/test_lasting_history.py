@@ -165,3 +165,17 @@ async def test_a_file_of_version_2_opens_whole_and_says_that_it_is_for_ever(tmp_
         joined = await host.call("topic.join", **PUBLIC)
         assert joined["history"]["forever"]
         assert await kept(host, joined["topic_id"]) == [b"first", b"third"]
+
+
+async def test_what_is_written_alone_survives_a_kill_right_after_the_answer(tmp_path):
+    """Large messages make checkpoints long, during which nothing can be committed."""
+    said = []
+    for _ in range(3):
+        async with killed(tmp_path) as ada:
+            topic = await join(ada, **FOREVER, max_message_bytes=256 << 10)
+            assert (await ada.call("topic.sync", topic_id=topic, timeout_ms=0))["messages"] == len(said)
+            for _ in range(40):
+                said.append(secrets.token_bytes(200_000))
+                await ada.publish(topic, said[-1], if_isolated="queue", if_busy="wait")
+    async with node(data_dir=str(tmp_path)) as ada:
+        assert await kept(ada, await join(ada, **FOREVER)) == said

@@ -255,10 +255,13 @@ class TopicHistory:
     def _book_save(self, at: float) -> None:
         if at < self._save_at and not self.is_closed:
             self._save_at = at
-            self._context.timer_queue.set(self.store, at, lambda _: self.save())
+            self._context.timer_queue.set(self.store, at, self._save_booked)
 
-    def save(self) -> None:
-        """Commit the new rows, and let the cursors pass them on."""
+    def _save_booked(self, _: float) -> None:
+        self.save()
+
+    def save(self) -> bool:
+        """Commit the new rows, and let the cursors pass them on. Return False if a checkpoint delays that."""
         store, now = self.store, anyio.current_time()
         self._save_at, self._saved_at = inf, now
         store.flush()
@@ -272,6 +275,13 @@ class TopicHistory:
         self._changed()
         if self.watcher:
             self.watcher.wake()
+        return not store.database.is_locked
+
+    async def until_saved(self) -> None:
+        """Wait until the rows that there are now are committed, or the disk has failed."""
+        last = self.store.last
+        while self.saved < last and not self.is_closed:  # noqa: ASYNC110 - ``save`` polls the checkpoint too
+            await anyio.sleep(POLL_S)
 
     def imported(self) -> None:
         """Take up the rows that the saver has added, and fetch what damage has cost."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from asyncio import CancelledError
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta
@@ -34,6 +35,7 @@ from kukuri_sidecar.rpc.methods.values import (
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.node.topics.publisher import Published
     from kukuri_sidecar.node.topics.turns import Turn
 
@@ -176,19 +178,37 @@ def topic_publish(
         keep=params.keep,
         wait=params.if_busy == "wait",
     )
+    history = call.server.node.history.open.get(topic_id)
     if outcome.state == "waiting":
         call.after_answer(outcome.withdraw)  # The call may be cancelled before ``_in_turn`` has started.
-        return _in_turn(outcome)
-    return _result(outcome)
+        return _in_turn(outcome, history)
+    return _once_saved(outcome, history)
 
 
-async def _in_turn(turn: Turn) -> TopicPublishResult:
+async def _in_turn(turn: Turn, history: TopicHistory | None) -> TopicPublishResult:
     try:
-        return _result(await turn.result())
+        published = await turn.result()
     except CancelledError:
         if turn.withdraw():
             raise
-    return _result(await turn.result())
+        published = await turn.result()
+    result = _once_saved(published, history)
+    return result if isinstance(result, TopicPublishResult) else await result
+
+
+def _once_saved(
+    published: Published, history: TopicHistory | None
+) -> TopicPublishResult | Awaitable[TopicPublishResult]:
+    """Nobody else has a queued message, so it must survive a kill before the host is answered."""
+    if published.state != "queued" or history is None or history.save():
+        return _result(published)
+
+    async def later() -> TopicPublishResult:
+        with suppress(CancelledError):  # It is published, so a cancelled call must not say otherwise.
+            await history.until_saved()
+        return _result(published)
+
+    return later()
 
 
 def _result(published: Published) -> TopicPublishResult:
