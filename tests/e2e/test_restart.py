@@ -14,7 +14,7 @@ from peers.sidecar import node, sidecar
 pytestmark = pytest.mark.anyio
 
 KEY = secrets.token_bytes(32)
-DEFAULTS = {"hours": 24, "max_messages": 1000, "max_bytes": 4 << 20}
+DEFAULTS = {"hours": 24, "max_messages": 1000, "max_bytes": 4 << 20, "forever": False}
 
 
 @pytest.fixture
@@ -197,10 +197,10 @@ async def test_what_a_join_leaves_out_keeps_invited_limits_and_our_state(tmp_pat
     async with killed(tmp_path) as ben:
         me = {"state": {"name": "Ben"}}
         joined = await ben.call("topic.join", invitation=invitation, history={}, presence=me, remember=True)
-        assert joined["history"] == large
+        assert joined["history"] == large | {"forever": False}
     async with node(data_dir=str(tmp_path)) as ben:
         joined = await ben.join(topic, history={}, presence={})
-        assert (joined["history"], joined["presence"]) == (large, me)
+        assert (joined["history"], joined["presence"]) == (large | {"forever": False}, me)
         assert (await ben.join(topic, presence={"state": {}}))["presence"] == {"state": {}}
 
 

@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -13,7 +14,7 @@ import anyio
 import pytest
 
 from compat.add_history import SAID, TOPIC, add_history
-from e2e.hosts import black_hole, refused
+from e2e.hosts import black_hole, refused, until
 from e2e.test_topic_history import kept
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.servers.record_server.store import PacketStore
@@ -21,7 +22,7 @@ from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.keys import SecretKey
 from peers.serve import serving
-from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command, sidecar
+from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, Sidecar, command, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
 
@@ -67,6 +68,10 @@ async def whole(copy: Copy, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
+async def tells_of_damage(host: Sidecar) -> bool:
+    return "damaged" in (await host.call("health.get"))["components"]["storage"]["detail"]
+
+
 @pytest.mark.parametrize("name", ["topics", "peers", "opinions", "bans", "records", "dht", "history"])
 async def test_a_restart_after_each_damaged_file(whole: Path, copy: Copy, tmp_path: Path, name: str) -> None:
     copy(whole, tmp_path)
@@ -77,12 +82,17 @@ async def test_a_restart_after_each_damaged_file(whole: Path, copy: Copy, tmp_pa
     async with sidecar() as host:
         answer = await host.initialize(data_dir=str(tmp_path))
         assert answer["endpoint_id"] == KEY.endpoint_id.hex()
-        assert [name in warning for warning in answer["warnings"]] == [True]
-        assert answer["restored_topics"] == (2 if name == "topics" else 3)
+        if name == "history":  # Its damage is found when that part is read.
+            await kept(host, TOPIC)
+            await until(partial(tells_of_damage, host), "the repair")
+        else:
+            assert [name in warning for warning in answer["warnings"]] == [True]
         assert await kept(host, TOPIC) == (SAID[::2] if name == "history" else SAID)
+        assert answer["restored_topics"] == (2 if name == "topics" else 3)
         await host.call("shutdown", deadline_ms=5_000)
     # A node without DHT contacts does not rewrite dht.json.
-    assert contents(tmp_path)[file.name if name == "dht" else f"{file.name}.corrupt"] == data
+    suffix = {"dht": "", "history": ".damaged.corrupt"}.get(name, ".corrupt")
+    assert contents(tmp_path)[file.name + suffix] == data
 
 
 async def test_a_damaged_key_or_configuration_is_refused_and_nothing_changes(

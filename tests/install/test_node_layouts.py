@@ -69,7 +69,7 @@ def test_import_and_require_give_the_same_objects(npm: EmptyProject) -> None:
     npm.write({"both.cjs": code})
     assert (
         npm.run("node both.cjs")
-        == "KeptSidecar Kukuri RpcError Sidecar SidecarExit TestNetwork findSidecar tidyName\n"
+        == "KeptSidecar Kukuri RpcError Sidecar SidecarClosed SidecarExit TestNetwork findSidecar tidyName\n"
     )
 
 

@@ -52,6 +52,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.follow", {"topic_id": "68" * 32, "past": True}),
     ("topic.unfollow", {"cursor": 1}),
     ("topic.sync", {"topic_id": "68" * 32, "timeout_ms": 0}),
+    ("topic.retract", {"topic_id": "68" * 32, "message_id": PEER}),
     ("topic.invite", {"topic_id": "68" * 32}),
     ("blob.add", {"data_b64": "aGVsbG8="}),
     ("blob.get", {"hash": HELLO}),
@@ -76,7 +77,8 @@ SCENARIO: list[tuple[str, Json]] = [
     ("events.grant", {"subscription": 1, "credit": 1}),
     ("events.unsubscribe", {"subscription": 1}),
 ]
-FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond"}  # these need another peer
+# These need another peer, or a message's id.
+FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 
@@ -122,6 +124,11 @@ def edges(method: str, good: Json) -> tuple[list[Json], list[Json]]:
     return taken, [*refused, {**good, "no_such_param": None}]
 
 
+def is_quick(method: str, params: Json) -> bool:
+    waits_for_nobody = method == "topic.sync" and params["timeout_ms"] > 1_000
+    return params.get("pow_bits", 0) <= QUICK_BITS and not waits_for_nobody
+
+
 def test_the_scenario_knows_every_method() -> None:
     assert {method for method, _ in SCENARIO} | OWN_LIFE == set(METHODS)
 
@@ -134,7 +141,7 @@ def test_every_method_at_every_edge(host: Host) -> None:
         for params, answer in ask(host, method, refused):
             assert "error" in answer, (method, params)
             assert answer["error"]["data"]["kind"] in ("invalid_params", "invalid_config"), (method, params)
-        for _ in ask(host, method, [one for one in taken if one.get("pow_bits", 0) <= QUICK_BITS]):
+        for _ in ask(host, method, [one for one in taken if is_quick(method, one)]):
             pass
     errors = host.result("log.get", level="error", limit=1000)["lines"]
     assert errors == []

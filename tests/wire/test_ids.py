@@ -15,7 +15,8 @@ def test_an_id_is_32_bytes_with_a_type(id_type: type[EndpointId | TopicId | Mess
     assert value.hex() == HEX
     assert value == bytes.fromhex(HEX)
     assert hash(value) == hash(bytes.fromhex(HEX))
-    assert repr(value) == str(value) == f"{id_type.__name__}(03a107bff3)"
+    shown = "03" if id_type is TopicId else "03a107bff3"  # A topic's id can be its secret.
+    assert repr(value) == str(value) == f"{id_type.__name__}({shown})"
 
 
 @pytest.mark.parametrize("size", [0, 31, 33])

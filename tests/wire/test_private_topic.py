@@ -33,6 +33,7 @@ def test_openssl_derives_the_same_key_from_the_password():
 
 def changed(text, index, value):
     items = msgspec.msgpack.decode(decode_base32(text.removeprefix(PREFIX))[:-4])
+    items += [0] * (index - len(items))
     items[index : index + 1] = [value]
     body = msgspec.msgpack.encode(items)
     return PREFIX + encode_base32(body + hashlib.sha256(body).digest()[:4])
@@ -45,12 +46,12 @@ VALUES = st.recursive(
 )
 
 
-@given(st.sampled_from(VECTORS["invitations"]), st.integers(0, 12), VALUES)
+@given(st.sampled_from(VECTORS["invitations"]), st.integers(0, 13), VALUES)
 def test_any_item_of_an_invitation_is_read_or_refused(vector, index, value):
     try:
-        request, _ = accept(decode_invitation(changed(vector["text"], index, value)), Config())
+        request = accept(decode_invitation(changed(vector["text"], index, value)), Config())
     except DecodeError:
-        assert index < 12, "later versions may append items"
+        assert index < 13, "later versions may append items"
     else:
         assert (request.keys is None) == (vector["access"] == "public")
 

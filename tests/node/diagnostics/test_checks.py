@@ -65,6 +65,7 @@ ALONE = TopicStatus(
     invalid=0,
     last_error=None,
     access="public",
+    roles=(),
 )
 NOW = Snapshot(
     config=Config(),

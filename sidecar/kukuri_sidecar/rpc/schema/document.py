@@ -162,7 +162,7 @@ def _method(method: Method, schemas: Json) -> Json:
     out["x-params"] = {"$ref": _REF.format(name=method.params.__name__)}
     out["params"] = [
         {"name": name, "required": name in required, "schema": schema}
-        for name, schema in shape["properties"].items()
+        for name, schema in sorted(shape["properties"].items(), key=lambda one: one[0] not in required)
     ]
     name = "OpenRPC" if method.result is msgspec.Raw else method.result.__name__
     out["result"] = {
