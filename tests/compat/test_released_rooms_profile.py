@@ -78,7 +78,7 @@ async def test_it_opens_whole(profile: Path) -> None:
 
 
 @pytest.mark.long
-async def test_the_release_opens_what_ours_has_written_to(profile: Path) -> None:
+async def test_a_run_of_the_release_in_between_destroys_nothing(profile: Path) -> None:
     async with a_week_later(profile=profile) as ours:
         for params in written.TOPICS.values():
             topic = (await ours.call("topic.join", **params, history=written.YEAR))["topic_id"]
@@ -86,4 +86,12 @@ async def test_the_release_opens_what_ours_has_written_to(profile: Path) -> None
         await share(ours, topic, b"a new file")
     async with a_week_later(released.folder_of(released.THIRD), profile) as old:
         assert old.endpoint_id == ours.endpoint_id
-        await check_whole(old, [*written.SAID, b"fourth message"], files=3)
+        rows = (await old.call("topic.list"))["topics"]
+        assert {row["access"] for row in rows} == {"public", "private", "keeper"}
+        assert len((await old.call("blob.list"))["blobs"]) == 3
+        for params in written.TOPICS.values():
+            topic = (await old.call("topic.join", **params, history=written.YEAR))["topic_id"]
+            assert await stored(old, topic) == [], "it does not read history files of version 2"
+            await old.publish(topic, b"fifth message", if_isolated="queue")
+    async with a_week_later(profile=profile) as ours:
+        await check_whole(ours, [*written.SAID, b"fourth message", b"fifth message"], files=3)
