@@ -69,10 +69,11 @@ async def crowd(rooms: int, members: int) -> None:
 
     # The neighbours are given, because finding them by Joins to connected peers would take minutes.
     CommonTopics.may_tell = lambda *_: False
+    config = LOOPBACK | {"enable_dht": False, "max_peers": 200}  # Their dials must not meet the limit.
     rng, nodes, contacts = Random(0), [], []
     async with anyio.create_task_group() as tasks:
         for _ in range(OTHERS):
-            options = NodeOptions(ephemeral=True, config=LOOPBACK | {"enable_dht": False})
+            options = NodeOptions(ephemeral=True, config=config)
             nodes.append(await Node.open(options, lambda _: None))
             await tasks.start(nodes[-1].run)
         for room in range(rooms):
