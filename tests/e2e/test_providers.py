@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import anyio
 import pytest
 
 from e2e.hosts import new_topic, nodes, peer_info, refusal
@@ -87,13 +88,24 @@ async def test_the_host_decides_who_comes_in() -> None:
     async with node() as host, node() as friend, node() as foe:
         await host.call("provider.register", name="door", kinds=["admission"])
         await host.join(topic)
-        for stranger in (friend, foe):
-            await stranger.join(topic, host.address)
+
+        async def answer(stranger, **refusal):
             question = await host.wait("provider.request", kind="admission", endpoint_id=stranger.endpoint_id)
-            refusal = {"error": "not a member"} if stranger is foe else {}
             await host.call("provider.respond", request_id=question["request_id"], **refusal)
+
+        async def keep_refusing():
+            # A dial that is closed within its handshake causes no event, and is repeated.
+            while True:
+                await answer(foe, error="not a member")
+
+        await friend.join(topic, host.address)
+        await answer(friend)
         await host.wait("topic.neighbor_up", endpoint_id=friend.endpoint_id)
-        await foe.wait("peer.state", endpoint_id=host.endpoint_id, state="disconnected")
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(keep_refusing)
+            await foe.join(topic, host.address)
+            await foe.wait("peer.state", endpoint_id=host.endpoint_id, state="disconnected")
+            tasks.cancel_scope.cancel()
         assert not [
             event
             for event in host.events

@@ -173,7 +173,7 @@ class Node:
         )
         self.opened = SimpleNamespace(identity="ephemeral", locked=(), warnings=(), restored_topics=0)
         self.topics = self.history = Topics(emit)
-        self.history.warnings = []
+        self.history.warnings, self.history.open = [], {}
         self.history.following = SimpleNamespace()
         self.autosave = None
         self.peers = Peers()
