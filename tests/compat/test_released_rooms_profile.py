@@ -23,6 +23,7 @@ pytestmark = pytest.mark.anyio
 
 FIXTURE = Path(__file__).with_name("profile-1-rooms")
 WRITTEN_S = json.loads((FIXTURE / "peers.json").read_bytes())["peers"][0]["seen_ms"] / 1000
+AHEAD_S = WRITTEN_S + 7 * 86_400 - time.time()  # One offset for all runs keeps their messages in order.
 
 
 @pytest.fixture
@@ -38,7 +39,7 @@ def profile(tmp_path: Path) -> Iterator[Path]:
 @asynccontextmanager
 async def a_week_later(root: Path = ROOT, profile: Path | None = None) -> AsyncIterator[Sidecar]:
     """By then, a history with the default limits would be empty."""
-    line = [sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(WRITTEN_S + 7 * 86_400 - time.time())]
+    line = [sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(AHEAD_S)]
     async with sidecar(line=line, env={"PYTHONPATH": f"{root}/sidecar"}) as host:
         host.is_ours = root == ROOT
         answer = await host.initialize(**({"data_dir": str(profile)} if profile else {}))

@@ -132,7 +132,8 @@ def test_a_retraction_is_told_once_also_to_a_program_that_was_away(open_node, tm
     later = open_node(data_dir=tmp_path).join("retract", key=KEY, history=True)
     missed = told(later, "retracted")
     assert take(later.messages(after=position), 1) == take(later.messages(after=position), 1) == ["kept"]
-    last = ada.send("last")
+    live, last = later.messages(after=position), ada.send("last")
+    assert take(live, 2) == ["kept", "last"], "only a member that has a message is told of its retraction"
     ada.retract(last.id)
     assert [missed.get(timeout=DEADLINE_S).id for _ in range(2)] == [sent.id, last.id]
     assert own.get(timeout=DEADLINE_S).id == last.id
