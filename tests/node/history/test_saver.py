@@ -92,7 +92,7 @@ async def test_a_kill_halfway_loses_nothing(profile, start, monkeypatch, saves):
 
     with monkeypatch.context() as patch:
         patch.setattr(HistoryStore, "flush", dying)
-        patch.setattr("kukuri_sidecar.node.history.saver.ERRORS", ())
+        patch.setattr("kukuri_sidecar.node.history.file_saver.ERRORS", ())
         with suppress(InterruptedError):
             await start()
     assert kept((await start())[0]) == ALL

@@ -1,4 +1,4 @@
-"""The SQLite file of one topic's history.
+"""The SQLite file of one topic's history or state.
 
 Statements run on the event loop. In WAL mode a commit survives a kill without waiting for the disk, so only
 ``create`` and ``checkpoint`` block and need a thread.
@@ -56,7 +56,9 @@ Values = tuple[Any, ...]  # the columns of a row
 class Database:
     """A connection that opens on demand. Without a profile, the database is in memory."""
 
-    def __init__(self, profile: Profile | None, name: str, open_files: dict[Database, None]) -> None:
+    def __init__(
+        self, profile: Profile | None, name: str, open_files: dict[Database, None], schema: str = _SCHEMA
+    ) -> None:
         """``open_files`` is shared by all databases, and holds the most recently used last."""
         self.name = name
         self.trouble: Trouble | None = None  # Why the last statement failed, until ``create`` succeeds.
@@ -66,7 +68,9 @@ class Database:
         self.is_locked = False  # True while a checkpoint keeps us from writing.
         self.was_used = False
         self.on_failure: Callable[[], None] = lambda: None
+        self.on_unlocked: Callable[[], None] = lambda: None
         self._profile = profile
+        self._schema = schema
         self._open_files = open_files
         self._connection: sqlite3.Connection | None = None
         self._is_exclusive = False
@@ -153,18 +157,18 @@ class Database:
 
     def _connect(self) -> sqlite3.Connection:
         if self._profile is None:
-            return _open(":memory:", is_exclusive=False)
+            return _open(":memory:", self._schema, is_exclusive=False)
         path = self._profile.path / self.name
         if not stat.S_ISREG(path.lstat().st_mode):
             raise sqlite3.DatabaseError("not a regular file")
         try:
-            return _open(str(path), is_exclusive=self._is_exclusive)
+            return _open(str(path), self._schema, is_exclusive=self._is_exclusive)
         except sqlite3.OperationalError as exc:
             if self._connection or result_code(exc) not in (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN):
                 raise
         # A full disk and some file systems have no shared memory, which a sole user does not need.
         self._is_exclusive = True
-        return _open(str(path), is_exclusive=True)
+        return _open(str(path), self._schema, is_exclusive=True)
 
 
 def classify(exc: Exception) -> Trouble:
@@ -172,7 +176,7 @@ def classify(exc: Exception) -> Trouble:
     return _TROUBLES.get(result_code(exc)) or trouble_of(exc)
 
 
-def _open(path: str, *, is_exclusive: bool) -> sqlite3.Connection:
+def _open(path: str, schema: str, *, is_exclusive: bool) -> sqlite3.Connection:
     sql = sqlite3.connect(
         path, timeout=0, isolation_level=None, check_same_thread=False, cached_statements=40
     )
@@ -183,7 +187,7 @@ def _open(path: str, *, is_exclusive: bool) -> sqlite3.Connection:
             "PRAGMA synchronous = NORMAL"
         )
         if sql.execute("PRAGMA user_version").fetchall() == [(0,)]:
-            sql.executescript(f"PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; {_SCHEMA}")
+            sql.executescript(f"PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; {schema}")
     except BaseException:
         sql.close()
         raise
@@ -200,7 +204,8 @@ def _checkpoint(sql: sqlite3.Connection, empties_log: bool) -> bool:
         if sql.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()[0][0]:
             return False
         # The first write to an empty log waits for the disk, which must not happen on the event loop.
-        sql.execute("PRAGMA user_version = 2")
+        ((version,),) = sql.execute("PRAGMA user_version").fetchall()
+        sql.execute(f"PRAGMA user_version = {version}")
     except sqlite3.OperationalError as exc:
         if classify(exc) is not Trouble.BUSY:
             raise

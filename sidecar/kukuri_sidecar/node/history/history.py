@@ -10,7 +10,8 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DecodeError, ModeMismatch, StorageError
-from kukuri_sidecar.node.history.files import MAX_OPEN_FILES, MAX_UNSAVED_BYTES, all_names, file_name
+from kukuri_sidecar.node.history.disk import Disk
+from kukuri_sidecar.node.history.files import MAX_OPEN_FILES, MAX_UNSAVED_BYTES, file_name
 from kukuri_sidecar.node.history.following import MAX_CURSORS, Following
 from kukuri_sidecar.node.history.inbox import HistoryInbox
 from kukuri_sidecar.node.history.part import HistoryPart
@@ -35,13 +36,9 @@ from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.database import Database
     from kukuri_sidecar.node.history.saver import Saver
     from kukuri_sidecar.node.history.store import HistoryStore
     from kukuri_sidecar.node.history.topic_history import TopicHistory
-
-CHECKPOINT_S = 1.0  # Changes reach the disk itself at this interval, and failures are tried again.
-CLOSE_S = 30.0  # A file that was not used for this long is closed, which frees its cache.
 
 
 class History(Service, StreamHandler):
@@ -54,6 +51,7 @@ class History(Service, StreamHandler):
         self, context: NodeContext, peers: PeerPool, topics: Topics, profile: Profile | None
     ) -> None:
         self.sender = HistorySender(context, peers)
+        self.disk = Disk(profile, context.timer_queue)
         self.following = Following()
         self.open: dict[TopicId, TopicHistory] = {}
         self._context = context
@@ -61,10 +59,8 @@ class History(Service, StreamHandler):
         self._peers = peers
         self._profile = profile
         self._inherited: dict[TopicId, tuple[HistoryStore, Saver | None]] = {}
-        self._files: dict[Database, None] = {}
-        self._has_changed = anyio.Event()
         self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame, self._restart)
-        self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
+        self.disk.savers.append(self._save_all)
         peers.links.serve(HISTORY_STREAM, self)
         peers.on_sidecar.connect(self._restart)
         topics.parts.append(partial(HistoryPart, service=self))
@@ -85,19 +81,14 @@ class History(Service, StreamHandler):
     def adopt(self, predecessor: History) -> None:
         """Take over the stores and cursors of ``predecessor`` when the node restarts with a new key."""
         self._inherited = {topic_id: (one.store, one.saver) for topic_id, one in predecessor.open.items()}
-        self._files, predecessor.open = predecessor._files, {}
+        self.disk.files, predecessor.open = predecessor.disk.files, {}
         self.following.adopt(predecessor.following)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Keep the disk up to date until cancelled."""
         task_status.started()
         try:
-            while True:
-                await self._has_changed.wait()
-                await anyio.sleep(CHECKPOINT_S)
-                self._has_changed = anyio.Event()
-                for history in list(self.open.values()):
-                    await self._save(history)
+            await self.disk.run()
         finally:
             for history in self.open.values():
                 history.close()
@@ -127,13 +118,13 @@ class History(Service, StreamHandler):
 
         if inherited := self._inherited.pop(topic.topic_id, None):
             return inherited
-        database = Database(self._profile, file_name(topic.topic_id, topic.keys is not None), self._files)
+        database = Database(self._profile, file_name(topic.topic_id, topic.keys is not None), self.disk.files)
         store = HistoryStore(database, self.within_memory(limits), self._context.wall_ms)
         if self._profile is None:
             store.load()
             return store, None
         saver = Saver(self._profile, store)
-        async with self._lock:
+        async with self.disk.lock:
             await saver.save()
         return store, saver
 
@@ -141,7 +132,9 @@ class History(Service, StreamHandler):
         """Start keeping what ``load`` has returned."""
         from kukuri_sidecar.node.history.topic_history import TopicHistory
 
-        history = TopicHistory(topic, store, saver, self.sender, self._changed, self._peers.hellos.ahead_s)
+        history = TopicHistory(
+            topic, store, saver, self.sender, self.disk.changed, self._peers.hellos.ahead_s
+        )
         self.open[topic.topic_id] = history
         if cursors := self.following.topics.get(topic.topic_id):
             cursors.watch(history)
@@ -156,16 +149,13 @@ class History(Service, StreamHandler):
         self.following.end(topic.topic_id)
         await self.release(topic.topic_id)
         # Delete the file even if history is off now, because an earlier run may have created it.
-        if self._profile and topic.settings.mode is Mode.SIGNED:
-            name = file_name(topic.topic_id, topic.keys is not None)
-            async with self._lock:
-                self._profile.report(name, None)
-                await anyio.to_thread.run_sync(self._profile.remove, *all_names(name))
+        if topic.settings.mode is Mode.SIGNED:
+            await self.disk.remove(file_name(topic.topic_id, topic.keys is not None))
 
     async def release(self, topic_id: TopicId) -> None:
         """Close a topic's history, and leave its file as it is."""
         if history := self.open.pop(topic_id, None):
-            async with self._lock:
+            async with self.disk.lock:
                 history.store.flush()
                 history.close()
                 history.store.is_readable = False  # A late call must not open the file again.
@@ -236,7 +226,7 @@ class History(Service, StreamHandler):
                 max((one.unsaved_bytes for one in stores), default=0),
                 MAX_UNSAVED_BYTES,
             ),
-            "history_files": (len(self._files), MAX_OPEN_FILES),
+            "history_files": (len(self.disk.files), MAX_OPEN_FILES),
             "cursors": (len(self.following), MAX_CURSORS),
             **self._inbox.fill(),
         }
@@ -253,15 +243,15 @@ class History(Service, StreamHandler):
 
     # --- saving --------------------------------------------------------------------------------------------
 
-    def _changed(self) -> None:
-        if self._profile:
-            self._has_changed.set()
+    async def _save_all(self) -> None:
+        for history in list(self.open.values()):
+            await self._save(history)
 
     async def _save(self, history: TopicHistory) -> None:
         saver = history.saver
         if saver is None or not saver.is_due:
             return
-        async with self._lock:
+        async with self.disk.lock:
             if history.is_closed:
                 return
             imports, was_ready = saver.imports, history.is_whole and not history.store.database.trouble
@@ -272,16 +262,7 @@ class History(Service, StreamHandler):
             history.save()
             history.wake()
         if saver.is_due:
-            self._changed()
-        self._context.timer_queue.set(self, anyio.current_time() + CLOSE_S, self._close_unused)
-
-    def _close_unused(self, now: float) -> None:
-        for database in list(self._files):
-            if not (database.was_used or database.is_dirty or database.is_checkpointing):
-                database.close()
-            database.was_used = False
-        if self._files:
-            self._context.timer_queue.set(self, now + CLOSE_S, self._close_unused)
+            self.disk.changed()
 
 
 def _import_modules() -> None:

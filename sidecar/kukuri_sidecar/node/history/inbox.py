@@ -43,7 +43,10 @@ class HistoryInbox:
         topics: Topics,
         handle: Callable[[EndpointId, bytes], None],
         restart: Callable[[EndpointId], None],
+        takes_pages: Callable[[TopicId], bool] | None = None,
     ) -> None:
+        """``takes_pages`` replaces the question whether the host has room for a topic's messages."""
+        self._takes_pages = takes_pages or topics.host_has_room
         self._timer_queue = timer_queue
         self._topics = topics
         self._handle = handle
@@ -62,6 +65,12 @@ class HistoryInbox:
             queue.bodies.append(body)
             queue.size_bytes += len(body)
 
+    def wake(self) -> None:
+        """Look at once whether the pages that wait can be handled."""
+        self._next_at = 0.0
+        if self._queues:
+            self._timer_queue.set(self, self._next_at, self._handle_next)
+
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return (used, maximum) for each limit, measured on the fullest queue."""
         queues = self._queues.values()
@@ -72,7 +81,7 @@ class HistoryInbox:
 
     def _is_ready(self, body: bytes) -> bool:
         is_page = body.startswith((b"\x01", b"\x05")) and len(body) > 32
-        return not is_page or self._topics.host_has_room(TopicId(body[1:33]))
+        return not is_page or self._takes_pages(TopicId(body[1:33]))
 
     def _handle_next(self, now: float) -> None:
         peer = next((peer for peer, queue in self._queues.items() if self._is_ready(queue.bodies[0])), None)

@@ -10,7 +10,7 @@ from kukuri_sidecar.node.topics.streams import Told
 from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.capabilities import Capability
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.history.saver import Saver
@@ -32,6 +32,9 @@ class Histories(Protocol):
 
     def resume_cursors(self, topic: Topic) -> None:
         """Open the cursors that the topic had before the node's key was replaced."""
+
+    async def release(self, topic_id: TopicId) -> None:
+        """Close a topic's history."""
 
     async def erase(self, topic: Topic) -> None:
         """Delete a topic's history and end its cursors."""
@@ -67,6 +70,10 @@ class HistoryPart(Part):
         """End the exchanges. The history of a paused topic stays readable."""
         for peer in self.topic.join.neighbors:
             self.neighbor_down(peer, "local")
+
+    async def release(self) -> None:
+        """Close the history."""
+        await self._service.release(self.topic.topic_id)
 
     async def erase(self) -> None:
         """Delete the history."""

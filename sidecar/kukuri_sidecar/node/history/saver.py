@@ -1,9 +1,7 @@
-"""Does for one topic's store what waits for the disk: checkpoints, retries, imports and repair."""
+"""Saves one topic's history: imports old and damaged files, and bypasses a locked one."""
 
 from __future__ import annotations
 
-import logging
-import os
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from itertools import islice
@@ -13,7 +11,8 @@ import anyio
 
 from kukuri_sidecar.node.history import old_files
 from kukuri_sidecar.node.history.database import ERRORS, classify
-from kukuri_sidecar.node.history.files import DAMAGED_SUFFIX, SPARE_SUFFIX, old_name
+from kukuri_sidecar.node.history.file_saver import FileSaver
+from kukuri_sidecar.node.history.files import SPARE_SUFFIX, old_name
 from kukuri_sidecar.node.history.ledger import SORTED
 from kukuri_sidecar.node.history.store import READ_BYTES, HistoryStore, checked_row
 from kukuri_sidecar.node.storage.profile import Profile
@@ -23,115 +22,41 @@ from kukuri_sidecar.proto.history.store import Row
 
 IMPORT_ROWS = 256
 
-_log = logging.getLogger(__name__)
 
+class Saver(FileSaver):
+    """The saver of a history."""
 
-class Saver:
-    """Reports failures in ``profile.troubles``. Make one call at a time."""
+    WARNING = (
+        "a topic's history file is damaged ({}) and is kept as history-*.corrupt; its intact "
+        "messages are used, and neighbours supply the rest"
+    )
 
     def __init__(self, profile: Profile, store: HistoryStore) -> None:
-        self.warning: str | None = None
-        self.is_importing = True  # Until then the store lacks rows that we have.
-        self.imports = 0  # Counts the files whose rows were added.
-        self._profile = profile
-        self._store = store
-        self._database = store.database
         name = store.database.name
-        self._damaged, self._spare = name + DAMAGED_SUFFIX, name + SPARE_SUFFIX
-        self._unread = [self._damaged, old_name(name), old_name(name) + SPARE_SUFFIX, self._spare]
-        self._read: dict[str, bool] = {}  # Files that go once the store is saved; True if they are damaged.
+        self._store = store
+        self._spare = name + SPARE_SUFFIX
         self._spared = 0  # The spare file has the unsaved rows up to this arrival number.
+        super().__init__(profile, store, old_name(name), old_name(name) + SPARE_SUFFIX, self._spare)
 
     @property
     def is_due(self) -> bool:
         """Whether ``save`` has something to do."""
-        database = self._database
-        return bool(
-            database.is_dirty or database.trouble or self._unread or self._read or self._store.unsaved
-        )
+        return super().is_due or bool(self._store.unsaved)
 
-    @property
-    def has_unread(self) -> bool:
-        """Whether another file may have rows that the store lacks."""
-        return bool(self._unread)
+    def _flush(self) -> bool:
+        return self._store.flush()
 
-    async def save(self) -> None:
-        """Bring the disk up to date, or report why that is not possible."""
-        store, database = self._store, self._database
-        if database.trouble or not store.is_readable:
-            await self._reopen()
-        trouble = await self._import()
-        store.flush()
-        if database.is_dirty and not database.damage:
-            await self._checkpoint()
-        if database.trouble is Trouble.BUSY:
-            trouble = await self._write_spare()
-        elif database.trouble:
-            trouble = database.trouble
-        elif self._read and not store.unsaved:
-            trouble = await anyio.to_thread.run_sync(self._remove_read) or trouble
-        if trouble and trouble is not self._profile.troubles.get(database.name):
-            _log.warning("%s", trouble)
-        self._profile.report(database.name, trouble)
-
-    async def _reopen(self) -> None:
-        store, database = self._store, self._database
-        for _ in range(2):  # The first attempt may find the damage that the second one repairs.
-            if database.damage:
-                self._warn(database.damage)
-                store.is_readable, self.is_importing = False, True
-                database.close()
-                if not await anyio.to_thread.run_sync(self._move_damaged):
-                    return
-                database.damage, self._unread = None, [*dict.fromkeys([self._damaged, *self._unread])]
-            if database.is_open:
-                database.trouble = None
-            else:
-                store.is_readable = False  # Keeps the event loop from the file while the thread has it.
-                await anyio.to_thread.run_sync(database.create)
-            if not database.trouble:
-                store.load()
-            if not database.damage:
-                return
-
-    def _move_damaged(self) -> bool:
-        folder, name = self._profile.path, self._database.name
-        try:
-            if os.path.lexists(folder / self._damaged):
-                self._profile.set_aside(self._damaged)
-            for suffix in ("-wal", ""):
-                if os.path.lexists(folder / (name + suffix)):
-                    (folder / (name + suffix)).replace(folder / (self._damaged + suffix))
-            self._profile.remove(f"{name}-shm")
-        except ERRORS as exc:
-            self._database.trouble = classify(exc)
-            return False
+    async def _import_file(self, name: str) -> bool:
+        if name == self._damaged:
+            if is_done := await self._salvage():
+                self._read[name] = True
+            return is_done
+        old = await anyio.to_thread.run_sync(old_files.read, self._profile.path / name)
+        if old.damage:
+            self._warn(old.damage)
+        self._read[name] = bool(old.damage)
+        await self._add_old(old)
         return True
-
-    async def _import(self) -> Trouble | None:
-        """Add the rows of other files to the store. A file stays until they are saved."""
-        trouble = None
-        for name in self._unread[:]:
-            path = self._profile.path / name
-            exists = os.path.lexists(path)  # noqa: ASYNC240 - a thread would cost more, for each of 1,000 topics
-            try:
-                if exists and name == self._damaged:
-                    if not await self._salvage():
-                        continue
-                    self._read[name] = True
-                elif exists:
-                    old = await anyio.to_thread.run_sync(old_files.read, path)
-                    if old.damage:
-                        self._warn(old.damage)
-                    self._read[name] = bool(old.damage)
-                    await self._add_old(old)
-            except ERRORS as exc:
-                trouble = Trouble.BYPASSED if classify(exc) is Trouble.BUSY else classify(exc)
-            else:
-                self._unread.remove(name)
-                self.imports += name in self._read
-        self.is_importing = self._damaged in self._unread
-        return trouble
 
     async def _add_old(self, old: old_files.OldFile) -> None:
         store = self._store
@@ -161,27 +86,7 @@ class Saver:
                     await self._checkpoint()
         return False
 
-    async def _checkpoint(self) -> None:
-        database = self._database
-        database.is_checkpointing = True
-        try:
-            # While our connection has the file, closing that of the thread does not lock it.
-            database.query("PRAGMA user_version")
-            # The first pass moves most pages while we can still write.
-            for empties_log in (False, True):
-                database.is_locked = empties_log
-                if database.can_share:
-                    is_done = await anyio.to_thread.run_sync(database.checkpoint, empties_log)
-                else:
-                    is_done = database.checkpoint(empties_log)
-            database.is_dirty = not is_done
-            self._profile.writes += 1
-        except ERRORS as exc:
-            database.fail(exc)
-        finally:
-            database.is_checkpointing = database.is_locked = False
-
-    async def _write_spare(self) -> Trouble:
+    async def _bypass(self) -> Trouble:
         """Put the unsaved rows into a second file, while another program locks the first."""
         rows = [row for row in self._store.unsaved.values() if row.arrival > self._spared]
         try:
@@ -193,24 +98,6 @@ class Saver:
         except ERRORS as exc:
             return classify(exc)
         return Trouble.BYPASSED
-
-    def _remove_read(self) -> Trouble | None:
-        try:
-            for name, is_damaged in list(self._read.items()):
-                if is_damaged and os.path.lexists(self._profile.path / name):
-                    self._profile.set_aside(name)
-                self._profile.remove(*(name + suffix for suffix in ("", "-journal", "-wal", "-shm")))
-                del self._read[name]
-        except ERRORS as exc:
-            return classify(exc)
-        return None
-
-    def _warn(self, cause: str) -> None:
-        self.warning = (
-            f"a topic's history file is damaged ({cause}) and is kept as history-*.corrupt; its intact "
-            "messages are used, and neighbours supply the rest"
-        )
-        _log.warning("%s", self.warning)
 
 
 def _next_intact(found: Iterator[tuple[object, ...]]) -> list[Row] | None:

@@ -28,6 +28,8 @@ BUSY_BYTES = 32 * 1024
 ROWS_PER_S = 200_000.0  # Reading this many rows for one peer takes about a quarter of a core.
 FETCHING_TOPICS = 3  # So many topics fetch from one peer at once, and their answers fit into its inbox.
 
+_HISTORY = Capability.HISTORY | Capability.RECONCILE
+
 
 class _Pace(Struct):
     frames: TokenBucket = field(default_factory=lambda: TokenBucket(FRAMES_PER_S, 2))
@@ -49,14 +51,14 @@ class HistorySender:
         """Return the rate limits of a connection."""
         return self._paces.get(link) or self._paces.setdefault(link, _Pace())
 
-    def offer(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Tell the peer that we store the topic's past messages. Rust iroh nodes are not told."""
+    def offer(self, peer: EndpointId, topic_id: TopicId, what: Capability = _HISTORY) -> None:
+        """Tell the peer ``what`` we store of the topic. Rust iroh nodes are not told."""
         if self._context.config.gossip.announce_capabilities and self._peers.is_sidecar(peer):
-            self._write(peer, topic_id, control_body(OURS | Capability.HISTORY | Capability.RECONCILE))
+            self._write(peer, topic_id, control_body(OURS | what))
 
-    def send(self, peer: EndpointId, body: bytes) -> None:
-        """Send a frame to a peer that has offered or requested history."""
-        self._write(peer, HISTORY_STREAM, body)
+    def send(self, peer: EndpointId, body: bytes, stream: TopicId = HISTORY_STREAM) -> None:
+        """Send a frame to a peer that has made an offer or asked."""
+        self._write(peer, stream, body)
 
     def _write(self, peer: EndpointId, stream: TopicId, body: bytes) -> None:
         if link := self.links.get(peer):

@@ -124,7 +124,6 @@ class Keeper:
             if any(one not in wanted.get(topic_id, ()) for one in joined):
                 del self._joined[topic_id]
                 await self._node.topics.release(topic_id)
-                await self._node.history.release(topic_id)
         problems = []
         for topic in topics:
             if topic in self._joined.get(topic.topic_id, ()):

@@ -54,7 +54,7 @@ class Heard(Struct):
 class Part:
     """One feature of one topic. Overriding each hook is optional.
 
-    Hooks run in the order of ``Topics.parts``; ``close`` and ``erase`` run in reverse. The three that can
+    Hooks run in the order of ``Topics.parts``; ``close`` and ``erase`` run in reverse. Those that can
     wait never overlap in one topic.
     """
 
@@ -78,6 +78,9 @@ class Part:
 
     def close(self) -> None:
         """Stop, because the topic is paused or left. It still has its neighbours."""
+
+    async def release(self) -> None:
+        """Close the files of a paused topic that gives up its place, and erase nothing."""
 
     async def erase(self) -> None:
         """Delete what is stored of a topic that was left for good. May raise StorageError."""

@@ -228,7 +228,8 @@ class Topics(Service):
     async def release(self, topic_id: TopicId) -> None:
         """Leave a topic and free its place, but erase nothing. Raises UnknownTopic."""
         await self.leave(topic_id, forget=False)
-        del self._paused[topic_id]
+        for part in self._paused.pop(topic_id).parts:
+            await part.release()
 
     def publish(
         self,

@@ -241,7 +241,7 @@ class HistoryExchange(Struct):
             partner.started_at = partner.heard_at = now
             partner.overdue_at, partner.pull, partner.fetch = now + PATIENCE_S, None, None
             if partner.reconciles:
-                partner.pull = Pull(self.store, self.access, self.rng, wall_ms + AHEAD_MS, self.largest_bytes)
+                partner.pull = self._new_pull(wall_ms)
             else:
                 yield self._request(partner, wall_ms)
         elif not partner.is_fetching:
@@ -263,6 +263,9 @@ class HistoryExchange(Struct):
             # A late answer is still taken, until the next attempt begins.
             partner.result, partner.fetch_at = Synced(False, False), min(partner.fetch_at, now + RETRY_S)
             self.lines.end_turn(peer)
+
+    def _new_pull(self, wall_ms: int) -> Pull:
+        return Pull(self.store, self.access, self.rng, wall_ms + AHEAD_MS, self.largest_bytes)
 
     def _is_awaited(self, peer: EndpointId, now: float) -> bool:
         others = (one for other, one in self.partners.items() if other != peer)

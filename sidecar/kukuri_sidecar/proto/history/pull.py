@@ -36,6 +36,9 @@ class _Range(Struct, eq=False):
 class Pull:
     """One pass over a neighbour's history."""
 
+    # Retractions come first, so that we never fetch what was taken back.
+    KINDS: tuple[int, ...] = (Kind.RETRACTION, Kind.MESSAGE)
+
     def __init__(
         self, store: Store, access: TopicAccess, rng: Rng, until_ms: int, largest_bytes: int
     ) -> None:
@@ -47,8 +50,7 @@ class Pull:
         self._largest_bytes = largest_bytes
         self._number = rng.getrandbits(30)
         self._high = position_at(until_ms + 1).rstrip(b"\0")
-        # Retractions come first, so that we never fetch what was taken back.
-        self._lows = {kind: store.floor(kind) for kind in (Kind.RETRACTION, Kind.MESSAGE)}
+        self._lows = {kind: store.floor(kind) for kind in self.KINDS}
         self._todo = [_Range(kind, low, self._high, is_whole=True) for kind, low in self._lows.items()]
         self._credit = FREE_STEPS
         self._their_count = 0
@@ -88,7 +90,7 @@ class Pull:
         """Yield what to ask now."""
         store, todo, topic_id = self._store, self._todo, self._access.topic_id
         # A store that has filled up meanwhile takes nothing older.
-        floors = {kind.value: store.floor(kind) for kind in Kind}
+        floors = {kind: store.floor(kind) for kind in self.KINDS}
         todo[:] = [one for one in todo if one.number or one.is_whole or floors[one.kind] < one.high]
         surveys = [one for one in todo[:LOOKAHEAD] if one.expected is None]
         room = MAX_OPEN_SURVEYS - sum(bool(one.number) for one in todo if one.expected is None)
@@ -128,19 +130,15 @@ class Pull:
         if not (asked and page.number):
             return None
         kind, below, index, news = asked[0].kind, asked[0].high, 0, []
-        scope = retraction_scope(self._access.topic_id) if kind == Kind.RETRACTION else None
         for content in page.contents:
-            envelope = parse_envelope(content)
-            if envelope is None or not envelope.seq or len(content) > self._largest_bytes:
-                raise DecodeError("history", 0, "not a message of this topic")
-            position = position_of(envelope)
+            envelope, position = self._read(content)
             while index < len(asked) and position < asked[index].low:
                 index += 1
             if index == len(asked) or not page.rest <= position < min(below, asked[index].high):
                 raise DecodeError("history", 0, "out of order, or outside the requested range")
             below = position
             if self._store.wants(kind, position):
-                if not self._access.admit(envelope, scope):
+                if not self._admit(kind, envelope, content):
                     raise DecodeError("history", 0, "bad signature")
                 news.append((kind, envelope, content))
         self.steps += 1 + (len(page.contents) - len(news)) // 16
@@ -150,6 +148,17 @@ class Pull:
             one.high, one.number = min(one.high, page.rest), 0 if page.is_last else one.number
         self._todo[:] = [one for one in self._todo if one.low < one.high]
         return news
+
+    def _read(self, content: bytes) -> tuple[Envelope, bytes]:
+        """Return an entry's envelope and position. Raises DecodeError."""
+        envelope = parse_envelope(content)
+        if envelope is None or not envelope.seq or len(content) > self._largest_bytes:
+            raise DecodeError("history", 0, "not a message of this topic")
+        return envelope, position_of(envelope)
+
+    def _admit(self, kind: int, envelope: Envelope, content: bytes) -> bool:
+        scope = retraction_scope(self._access.topic_id) if kind == Kind.RETRACTION else None
+        return self._access.admit(envelope, scope)
 
     def _takes_all(self, whole: _Range, outline: Outline) -> bool:
         """Note the totals of a kind, and return whether they fit into our limits."""
