@@ -281,6 +281,9 @@ sim: setup ## [NODES="100 1000"]: gossip simulations of the production core besi
 	PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_report --nodes $(or $(NODES),100 1000)
 	@PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_plots .cache/gossip.png
 
+sim-state: setup ## [SEEDS=1000] [ARGS="--first 7"]: is the shared state the same everywhere after partitions, kills, restored backups and wrong clocks?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.shared_state --seeds $(or $(SEEDS),1000) $(ARGS)
+
 sim-delivery: setup ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contract kept through stalls, kills, partitions, loss and wrong clocks?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.delivery --seeds $(or $(SEEDS),1000) $(ARGS)
 

@@ -3,7 +3,7 @@ from typing import Any, Literal, Protocol, TypeAlias, overload
 
 from typing_extensions import Required, TypedDict, Unpack
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "not_owner", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -1322,6 +1322,120 @@ class SourceChangedEvent(EventHeader, total=False):
     last_error: Required[str | None]
     """Error kind while there is a problem, otherwise null."""
 
+class StateChange(TypedDict, total=False):
+    """The new value of a key."""
+    key: Required[str]
+    """The key."""
+    value_b64: Required[str | None]
+    """Its value in standard base64; null: it is deleted."""
+    author: Required[str]
+    """Who has written it, proven by a signature."""
+    time_ms: Required[int]
+    """The write's stamp, see `state.set`."""
+
+class StateChangedEvent(EventHeader, total=False):
+    """Writes of this node or of others have changed a topic's shared state, and are saved."""
+    type: Required[Literal["state.changed"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    version: Required[int]
+    """Counts these events of the topic from 1, anew in each process. After a jump, list the entries again."""
+    entries: Required[list[StateChange]]
+    """The changes, to be applied in order. One write is never split over two events."""
+
+class StateEntry(TypedDict, total=False):
+    """A key with its value."""
+    key: Required[str]
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+    value_b64: Required[str]
+    """The value, in standard base64 with padding."""
+    author: Required[str]
+    """Who has written it, proven by a signature."""
+    time_ms: Required[int]
+    """The write's stamp, see `state.set`."""
+
+class StateGetResult(TypedDict, total=False):
+    """Result of `state.get`. If the key has no value, all other fields are null."""
+    key: Required[str]
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+    value_b64: Required[str | None]
+    """The value, in standard base64 with padding."""
+    author: Required[str | None]
+    """Who has written it, proven by a signature."""
+    time_ms: Required[int | None]
+    """The write's stamp, see `state.set`."""
+
+class StateKeyParams(TypedDict, total=False):
+    """Params of `state.get` and `state.delete`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    key: Required[str]
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+
+class StateListParams(TypedDict, total=False):
+    """Params of `state.list`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    prefix: str
+    """Only keys that begin with this text."""
+    limit: int
+    """Maximum number of entries in the page."""
+    after: str | None
+    """Only keys that come after this one in the listing's order; pass `next`."""
+    reverse: bool
+    """true: the highest key comes first."""
+
+class StateListResult(TypedDict, total=False):
+    """One page of entries, in the order of their keys."""
+    entries: Required[list[StateEntry]]
+    """Fewer than `limit` if they are large."""
+    next: Required[str | None]
+    """`after` of the next page; null: this is the last page."""
+    version: Required[int]
+    """The `version` of the topic's latest `state.changed`; 0: none yet."""
+    full: Required[bool]
+    """true: this node lacks writes because of its `max_bytes`."""
+
+class StateParams(TypedDict, total=False):
+    """How much shared state this node keeps for a topic."""
+    max_bytes: int | None
+    """Size at which this node's writes are refused: keys, values and about 150 bytes per write, or 300 if private. Writes of others may take an eighth more. Lowering it deletes nothing. null: the invitation's or the earlier limit, or else 256 MiB. A node without a profile keeps at most 32 MiB."""
+
+class StateSetParams(TypedDict, total=False):
+    """Params of `state.set`. Give `key` and `value_b64`, or `entries`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    key: str | None
+    """The key to set."""
+    value_b64: str | None
+    """Its value in standard base64: at most the topic's `max_payload_bytes` and 256 KiB."""
+    entries: list[StateWrite] | None
+    """Several keys, which every member sees whole or not at all; together at most 64 KiB of keys and 256 KiB of values. The last of a repeated key counts."""
+
+class StateSetResult(TypedDict, total=False):
+    """A write that is saved."""
+    version: Required[int]
+    """The `version` of the topic's latest `state.changed`; 0: none yet."""
+    time_ms: Required[int]
+    """The write's stamp: Unix time in milliseconds, or one more than the stamp of a write that it replaces if that is later."""
+
+class StateSyncedEvent(EventHeader, total=False):
+    """Catching up with the neighbours' shared state has ended. It is sent as often as `topic.synced`."""
+    type: Required[Literal["state.synced"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    complete: Required[bool]
+    """true: this node has all that its neighbours have. false: none of them keeps the state, one has failed to answer, this node's disk fails, or it is `full`."""
+    full: Required[bool]
+    """true: this node lacks writes because of its `max_bytes`."""
+
+class StateWrite(TypedDict, total=False):
+    """One key of a write."""
+    key: Required[str]
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+    value_b64: Required[str | None]
+    """The value in standard base64; null deletes the key."""
+
 class TopicDisclosure(TypedDict, total=False):
     """How members of one topic can find this node."""
     topic_id: Required[str]
@@ -1468,6 +1582,8 @@ class TopicInfo(TypedDict, total=False):
     """`public`: whoever knows the id may enter. `private`: only who has the key. `keeper`: private, and this node stores and forwards messages but cannot read or write them."""
     roles: Required[dict[str, Literal["keeper", "member", "unknown"]]]
     """The role of each neighbour by its id, see `topic.neighbor_up`."""
+    shared_state: Required[StateParams | None]
+    """The limit in use; null: no shared state."""
 
 class TopicInvalidEvent(EventHeader, total=False):
     """Messages of a topic were rejected. This event is sent for the first rejection, for every 100th rejection, and for the first rejection with reason `too_large`."""
@@ -1523,6 +1639,8 @@ class TopicJoinParams(TypedDict, total=False):
     """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic."""
     presence: PresenceParams | None
     """Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
+    state: StateParams | None
+    """Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
     key_hex: str | None
@@ -1558,6 +1676,8 @@ class TopicJoinResult(TypedDict, total=False):
     """The limits in use; null: no history."""
     presence: Required[PresenceParams | None]
     """The state in use; null: no presence."""
+    shared_state: Required[StateParams | None]
+    """The limit in use; null: no shared state."""
     follow: Required[TopicFollowResult | None]
     """The cursor; null without `follow`, and for a keeper."""
 
@@ -1762,7 +1882,7 @@ class TopicSyncResult(TypedDict, total=False):
     state: Required[Literal["alone", "synced", "syncing"]]
     """`synced`: catching up has ended. After the time-out, `syncing`: it goes on; `alone`: the topic has no neighbour, so nobody knows what is missing."""
     complete: Required[bool]
-    """As in `topic.synced`; false unless `state` is `synced`."""
+    """As in `topic.synced` and `state.synced`, both; false unless `state` is `synced`."""
     older: Required[bool]
     """As in `topic.synced`."""
     messages: Required[int]
@@ -1797,7 +1917,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     pass
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload
@@ -1959,7 +2079,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["topic.sync"], /, *, timeout_s: float = ..., **params: Unpack[TopicSyncParams]
     ) -> TopicSyncResult:
-        """Wait until this node has caught up with its neighbours' histories, which it does by itself."""
+        """Wait until this node has caught up with its neighbours' history and state, which it does by itself."""
     @overload
     def __call__(
         self, method: Literal["topic.retract"], /, *, timeout_s: float = ..., **params: Unpack[TopicRetractParams]
@@ -1970,6 +2090,26 @@ class Call(Protocol):
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
     ) -> TopicInviteResult:
         """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
+    @overload
+    def __call__(
+        self, method: Literal["state.set"], /, *, timeout_s: float = ..., **params: Unpack[StateSetParams]
+    ) -> StateSetResult:
+        """Set keys of a topic's shared state. It also works alone, and in a paused topic."""
+    @overload
+    def __call__(
+        self, method: Literal["state.get"], /, *, timeout_s: float = ..., **params: Unpack[StateKeyParams]
+    ) -> StateGetResult:
+        """Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for."""
+    @overload
+    def __call__(
+        self, method: Literal["state.delete"], /, *, timeout_s: float = ..., **params: Unpack[StateKeyParams]
+    ) -> StateSetResult:
+        """Delete a key, as `state.set` sets one. Its name and value leave the disk of each member that hears it."""
+    @overload
+    def __call__(
+        self, method: Literal["state.list"], /, *, timeout_s: float = ..., **params: Unpack[StateListParams]
+    ) -> StateListResult:
+        """Read a page of this node's copy of a topic's shared state."""
     @overload
     def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
@@ -2171,7 +2311,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["topic.sync"], /, *, timeout_s: float = ..., **params: Unpack[TopicSyncParams]
     ) -> TopicSyncResult:
-        """Wait until this node has caught up with its neighbours' histories, which it does by itself."""
+        """Wait until this node has caught up with its neighbours' history and state, which it does by itself."""
     @overload
     async def __call__(
         self, method: Literal["topic.retract"], /, *, timeout_s: float = ..., **params: Unpack[TopicRetractParams]
@@ -2182,6 +2322,26 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
     ) -> TopicInviteResult:
         """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
+    @overload
+    async def __call__(
+        self, method: Literal["state.set"], /, *, timeout_s: float = ..., **params: Unpack[StateSetParams]
+    ) -> StateSetResult:
+        """Set keys of a topic's shared state. It also works alone, and in a paused topic."""
+    @overload
+    async def __call__(
+        self, method: Literal["state.get"], /, *, timeout_s: float = ..., **params: Unpack[StateKeyParams]
+    ) -> StateGetResult:
+        """Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for."""
+    @overload
+    async def __call__(
+        self, method: Literal["state.delete"], /, *, timeout_s: float = ..., **params: Unpack[StateKeyParams]
+    ) -> StateSetResult:
+        """Delete a key, as `state.set` sets one. Its name and value leave the disk of each member that hears it."""
+    @overload
+    async def __call__(
+        self, method: Literal["state.list"], /, *, timeout_s: float = ..., **params: Unpack[StateListParams]
+    ) -> StateListResult:
+        """Read a page of this node's copy of a topic's shared state."""
     @overload
     async def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]

@@ -36,7 +36,7 @@ OF_ONE = """
     proto.delivery.number_set.MAX_RANGES proto.delivery.state.MAX_VIEWS proto.delivery.repair.MAX_SCANNED
     proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
     proto.history.pull.MAX_OPEN_SURVEYS node.history.cursors.MAX_WAITING_BYTES
-    node.topics.publish_queue.MAX_STORED_BYTES
+    node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
     node.storage.profile.MAX_BACKUPS
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES

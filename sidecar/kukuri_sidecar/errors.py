@@ -302,7 +302,7 @@ class MessageTooLarge(SidecarError):
 class ModeMismatch(SidecarError):
     """The topic has the wrong `mode`, `max_message_bytes` or `history`. To change them, leave and rejoin.
 
-    History is available only if the topic is joined in mode `signed` with the `history` param.
+    History and shared state need mode `signed`, and the params `history` and `state` of `topic.join`.
     """
 
     kind, code = "mode_mismatch", 1302
@@ -336,6 +336,12 @@ class UnknownMessage(SidecarError):
     """This node's history has no message of its own with that id. Only an author can take one back."""
 
     kind, code = "unknown_message", 1306
+
+
+class NotOwner(SidecarError):
+    """A key that begins with `~` belongs to one author. This node can write those below `prefix`."""
+
+    kind, code = "not_owner", 1320
 
 
 # --- Error codes 14xx: rate and resource limits --------------------------------------------------------

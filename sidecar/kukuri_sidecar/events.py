@@ -563,6 +563,46 @@ class TopicSyncedEvent(Event, tag="topic.synced"):
     older: Annotated[bool, Meta(description="true: they hold more than the limits of `history` take.")]
 
 
+class StateChange(Struct):
+    """The new value of a key."""
+
+    key: Annotated[str, Meta(description="The key.")]
+    value_b64: Annotated[bytes | None, Meta(description="Its value in standard base64; null: it is deleted.")]
+    author: Annotated[EndpointIdHex, Meta(description="Who has written it, proven by a signature.")]
+    time_ms: Annotated[int, Meta(description="The write's stamp, see `state.set`.")]
+
+
+class StateChangedEvent(Event, tag="state.changed"):
+    """Writes of this node or of others have changed a topic's shared state, and are saved."""
+
+    topic_id: TopicIdHex
+    version: Annotated[
+        int,
+        Meta(
+            description="Counts these events of the topic from 1, anew in each process. After a jump, "
+            "list the entries again."
+        ),
+    ]
+    entries: Annotated[
+        list[StateChange],
+        Meta(description="The changes, to be applied in order. One write is never split over two events."),
+    ]
+
+
+class StateSyncedEvent(Event, tag="state.synced"):
+    """Catching up with the neighbours' shared state has ended. It is sent as often as `topic.synced`."""
+
+    topic_id: TopicIdHex
+    complete: Annotated[
+        bool,
+        Meta(
+            description="true: this node has all that its neighbours have. false: none of them keeps the "
+            "state, one has failed to answer, this node's disk fails, or it is `full`."
+        ),
+    ]
+    full: Annotated[bool, Meta(description="true: this node lacks writes because of its `max_bytes`.")]
+
+
 class TopicInvalidEvent(Event, tag="topic.invalid"):
     """Messages of a topic were rejected.
 
@@ -697,6 +737,8 @@ EVENTS: tuple[type[Event], ...] = (
     TopicRetractedEvent,
     TopicSyncingEvent,
     TopicSyncedEvent,
+    StateChangedEvent,
+    StateSyncedEvent,
     TopicInvalidEvent,
     TopicPublishedEvent,
     BlobProgressEvent,

@@ -306,7 +306,7 @@ def _wake(loop: asyncio.AbstractEventLoop, event: asyncio.Event) -> None:
 def _warnings(node: Node, *, has_bind: bool) -> list[str]:
     locked = [field for field in node.opened.locked if has_bind and field.startswith("net.bind_")]
     overruled = [f"the environment sets {field}, which overrides --bind" for field in locked]
-    return [*node.opened.warnings, *node.history.warnings, *overruled]
+    return [*node.opened.warnings, *node.history.warnings, *node.shared_states.warnings, *overruled]
 
 
 def _tell(text: str) -> None:

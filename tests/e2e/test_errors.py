@@ -32,6 +32,7 @@ _provoked: set[str] = set()
 ELSEWHERE = {  # what the real process does not do on demand, or is told there -> the test that provokes it
     "access_mismatch": "tests/e2e/test_restart.py",
     "unknown_message": "tests/e2e/test_lasting_history.py",
+    "not_owner": "tests/e2e/test_shared_state.py",
     "unknown_blob": "tests/e2e/test_blobs.py",
     "blob_too_large": "tests/e2e/test_blobs.py",
     "blob_corrupt": "tests/e2e/test_blobs.py",

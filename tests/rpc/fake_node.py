@@ -175,6 +175,7 @@ class Node:
         self.topics = self.history = Topics(emit)
         self.history.warnings, self.history.open = [], {}
         self.history.following = SimpleNamespace()
+        self.shared_states = SimpleNamespace(warnings=[])
         self.autosave = None
         self.peers = Peers()
         self.direct = SimpleNamespace()

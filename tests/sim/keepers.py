@@ -1,4 +1,4 @@
-"""Simulated nodes with the history service, which can be killed and started again on their profile."""
+"""Simulated nodes with history and shared state, which can be killed and started again on their profile."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.history.stream import HISTORY_STREAM
+from kukuri_sidecar.node.shared_state.files import STATE_STREAM
+from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
@@ -36,18 +38,23 @@ class Member(Node):
     async def run(self, folder: Path | None, *, task_status) -> None:
         self.profile = Profile.open(folder) if folder else None
         self.history = History(self.context, self.peers, self.topics, self.profile)
-        self.sent, self.offers = [], []
+        self.states = SharedStates(self.context, self.peers, self.topics, self.history)
+        self.sent, self.offers, self.state_frames = [], [], []
         streams = self.history.sender
         write = streams._write
 
         def note(peer, stream, body) -> None:
-            self.note_frame(peer, stream, body)
+            if stream == STATE_STREAM:
+                self.state_frames.append(body)
+            else:
+                self.note_frame(peer, stream, body)
             write(peer, stream, body)
 
         streams._write = note
         try:
             async with anyio.create_task_group() as self.tasks:
                 await self.tasks.start(self.history.run)
+                await self.tasks.start(self.states.run)
                 task_status.started()
         finally:
             if self.profile:
@@ -85,7 +92,8 @@ class Member(Node):
         """Cut the node off, and stop its history service without a last save."""
         self.net.kill(self.endpoint)
         self.tasks.cancel_scope.cancel()
-        await self.topics.leave(TOPIC, forget=False)
+        for topic_id in dict.fromkeys([*self.states.open, *filter(self.topics.find, [TOPIC])]):
+            await self.topics.leave(topic_id, forget=False)
         await anyio.sleep(0.001)
 
     @property

@@ -61,6 +61,7 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
     node.profile = None  # the successor now owns the profile and will close it
     successor.providers.adopt(node.providers)
     successor.history.adopt(node.history)
+    successor.shared_states.adopt(node.shared_states)
     return successor
 
 

@@ -32,6 +32,7 @@ from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.topics import Topics
@@ -82,6 +83,7 @@ class Node:
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
         self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
         self.history = add(History(context, peers, topics, state.profile))
+        self.shared_states = add(SharedStates(context, peers, topics, self.history))
         add(topics)
         self.direct = add(DirectMessages(context, peers))
         self.direct.roles_of = topics.roles_of

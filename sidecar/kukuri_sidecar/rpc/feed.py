@@ -142,14 +142,14 @@ class Feed:
         topic_id: str | None = getattr(event, "topic_id", None)
         return any(one.wants(TYPE_NAMES[type(event)], topic_id) for one in self._subscriptions.values())
 
-    def has_room(self, topic_id: str) -> bool:
-        """Return False if the next `topic.message` of a topic should wait for the application to read.
+    def has_room(self, topic_id: str, kinds: tuple[str, ...] = ("topic.message", "topic.entry")) -> bool:
+        """Return False if a topic's next event of these ``kinds`` should wait for the application to read.
 
-        That is the case when some subscriptions want the message and all of them are half full.
+        That is the case when some subscriptions want the event and all of them are half full.
         """
         is_wanted = False
         for one in self._subscriptions.values():
-            if one.wants("topic.message", topic_id) or one.wants("topic.entry", topic_id):
+            if any(one.wants(kind, topic_id) for kind in kinds):
                 # The subscriptions share MAX_BYTES, and one within its equal share never loses an event.
                 if 2 * one.length < MAX_EVENTS and 2 * one.bytes * len(self._subscriptions) < MAX_BYTES:
                     return True

@@ -6,7 +6,8 @@ from collections.abc import Callable
 
 from kukuri_sidecar.common_types import Access
 from kukuri_sidecar.wire.envelope import FLAG_SEALED, Envelope, seal, verify_envelope
-from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.hashes import content_hash
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import NONCE_BYTES, SEALED_BYTES, TopicKeys, is_by_member
 
@@ -40,7 +41,7 @@ class TopicAccess:
         scope: TopicId | None = None,
     ) -> bytes:
         """Return our envelope for ``payload``."""
-        payload, flags = self._hide(secret, payload, flags, random_bits)
+        payload, flags = self._wrap(secret, payload, flags, random_bits)
         return seal(
             secret, scope or self.topic_id, payload, ts_ms=ts_ms, session=session, seq=seq, flags=flags
         )
@@ -49,7 +50,19 @@ class TopicAccess:
         """Return the plaintext of an admitted envelope, or None if we cannot read it."""
         return envelope.payload
 
-    def _hide(
+    def tag(self, name: bytes) -> bytes:
+        """Return a hash of ``name`` that only those who can read can compute."""
+        return content_hash(self.topic_id + name)
+
+    def hide(self, author: EndpointId, plain: bytes, random_bits: Callable[[int], int]) -> bytes:
+        """Return what travels outside an envelope in place of ``plain``."""
+        return plain
+
+    def reveal(self, author: EndpointId, hidden: bytes) -> bytes | None:
+        """Reverse ``hide``; None if we cannot read it."""
+        return hidden
+
+    def _wrap(
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
     ) -> tuple[bytes, int]:
         return payload, flags
@@ -73,11 +86,26 @@ class SharedKeyAccess(TopicAccess):
         """Decrypt the payload."""
         return self._keys.open(envelope)
 
-    def _hide(
+    def tag(self, name: bytes) -> bytes:
+        """Hash with a key that keepers lack."""
+        return self._keys.tag(name)
+
+    def hide(self, author: EndpointId, plain: bytes, random_bits: Callable[[int], int]) -> bytes:
+        """Encrypt."""
+        return self._keys.hide(author, plain, _nonce(random_bits))
+
+    def reveal(self, author: EndpointId, hidden: bytes) -> bytes | None:
+        """Decrypt."""
+        return self._keys.reveal(author, hidden)
+
+    def _wrap(
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
     ) -> tuple[bytes, int]:
-        nonce = random_bits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
-        return self._keys.seal(secret.endpoint_id, payload, nonce), flags | FLAG_SEALED
+        return self._keys.seal(secret.endpoint_id, payload, _nonce(random_bits)), flags | FLAG_SEALED
+
+
+def _nonce(random_bits: Callable[[int], int]) -> bytes:
+    return random_bits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
 
 
 def access_to(topic_id: TopicId, keys: TopicKeys | None) -> TopicAccess:

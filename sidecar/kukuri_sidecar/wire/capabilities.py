@@ -36,10 +36,11 @@ class Capability(IntFlag):
     HISTORY = 8
     DELIVERY = 16  # The peer understands the messages of ``wire.delivery``.
     RECONCILE = 32  # Beside ``HISTORY``: the peer understands the messages of ``wire.reconcile``.
+    STATE = 64  # The peer keeps the topic's shared state. This flag, too, is advertised for each topic.
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES | Capability.DELIVERY
-KNOWN = OURS | Capability.HISTORY | Capability.RECONCILE
+KNOWN = OURS | Capability.HISTORY | Capability.RECONCILE | Capability.STATE
 
 
 def encode_capabilities(capabilities: Capability) -> bytes:

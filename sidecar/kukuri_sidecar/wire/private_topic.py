@@ -39,6 +39,7 @@ class TopicKeys:
         elif len(secret) == KEY_BYTES:
             self._write, self._read = SecretKey(_derive(secret, b"write")), _derive(secret, b"read")
             self.topic_id, self._access = TopicId(self._write.endpoint_id), _derive(secret, b"access")
+            self._state, self._tags = _derive(secret, b"state"), _derive(secret, b"tags")
         else:
             raise DecodeError("key", len(secret), f"{KEY_BYTES} bytes expected")
         self.keeper_secret = self.topic_id + self._access
@@ -72,6 +73,20 @@ class TopicKeys:
             return None
         nonce, text = sealed[SIGNATURE_BYTES:][:NONCE_BYTES], sealed[SIGNATURE_BYTES + NONCE_BYTES :]
         return decrypt(self._read, nonce, text, self.topic_id + envelope.author)
+
+    def tag(self, name: bytes) -> bytes:
+        """Return a hash of ``name`` that only members can compute."""
+        return hmac.digest(self._tags, name, "sha256")
+
+    def hide(self, author: EndpointId, plain: bytes, nonce: bytes) -> bytes:
+        """Encrypt what ``author`` puts into the shared state. Never use a ``nonce`` twice."""
+        return nonce + encrypt(self._state, nonce, plain, self.topic_id + author)
+
+    def reveal(self, author: EndpointId, hidden: bytes) -> bytes | None:
+        """Reverse ``hide``; None for a keeper, and if the author has not used the topic's key."""
+        if self.is_keeper or len(hidden) < SEALED_BYTES - SIGNATURE_BYTES:
+            return None
+        return decrypt(self._state, hidden[:NONCE_BYTES], hidden[NONCE_BYTES:], self.topic_id + author)
 
     def proof(self, binding: bytes, prover: EndpointId, *, is_answer: bool) -> bytes:
         """Return the frame with which ``prover`` shows its membership on the connection of ``binding``."""

@@ -75,6 +75,7 @@ class Facts(Struct, frozen=True):
     writes: int = 0  # Counts disk writes to the profile folder.
     trouble: Trouble | None = None  # Why a file of the profile is not up to date.
     is_history_full: bool = False
+    is_state_full: bool = False
     backups: int = 0  # Counts the damaged files that were moved aside.
 
 
@@ -349,6 +350,9 @@ def _messages(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 
 
 def _storage(facts: Facts) -> HealthVerdict:
+    if facts.is_state_full and not facts.trouble:
+        detail = "a shared state is at least 90 % full: delete entries, or raise its max_bytes"
+        return HealthVerdict("degraded", detail, "limit_reached")
     if facts.is_history_full and not facts.trouble:
         detail = "a history is 90 % full, so it keeps only the latest of new messages: raise its max_bytes"
         return HealthVerdict("degraded", detail, "limit_reached")

@@ -50,6 +50,7 @@ from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
@@ -91,6 +92,7 @@ class NodeView(Protocol):
     peers: PeerPool
     topics: Topics
     history: History
+    shared_states: SharedStates
 
 
 class Insight(Service):
@@ -213,6 +215,7 @@ class Insight(Service):
             writes=profile.writes if profile else 0,
             trouble=(profile.worst_trouble() or profile.last_trouble) if profile else None,
             is_history_full=services.history.is_nearly_full,
+            is_state_full=services.shared_states.is_nearly_full,
             backups=profile.backups if profile else 0,
         )
 

@@ -146,7 +146,15 @@ class Keeper:
         source, trace = topic.source, self._node.topics.traces.of(topic.topic_id)
         request = accept(source, self._node.context.config) if isinstance(source, Invitation) else source
         wished = (request.invited and request.invited.history) or DEFAULT_LIMITS
-        return replace(request, history=_limits(wished, trace.history if trace else None, self._overrides))
+        state_bytes, most_bytes = (
+            request.invited and request.invited.state_bytes,
+            self._overrides.get("max_bytes"),
+        )
+        return replace(
+            request,
+            history=_limits(wished, trace.history if trace else None, self._overrides),
+            state_bytes=min(state_bytes, most_bytes) if state_bytes and most_bytes else None,
+        )
 
 
 def _limits(

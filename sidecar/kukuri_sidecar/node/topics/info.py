@@ -36,6 +36,7 @@ class TopicStatus(Struct, frozen=True):
     last_error: str | None
     access: Access
     roles: tuple[Role, ...]  # of the neighbours
+    state_bytes: int | None = None
 
 
 def describe(
@@ -73,4 +74,5 @@ def describe(
         last_error=topic.last_error,
         access=settings.access,
         roles=tuple(map(topic.role_of, supervisor.neighbors)),
+        state_bytes=settings.state_bytes,
     )

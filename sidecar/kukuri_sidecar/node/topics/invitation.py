@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.config.fields import Scheme
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.proto.history.limits import MOST_STATE_BYTES
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
 from kukuri_sidecar.wire.hashes import derive_topic_id
@@ -23,10 +24,10 @@ from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
 PREFIX = "kukuritopic"
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
-# An invitation begins with an array of 12 or 13 items and its access, which shows even without the prefix.
+# An invitation begins with an array of 12 to 14 items and its access, which shows even without the prefix.
 _MARKS = tuple(
     mark
-    for head in (b"\x9c\x01", b"\x9d\x01")
+    for head in (b"\x9c\x01", b"\x9d\x01", b"\x9e\x01")
     for mark in (
         PREFIX + encode_base32(head)[:3],
         *(encode_base32(head + msgspec.msgpack.encode(one))[:14] for one in ("private", "keeper")),
@@ -50,6 +51,7 @@ class Invitation(Struct, frozen=True, array_like=True):
     rendezvous_secret: Annotated[bytes, Meta(min_length=1, max_length=256)] | None
     members: Annotated[list[bytes], Meta(max_length=16)]  # tickets, without prefix and base32
     forever_bytes: int = 0  # Released sidecars ignore it, and keep what ``history`` says.
+    state_bytes: Annotated[int, Meta(ge=0, le=MOST_STATE_BYTES)] = 0  # 0 if the topic has no shared state.
 
     def __repr__(self) -> str:
         return f"Invitation({self.access})"
@@ -91,7 +93,8 @@ def member_of(ticket: str) -> bytes:
 def encode_invitation(invitation: Invitation) -> str:
     """Return the string that people pass on."""
     items = msgspec.structs.astuple(invitation)
-    body = msgspec.msgpack.encode(items if invitation.forever_bytes else items[:-1])
+    unused = 0 if invitation.state_bytes else 1 if invitation.forever_bytes else 2
+    body = msgspec.msgpack.encode(items[: len(items) - unused])
     return PREFIX + encode_base32(body + _checksum(body))
 
 

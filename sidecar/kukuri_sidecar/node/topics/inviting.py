@@ -62,6 +62,7 @@ def invite(topic: Topic, own_ticket: str, peers: PeerPool, *, for_keeper: bool) 
                 *(member_of(_ticket(one, peers.book)) for one in others[: MEMBERS - 1]),
             ],
             forever_bytes=limits.forever_bytes if limits else 0,
+            state_bytes=settings.state_bytes or 0,
         )
     )
 
@@ -96,6 +97,7 @@ def accept(invitation: Invitation, config: Config) -> JoinRequest:
         author_per_s=invitation.author_per_s,
         keys=keys,
         history=limits,
+        state_bytes=invitation.state_bytes or None,
     )
     return JoinRequest(
         settings.topic_id, settings.name, invitation.hints, None, None, keys=keys, invited=settings

@@ -14,7 +14,7 @@ from kukuri_sidecar.node.storage.state_files import HexId
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.proto.history.limits import MOST_STATE_BYTES, HistoryLimits
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
@@ -73,6 +73,7 @@ class RememberedTopic(Entry, frozen=True):
     presence: Annotated[str, Meta(max_length=256)] | msgspec.UnsetType = msgspec.UNSET  # our state as JSON
     private: RememberedKey | msgspec.UnsetType = msgspec.UNSET
     named: list[HexId] | msgspec.UnsetType = msgspec.UNSET  # the members that the host named
+    state_bytes: Annotated[int, Meta(ge=1, le=MOST_STATE_BYTES)] | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
@@ -92,6 +93,7 @@ class RememberedTopic(Entry, frozen=True):
             allow_unsigned=settings.allow_unsigned or msgspec.UNSET,
             author_per_s=settings.author_per_s or msgspec.UNSET,
             presence=settings.presence.decode() if settings.presence else msgspec.UNSET,
+            state_bytes=settings.state_bytes or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
         )
 
@@ -110,6 +112,7 @@ class RememberedTopic(Entry, frozen=True):
             author_per_s=self.author_per_s or 0,
             history=self.history if self.history and is_signed else None,
             presence=self.presence.encode() if self.presence and is_signed else None,
+            state_bytes=self.state_bytes if self.state_bytes and is_signed else None,
         )
 
     @property

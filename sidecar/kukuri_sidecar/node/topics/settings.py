@@ -13,7 +13,13 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.traces import Trace
-from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, FOREVER_BYTES, MAX_BYTES, HistoryLimits
+from kukuri_sidecar.proto.history.limits import (
+    DEFAULT_LIMITS,
+    FOREVER_BYTES,
+    MAX_BYTES,
+    STATE_BYTES,
+    HistoryLimits,
+)
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -33,6 +39,7 @@ class TopicSettings(Struct, frozen=True):
     author_per_s: int = 0  # The limit on each author's signed messages; 0 means none.
     history: HistoryLimits | None = None
     presence: bytes | None = None  # Our state as JSON; None if the members are not to see us.
+    state_bytes: int | None = None  # The limit of the shared state; None if the topic has none.
 
     @property
     def access(self) -> Access:
@@ -62,6 +69,7 @@ class JoinRequest(Struct, frozen=True):
     keys: TopicKeys | None = None  # These make a new topic private. A topic that has keys keeps them.
     presence: bytes | None = None  # Empty keeps our state, or starts with an empty one.
     history: Mapping[str, int] | None = None  # What the host has named: ``forever`` and the three limits.
+    state_bytes: int | None = None  # 0 asks for shared state without naming a limit.
     invited: TopicSettings | None = None
     access: Access | None = None  # What the host expects.
 
@@ -91,6 +99,7 @@ def settle(
         name=base.name or request.name,
         history=_history(request.history, base.history, trace.history if trace else None),
         presence=base.presence if request.presence is None else request.presence or base.presence or b"{}",
+        state_bytes=_state_bytes(request.state_bytes, base.state_bytes, trace.state_bytes if trace else None),
         **{name: value for name in _OPTIONS if (value := getattr(request, name)) is not None},
     )
     if request.keys and (base.keys is None or base.keys.is_keeper > request.keys.is_keeper):
@@ -120,6 +129,13 @@ def _history(
     return replace(floor, forever_bytes=0, **named)
 
 
+def _state_bytes(named: int | None, present: int | None, stored: int | None) -> int | None:
+    """Return the new limit, which goes down only if the host names it."""
+    if named is None and present is None:
+        return None
+    return named or max(present or 0, stored or 0) or STATE_BYTES
+
+
 def _defaults(request: JoinRequest, config: Config) -> TopicSettings:
     mode = Mode.SIGNED if request.keys else Mode(config.gossip.mode)
     return TopicSettings(request.topic_id, request.name, mode, config.gossip.max_message_bytes, request.keys)
@@ -130,8 +146,9 @@ def _check(settings: TopicSettings) -> None:
     keys, mode = settings.keys, settings.mode
     if keys and (settings.allow_unsigned or mode is not Mode.SIGNED):
         raise ModeMismatch("a private topic has mode signed and allows no unsigned messages")
-    for feature in ("history", "presence"):
-        if getattr(settings, feature) is not None and mode is not Mode.SIGNED:
+    features = {"history": settings.history, "presence": settings.presence, "state": settings.state_bytes}
+    for feature, value in features.items():
+        if value is not None and mode is not Mode.SIGNED:
             raise ModeMismatch(f"{feature} needs mode signed, not {mode}: join the topic with that mode")
     if keys and keys.is_keeper and settings.presence is not None:
         raise ModeMismatch("a keeper neither sees members nor is one: leave out presence")

@@ -474,7 +474,11 @@ class Topics(Service):
         self._paused.pop(topic.topic_id, None)
         self._topics[topic.topic_id] = topic
         self.traces.note(
-            topic.topic_id, settings.name, settings.history, is_private=settings.keys is not None
+            topic.topic_id,
+            settings.name,
+            settings.history,
+            is_private=settings.keys is not None,
+            state_bytes=settings.state_bytes,
         )
         topic.open(settings)
         topic.part(Joining).seek(named, is_new=is_new, is_new_plan=is_new_plan)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import Annotated
+
+from msgspec import Meta
 
 from kukuri_sidecar.node.storage.entries import Entry
 from kukuri_sidecar.node.storage.state_files import HexId
-from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.proto.history.limits import MOST_STATE_BYTES, HistoryLimits
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.topic_names import tidy_name
@@ -22,10 +25,11 @@ class Trace(Entry, frozen=True):
     is_private: bool
     name_hash: str | None = None
     history: HistoryLimits | None = None
+    state_bytes: Annotated[int, Meta(ge=1, le=MOST_STATE_BYTES)] | None = None
 
 
 class Traces:
-    """The traces of topics that are private or have had history."""
+    """The traces of topics that are private or have had history or state."""
 
     def __init__(self, traces: Iterable[Trace] = ()) -> None:
         self._traces = {trace.topic_id: trace for trace in list(traces)[-MAX_TRACES:]}
@@ -41,15 +45,23 @@ class Traces:
         return self._traces.get(topic_id.hex())
 
     def note(
-        self, topic_id: TopicId, name: str | None, history: HistoryLimits | None, *, is_private: bool
+        self,
+        topic_id: TopicId,
+        name: str | None,
+        history: HistoryLimits | None,
+        *,
+        is_private: bool,
+        state_bytes: int | None = None,
     ) -> None:
         """Add or renew a trace. A public twin, which released sidecars could join, leaves none."""
         old = self.of(topic_id) or Trace(topic_id.hex(), is_private)
-        if not (is_private or history) or old.is_private > is_private:
+        if not (is_private or history or state_bytes) or old.is_private > is_private:
             return
         name_hash = _hash(name) if name and is_private else old.name_hash
         self._traces.pop(old.topic_id, None)
-        self._traces[old.topic_id] = Trace(old.topic_id, is_private, name_hash, history or old.history)
+        self._traces[old.topic_id] = Trace(
+            old.topic_id, is_private, name_hash, history or old.history, state_bytes or old.state_bytes
+        )
         if len(self._traces) > MAX_TRACES:
             del self._traces[next(iter(self._traces))]
 

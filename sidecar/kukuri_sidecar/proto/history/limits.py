@@ -15,6 +15,8 @@ MAX_TOMBSTONES = 10_000  # We remember the evicted messages of this many sources
 # We fetch messages that are dated this far ahead: clocks may differ by a day, and an hour is slack.
 AHEAD_MS = 25 * 3_600_000
 MS_PER_HOUR = 3_600_000
+# The size of a topic's shared state: by default, the most that a host can ask for, and without a profile.
+STATE_BYTES, MOST_STATE_BYTES, MEMORY_STATE_BYTES = 256 << 20, 1 << 40, 32 << 20
 
 
 class HistoryLimits(Struct, frozen=True, omit_defaults=True):

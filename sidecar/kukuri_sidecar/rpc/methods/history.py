@@ -22,7 +22,10 @@ from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.catch_up import CatchUp
     from kukuri_sidecar.node.history.topic_history import TopicHistory
+    from kukuri_sidecar.node.node import Node
+    from kukuri_sidecar.wire.ids import TopicId
 
 PAGE_MESSAGES = 64
 # Size limit of one page of `topic.history` results. After base64, a page still fits into a JSON-RPC frame.
@@ -132,7 +135,10 @@ class TopicSyncResult(Result):
             "`alone`: the topic has no neighbour, so nobody knows what is missing."
         ),
     ]
-    complete: Annotated[bool, Meta(description="As in `topic.synced`; false unless `state` is `synced`.")]
+    complete: Annotated[
+        bool,
+        Meta(description="As in `topic.synced` and `state.synced`, both; false unless `state` is `synced`."),
+    ]
     older: Annotated[bool, Meta(description="As in `topic.synced`.")]
     messages: Annotated[int, Meta(description="Number of messages in this node's history.")]
 
@@ -185,7 +191,7 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
 
 @rpc("topic.sync", errors=(UnknownTopic, ModeMismatch), waits=True)
 async def topic_sync(call: Call, params: TopicSyncParams) -> TopicSyncResult:
-    """Wait until this node has caught up with its neighbours' histories, which it does by itself.
+    """Wait until this node has caught up with its neighbours' history and state, which it does by itself.
 
     The call answers at once if it has. An empty room has `state` `synced` and no `messages`; one in which
     nobody is online has `alone`.
@@ -195,15 +201,27 @@ async def topic_sync(call: Call, params: TopicSyncParams) -> TopicSyncResult:
     from kukuri_sidecar.proto.history.store import END
     from kukuri_sidecar.wire.reconcile import Kind
 
-    topic_id, service = read_topic_id(params.topic_id, "topic_id"), call.server.node.history
+    topic_id, node = read_topic_id(params.topic_id, "topic_id"), call.server.node
     with anyio.move_on_after(params.timeout_ms / MS_PER_S):
-        while (catch_up := service.of(topic_id).catch_up).synced is None:
-            await catch_up.changed()
-    history = service.of(topic_id)
-    count = history.store.sums(Kind.MESSAGE, [history.store.start(), END])[0][0]
-    if synced := history.catch_up.synced:
-        return TopicSyncResult("synced", synced.complete, synced.older, count)
-    return TopicSyncResult("syncing" if history.topic.join.neighbors else "alone", False, False, count)
+        while behind := [one for one in _catching_up(node, topic_id) if one.synced is None]:
+            await behind[0].changed()
+    ends, count, older = [one.synced for one in _catching_up(node, topic_id)], 0, False
+    if history := node.history.open.get(topic_id):
+        count = history.store.sums(Kind.MESSAGE, [history.store.start(), END])[0][0]
+        older = bool(history.catch_up.synced and history.catch_up.synced.older)
+    if all(ends):
+        return TopicSyncResult("synced", all(one and one.complete for one in ends), older, count)
+    return TopicSyncResult(
+        "syncing" if node.topics.require(topic_id).join.neighbors else "alone", False, False, count
+    )
+
+
+def _catching_up(node: Node, topic_id: TopicId) -> list[CatchUp]:
+    """Return what a topic catches up with. Raises UnknownTopic, or ModeMismatch if there is nothing."""
+    state = node.shared_states.open.get(topic_id)
+    if state and topic_id not in node.history.open:
+        return [state.catch_up]
+    return [node.history.of(topic_id).catch_up, *([state.catch_up] if state else ())]
 
 
 @rpc("topic.retract", errors=(UnknownTopic, ModeMismatch, UnknownMessage, StorageError))

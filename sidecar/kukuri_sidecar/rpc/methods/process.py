@@ -211,7 +211,7 @@ async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
         endpoint_id=node.endpoint_id.hex(),
         identity=opened.identity,
         locked=list(opened.locked),
-        warnings=[*opened.warnings, *node.history.warnings],
+        warnings=[*opened.warnings, *node.history.warnings, *node.shared_states.warnings],
         restored_topics=opened.restored_topics,
     )
 

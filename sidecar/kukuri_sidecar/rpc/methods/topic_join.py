@@ -31,6 +31,7 @@ from kukuri_sidecar.rpc.methods.cursors import FollowParams, TopicFollowResult, 
 from kukuri_sidecar.rpc.methods.history import HistoryParams
 from kukuri_sidecar.rpc.methods.invitations import read_invitation, read_key, read_password
 from kukuri_sidecar.rpc.methods.members import PresenceParams
+from kukuri_sidecar.rpc.methods.state import StateParams
 from kukuri_sidecar.rpc.methods.values import (
     invalid,
     literal,
@@ -162,6 +163,13 @@ class TopicJoinParams(Params):
             "keep the setting, which is off for a new topic."
         ),
     ] = None
+    state: Annotated[
+        StateParams | None,
+        Meta(
+            description="Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep "
+            "the setting, which is off for a new topic."
+        ),
+    ] = None
     password: Annotated[
         Annotated[str, Meta(min_length=1, max_length=1024)] | None,
         Meta(
@@ -231,6 +239,7 @@ class TopicJoinResult(Result):
     ]
     history: Annotated[HistoryParams | None, Meta(description="The limits in use; null: no history.")]
     presence: Annotated[PresenceParams | None, Meta(description="The state in use; null: no presence.")]
+    shared_state: Annotated[StateParams | None, Meta(description="The limit in use; null: no shared state.")]
     follow: Annotated[
         TopicFollowResult | None, Meta(description="The cursor; null without `follow`, and for a keeper.")
     ]
@@ -267,6 +276,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         "author_per_s": params.author_per_s,
         "presence": params.presence and params.presence.encoded(),
         "history": params.history and params.history.named(),
+        "state_bytes": params.state and (params.state.max_bytes or 0),
         "access": params.access,
     }
     request = replace(base, **{name: one for name, one in options.items() if one is not None})
@@ -295,6 +305,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         remembered=settings.remember and not unsaved,
         history=HistoryParams.of(settings.history) if settings.history else None,
         presence=PresenceParams(state_of(settings.presence)) if settings.presence else None,
+        shared_state=StateParams(settings.state_bytes) if settings.state_bytes else None,
         follow=cursors[0] if cursors else None,
     )
 

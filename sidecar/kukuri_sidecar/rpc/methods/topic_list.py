@@ -22,6 +22,7 @@ from kukuri_sidecar.common_types import (
     TopicState,
 )
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.state import StateParams
 from kukuri_sidecar.rpc.methods.values import (
     literal,
     page_of,
@@ -122,6 +123,7 @@ class TopicInfo(Result):
     roles: Annotated[
         dict[str, Role], Meta(description="The role of each neighbour by its id, see `topic.neighbor_up`.")
     ]
+    shared_state: Annotated[StateParams | None, Meta(description="The limit in use; null: no shared state.")]
 
 
 class TopicListResult(Result):
@@ -165,4 +167,5 @@ def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
         last_error=topic.last_error,
         access=topic.access,
         roles={peer.hex(): role for peer, role in zip(topic.neighbors, topic.roles, strict=True)},
+        shared_state=StateParams(topic.state_bytes) if topic.state_bytes else None,
     )

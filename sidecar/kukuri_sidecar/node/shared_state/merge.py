@@ -1,0 +1,171 @@
+"""Merges writes into a state's tables: for each key the highest position wins, and what loses is erased."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from typing import Literal, NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.node.history.sums import update_blocks
+from kukuri_sidecar.proto.history.state_exchange import WRITE
+from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.wire.hashes import content_hash
+from kukuri_sidecar.wire.state import Item, Write, encode_write, open_item, parse_write
+
+# A slot names the write that has won its key, and ``live`` counts the slots of a write.
+# ``key`` is NULL if the key is deleted, and at a keeper.
+SCHEMA = """
+BEGIN;
+CREATE TABLE entries (arrival INTEGER PRIMARY KEY, kind INT, position BLOB, live INT, checksum BLOB,
+    write BLOB);
+CREATE UNIQUE INDEX by_position ON entries (kind, position);
+CREATE TABLE slots (slot BLOB PRIMARY KEY, arrival INT, size INT, key BLOB) WITHOUT ROWID;
+CREATE INDEX by_key ON slots (key, arrival) WHERE key IS NOT NULL;
+CREATE TABLE blocks (kind INT, start BLOB, count INT, sum BLOB, PRIMARY KEY (kind, start)) WITHOUT ROWID;
+CREATE TABLE totals (json BLOB);
+INSERT INTO totals VALUES ('{}');
+PRAGMA user_version = 1;
+COMMIT;
+"""
+WRITE_OF = "SELECT position, checksum, write FROM entries WHERE arrival = ?"
+HOLDER = (
+    "SELECT arrival, position, live, length(write), size, key FROM slots JOIN entries USING (arrival) "
+    "WHERE slot = ?"
+)
+
+
+class Totals(Struct):
+    """The size of all writes, and the highest arrival number."""
+
+    size_bytes: int = 0
+    last: int = 0
+
+
+class Merged(NamedTuple):
+    """What became of a write. It is ``early`` if a value was cut out whose successor we lack."""
+
+    outcome: Literal["taken", "stale", "early", "full"]
+    write: Write
+    changes: list[tuple[bytes, bytes | None]]  # (key, new value)
+    growth_bytes: int = 0
+
+
+class _Holder(NamedTuple):
+    """The write that has won a slot so far."""
+
+    arrival: int
+    position: bytes
+    live: int
+    write_bytes: int
+    body_bytes: int
+    key: bytes | None
+
+
+def checksum(position: bytes, content: bytes) -> bytes:
+    """Return what shows damage to a row, which SQLite does not notice."""
+    return content_hash(position + content)[:8]
+
+
+def checked(position: object, mark: object, content: object) -> bytes:
+    """Return a stored write. Raises DatabaseError if it is damaged, as peers would ban us for sending it."""
+    if isinstance(position, bytes) and isinstance(content, bytes) and mark == checksum(position, content):
+        return content
+    raise sqlite3.DatabaseError("wrong checksum")
+
+
+def stored_write(row: Sequence[object] | None) -> Write:
+    """Parse the columns ``position, checksum, write``. Raises DatabaseError."""
+    try:
+        return parse_write(checked(*row or (None, None, None)))
+    except DecodeError:
+        raise sqlite3.DatabaseError("not a write") from None
+
+
+class Merge:
+    """The changes of one transaction. Call ``close`` last."""
+
+    def __init__(self, sql: sqlite3.Connection, totals: Totals, access: TopicAccess) -> None:
+        self.totals = totals
+        self._sql = sql
+        self._access = access
+        self._changes: list[tuple[int, bytes, int]] = []
+
+    def add(self, write: Write, most_bytes: float, *, is_salvaged: bool = False) -> Merged:
+        """Take a verified write whole or not at all. Beyond ``most_bytes`` the state does not grow."""
+        won: dict[Item, _Holder | None] = {}
+        for item in write.items:
+            row = self._sql.execute(HOLDER, (item.slot,)).fetchone()
+            holder = _Holder(*row) if row else None
+            if holder is None or holder.position < write.position:
+                won[item] = holder
+        if not won:
+            return Merged("stale", write, [])
+        if not is_salvaged and any(item.has_value and not item.body for item in won):
+            return Merged("early", write, [])
+        content = encode_write(write.sealed, [one if one in won else _cut(one) for one in write.items])
+        losers: dict[int, dict[bytes, _Holder]] = {}
+        for item, holder in won.items():
+            if holder:
+                losers.setdefault(holder.arrival, {})[item.slot] = holder
+        growth = len(content) - sum(map(_freed_bytes, losers.values()))
+        # A value must be able to leave even a full state.
+        only_deletes = all(holder and holder.body_bytes and not one.has_value for one, holder in won.items())
+        if growth > 0 and self.totals.size_bytes + growth > most_bytes and not only_deletes:
+            return Merged("full", write, [], growth)
+        for holders in losers.values():
+            self._replace(holders)
+        return Merged("taken", write, self._insert(write, content, won))
+
+    def close(self) -> None:
+        """Write the summaries."""
+        if self._changes:
+            update_blocks(self._sql, self._changes)
+            self._sql.execute("UPDATE totals SET json = ?", (msgspec.json.encode(self.totals),))
+
+    def _replace(self, holders: dict[bytes, _Holder]) -> None:
+        """Cut slots out of the one write that holds them, and delete it with its last slot."""
+        sql, old = self._sql, next(iter(holders.values()))
+        self.totals.size_bytes -= old.write_bytes
+        if len(holders) >= old.live:
+            sql.execute("DELETE FROM entries WHERE arrival = ?", (old.arrival,))
+            self._changes.append((WRITE, old.position, -1))
+            return
+        write = stored_write(sql.execute(WRITE_OF, (old.arrival,)).fetchone())
+        content = encode_write(
+            write.sealed, [_cut(one) if one.slot in holders else one for one in write.items]
+        )
+        values = (old.live - len(holders), checksum(old.position, content), content, old.arrival)
+        sql.execute("UPDATE entries SET live = ?, checksum = ?, write = ? WHERE arrival = ?", values)
+        self.totals.size_bytes += len(content)
+
+    def _insert(
+        self, write: Write, content: bytes, won: dict[Item, _Holder | None]
+    ) -> list[tuple[bytes, bytes | None]]:
+        totals, slots = self.totals, []
+        changes: list[tuple[bytes, bytes | None]] = []
+        totals.last, totals.size_bytes = totals.last + 1, totals.size_bytes + len(content)
+        values = (totals.last, WRITE, write.position, len(won), checksum(write.position, content), content)
+        self._sql.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?)", values)
+        self._changes.append((WRITE, write.position, 1))
+        for item, holder in won.items():
+            opened = open_item(self._access, write.envelope.author, item)
+            slots.append((item.slot, totals.last, len(item.body), opened[0] if opened else None))
+            if opened:
+                changes.append(opened)
+            elif holder and holder.key is not None:
+                changes.append((holder.key, None))
+        self._sql.executemany("REPLACE INTO slots VALUES (?, ?, ?, ?)", slots)
+        return changes
+
+
+def _cut(item: Item) -> Item:
+    return item._replace(body=b"")
+
+
+def _freed_bytes(holders: dict[bytes, _Holder]) -> int:
+    old = next(iter(holders.values()))
+    return old.write_bytes if len(holders) >= old.live else sum(one.body_bytes for one in holders.values())

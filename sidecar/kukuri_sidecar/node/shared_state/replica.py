@@ -1,0 +1,271 @@
+"""Connects one topic's state to the host, to the exchange with neighbours, and to timers."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from math import inf
+from typing import NamedTuple
+
+import anyio
+
+from kukuri_sidecar.errors import LimitReached, SidecarError, StorageError, UnknownTopic
+from kukuri_sidecar.events import Event, StateChange, StateChangedEvent, StateSyncedEvent, TopicSyncedEvent
+from kukuri_sidecar.node.history.catch_up import CatchUp
+from kukuri_sidecar.node.history.stream import HistorySender, TopicLines
+from kukuri_sidecar.node.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM
+from kukuri_sidecar.node.shared_state.merge import Merged
+from kukuri_sidecar.node.shared_state.saver import StateSaver
+from kukuri_sidecar.node.shared_state.store import ENTRY_BYTES, Entry, StateStore
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.history.exchange import Synced
+from kukuri_sidecar.proto.history.state_exchange import StateExchange, is_push
+from kukuri_sidecar.wire.capabilities import Capability
+from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.reconcile import ReconcileMessage, encode_reconcile
+from kukuri_sidecar.wire.state import next_stamp, parse_write, seal_write, slot_of
+
+# Others' writes may fill this much of the limit, as members that are apart each write up to the limit.
+SLACK = 9 / 8
+EVENT_BYTES = 128 << 10  # An event ends with the write that reaches this size.
+POLL_S, STALLED_POLL_S = 0.002, 0.25  # A frame that is blocked is tried again at a growing interval.
+
+Changes = Mapping[bytes, bytes | None]
+
+
+class Written(NamedTuple):
+    """A committed write of ours."""
+
+    version: int
+    stamp: int
+
+
+class Waiting:
+    """A write of ours that waits for a checkpoint to end."""
+
+    def __init__(self, changes: Changes) -> None:
+        self.changes = changes
+        self.size_bytes = sum(len(key) + len(value or b"") + ENTRY_BYTES for key, value in changes.items())
+        self.outcome: Written | SidecarError | None = None
+        self.ended = anyio.Event()
+
+    async def result(self) -> Written:
+        """Return what ``Replica.write`` would have returned, or raise its error."""
+        while self.outcome is None:
+            await self.ended.wait()
+        if isinstance(self.outcome, SidecarError):
+            raise self.outcome
+        return self.outcome
+
+
+class Replica:
+    """One topic's shared state. Calls ``changed`` when the saver has work."""
+
+    def __init__(
+        self,
+        topic: Topic,
+        store: StateStore,
+        saver: StateSaver | None,
+        sender: HistorySender,
+        changed: Callable[[], None],
+    ) -> None:
+        self.topic, self.store, self.saver = topic, store, saver
+        self.max_bytes = 0
+        self.waiting_bytes = 0
+        self.is_closed = False
+        self.catch_up = CatchUp(topic.topic_id.hex(), self._report)
+        self.exchange = StateExchange(topic.access, store, topic.context.rng, TopicLines(sender, self.wake))
+        self._context = topic.context
+        self._sender = sender
+        self._changed = changed
+        self._waiting: deque[Waiting] = deque()
+        self._refused_bytes = inf  # The least growth for which a neighbour's write was refused.
+        self._sent_at = anyio.current_time()
+        store.database.on_failure = changed
+
+    @property
+    def is_full(self) -> bool:
+        """Whether we lack writes of our neighbours because of ``max_bytes``."""
+        return self._refused_bytes < inf
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether reads find all that is stored."""
+        return self.store.is_readable and not (
+            self.saver and (self.saver.is_importing or self.saver.has_unread)
+        )
+
+    def limit(self, max_bytes: int) -> None:
+        """Change the limit. A lower one deletes nothing."""
+        self.max_bytes = max_bytes
+        self._use_room()
+
+    def close(self) -> None:
+        """Commit the writes that wait, stop the timers and close the file."""
+        self.write_waiting()
+        self.is_closed = True
+        self._context.timer_queue.cancel(self)
+        self.catch_up.release()
+        self.store.database.close()
+
+    # --- for the host --------------------------------------------------------------------------------------
+
+    def entries(self, low: bytes, high: bytes, limit: int, *, reverse: bool) -> tuple[list[Entry], bool]:
+        """Return entries of a range of keys, and whether more follow. Raises StorageError."""
+        page = self.store.entries(low, high, limit, reverse=reverse)
+        if not self.is_whole:
+            raise self._failure("read")
+        return page
+
+    def write(self, changes: Changes) -> Written | Waiting:
+        """Commit and push a write, after those that wait. Raises LimitReached or StorageError."""
+        if not self.store.database.is_locked:
+            return self._write(changes)
+        waiting = Waiting(changes)
+        if self.waiting_bytes + waiting.size_bytes > MAX_WAITING_BYTES:
+            reason = "too many writes wait for the disk: await each one"
+            raise LimitReached(reason, limit="state_waiting_bytes", max=MAX_WAITING_BYTES, retry_at_ms=None)
+        self.waiting_bytes += waiting.size_bytes
+        self._waiting.append(waiting)
+        return waiting
+
+    def write_waiting(self) -> None:
+        """Commit the writes that have waited for a checkpoint."""
+        while self._waiting:
+            waiting = self._waiting.popleft()
+            self.waiting_bytes -= waiting.size_bytes
+            try:
+                waiting.outcome = self._write(waiting.changes)
+            except SidecarError as exc:
+                waiting.outcome = exc
+            waiting.ended.set()
+
+    def _write(self, changes: Changes) -> Written:
+        context, store, access = self._context, self.store, self.topic.access
+        if self.is_closed:
+            raise UnknownTopic("this topic is not joined")
+        replaced = store.stamp_of(slot_of(access, context.secret.endpoint_id, key) for key in changes)
+        stamp = next_stamp(context.wall_ms(), replaced)
+        content = seal_write(access, context.secret, changes, stamp, context.rng.getrandbits)
+        results = store.merge([parse_write(content)], self.max_bytes) if self.is_whole else None
+        if results is None:
+            raise self._failure("write")
+        if results[0].outcome == "full":
+            reason = "the state is full: delete entries, or join again with a higher `state.max_bytes`"
+            raise LimitReached(reason, limit="state_bytes", max=self.max_bytes, retry_at_ms=None)
+        self.exchange.push(content, anyio.current_time())
+        self._merged(results)
+        return Written(store.version, stamp)
+
+    def _failure(self, operation: str) -> StorageError:
+        database = self.store.database
+        cause = database.trouble if database.trouble and not database.damage else "its file is being repaired"
+        return StorageError(f"cannot {operation} the state, as {cause}", operation=operation)
+
+    # --- neighbours ----------------------------------------------------------------------------------------
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Start or restart the exchange with a neighbour."""
+        self.exchange.neighbor_up(peer, anyio.current_time())
+        self.catch_up.synced = None
+        self.wake()
+
+    def neighbor_down(self, peer: EndpointId) -> None:
+        """End the exchange with a peer that is no longer a neighbour."""
+        self.exchange.neighbor_down(peer)
+        if not self.exchange.partners:
+            self.catch_up.update(None, is_alone=True)
+        self.wake()
+
+    def on_offer(self, peer: EndpointId) -> None:
+        """Handle a neighbour's word that it keeps the state."""
+        self.exchange.on_offer(peer, anyio.current_time(), reconciles=True)
+        self.wake()
+
+    def receive(self, peer: EndpointId, message: ReconcileMessage) -> None:
+        """Handle a neighbour's frame. Raises DecodeError if it is false."""
+        now, exchange = anyio.current_time(), self.exchange
+        self._sent_at = now
+        self.wake()
+        contents = [content for _, _, content in exchange.receive(peer, message, now)]
+        if not (contents and self.is_whole):
+            return
+        results = self.store.merge(map(parse_write, contents), SLACK * self.max_bytes) or []
+        taken = [content for content, one in zip(contents, results, strict=False) if one.outcome == "taken"]
+        if is_push(message):
+            for content in taken:
+                exchange.push(content, now, but=peer)
+        elif taken:
+            exchange.on_news(peer, sum(map(len, taken)), now)
+            self.catch_up.fetched(len(taken), exchange.expected, now)
+        for one in results:
+            if one.outcome == "full":
+                self._refused_bytes = min(self._refused_bytes, one.growth_bytes)
+            elif one.outcome == "early" and not self.is_full:
+                exchange.retry(peer, now)
+        self._merged(results)
+
+    def recovered(self, *, is_replaced: bool) -> None:
+        """Fetch what a failure has cost. If the file ``is_replaced``, the host must list again."""
+        if is_replaced:
+            self.store.version += 1
+            self._tell([])
+        for peer in list(self.exchange.partners):
+            self.neighbor_up(peer)
+
+    # --- events and timers ---------------------------------------------------------------------------------
+
+    def _merged(self, results: list[Merged]) -> None:
+        entries: list[StateChange] = []
+        size = 0
+        for one in results:
+            author, stamp = one.write.envelope.author.hex(), one.write.envelope.ts_ms
+            for key, value in one.changes:
+                entries.append(StateChange(key.decode(), value, author, stamp))
+                size += 2 * len(key) + len(value or b"") + ENTRY_BYTES
+            if entries and (size >= EVENT_BYTES or one is results[-1]):
+                self._tell(entries)
+                entries, size = [], 0
+        self._changed()
+        self._use_room()
+
+    def _tell(self, entries: list[StateChange]) -> None:
+        self.store.version += 1
+        self._context.emit(StateChangedEvent(self.topic.topic_id.hex(), self.store.version, entries))
+
+    def _use_room(self) -> None:
+        if self.store.size_bytes + self._refused_bytes <= SLACK * self.max_bytes:
+            self._refused_bytes, self.catch_up.synced = inf, None
+            self.exchange.fetch_again(anyio.current_time())
+        self.wake()
+
+    def _report(self, event: Event) -> None:
+        """Pass on the end of catching up under the state's name, and leave out its progress."""
+        if isinstance(event, TopicSyncedEvent):
+            self._context.emit(StateSyncedEvent(event.topic_id, event.complete, self.is_full))
+
+    def wake(self) -> None:
+        """Look at the exchange in the next iteration of the event loop."""
+        if not self.is_closed:
+            self._context.timer_queue.set(self, anyio.current_time(), self._poll)
+
+    def _poll(self, now: float) -> None:
+        exchange, is_whole = self.exchange, self.is_whole
+        may_fetch = is_whole and not self.store.database.trouble
+        for peer, message in exchange.poll(
+            now, self._context.wall_ms(), may_fetch=may_fetch, may_serve=is_whole
+        ):
+            self._sent_at = now
+            if message is None:
+                self._sender.offer(peer, self.topic.topic_id, Capability.STATE)
+            elif self.is_whole and not isinstance(message, HistoryRequest | HistoryPage):
+                self._sender.send(peer, encode_reconcile(message), STATE_STREAM)
+        synced = exchange.synced(now) if may_fetch or not exchange.partners else Synced(False, False)
+        self.catch_up.update(
+            synced and Synced(synced.complete and not self.is_full, self.is_full),
+            is_alone=not exchange.partners,
+        )
+        pause_s = min(STALLED_POLL_S, max(POLL_S, (now - self._sent_at) / 4))
+        due_at = exchange.deadline(now)
+        self._context.timer_queue.set(self, due_at if due_at > now else now + pause_s, self._poll)

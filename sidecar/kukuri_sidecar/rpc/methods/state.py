@@ -1,0 +1,243 @@
+"""The methods on a topic's shared state, and the `state` param of `topic.join`."""
+
+from __future__ import annotations
+
+from asyncio import CancelledError
+from collections.abc import Awaitable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta
+
+from kukuri_sidecar.common_types import EndpointIdHex, Params, Result, TopicIdText
+from kukuri_sidecar.errors import MessageTooLarge, ModeMismatch, NotOwner, StorageError, UnknownTopic
+from kukuri_sidecar.proto.history.limits import MOST_STATE_BYTES
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
+from kukuri_sidecar.rpc.registry import rpc
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.shared_state.replica import Replica, Waiting
+
+PAGE_ENTRIES = 1_000
+_ERRORS = (UnknownTopic, ModeMismatch, StorageError)
+
+Key = Annotated[
+    str,
+    Meta(
+        description="1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those "
+        "bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."
+    ),
+]
+Version = Annotated[
+    int, Meta(description="The `version` of the topic's latest `state.changed`; 0: none yet.")
+]
+
+
+class StateParams(Params):
+    """How much shared state this node keeps for a topic."""
+
+    max_bytes: Annotated[
+        Annotated[int, Meta(ge=1, le=MOST_STATE_BYTES)] | None,
+        Meta(
+            description="Size at which this node's writes are refused: keys, values and about 150 bytes per "
+            "write, or 300 if private. Writes of others may take an eighth more. Lowering it deletes "
+            "nothing. null: the invitation's or the earlier limit, or else 256 MiB. A node without a "
+            "profile keeps at most 32 MiB."
+        ),
+    ] = None
+
+
+class StateWrite(Params):
+    """One key of a write."""
+
+    key: Key
+    value_b64: Annotated[
+        bytes | None, Meta(description="The value in standard base64; null deletes the key.")
+    ]
+
+
+class StateSetParams(Params):
+    """Params of `state.set`. Give `key` and `value_b64`, or `entries`."""
+
+    topic_id: TopicIdText
+    key: Annotated[Key | None, Meta(description="The key to set.")] = None
+    value_b64: Annotated[
+        bytes | None,
+        Meta(
+            description="Its value in standard base64: at most the topic's `max_payload_bytes` and 256 KiB."
+        ),
+    ] = None
+    entries: Annotated[
+        Annotated[list[StateWrite], Meta(min_length=1, max_length=256)] | None,
+        Meta(
+            description="Several keys, which every member sees whole or not at all; together at most 64 KiB "
+            "of keys and 256 KiB of values. The last of a repeated key counts."
+        ),
+    ] = None
+
+
+class StateKeyParams(Params):
+    """Params of `state.get` and `state.delete`."""
+
+    topic_id: TopicIdText
+    key: Key
+
+
+class StateSetResult(Result):
+    """A write that is saved."""
+
+    version: Version
+    time_ms: Annotated[
+        int,
+        Meta(
+            description="The write's stamp: Unix time in milliseconds, or one more than the stamp of a write "
+            "that it replaces if that is later."
+        ),
+    ]
+
+
+class StateGetResult(Result):
+    """Result of `state.get`. If the key has no value, all other fields are null."""
+
+    key: Key
+    value_b64: Annotated[bytes | None, Meta(description="The value, in standard base64 with padding.")]
+    author: Annotated[EndpointIdHex | None, Meta(description="Who has written it, proven by a signature.")]
+    time_ms: Annotated[int | None, Meta(description="The write's stamp, see `state.set`.")]
+
+
+class StateListParams(Params):
+    """Params of `state.list`."""
+
+    topic_id: TopicIdText
+    prefix: Annotated[str, Meta(max_length=1024, description="Only keys that begin with this text.")] = ""
+    limit: Annotated[
+        int, Meta(ge=1, le=PAGE_ENTRIES, description="Maximum number of entries in the page.")
+    ] = PAGE_ENTRIES
+    after: Annotated[
+        Annotated[str, Meta(max_length=1024)] | None,
+        Meta(description="Only keys that come after this one in the listing's order; pass `next`."),
+    ] = None
+    reverse: Annotated[bool, Meta(description="true: the highest key comes first.")] = False
+
+
+class StateEntry(Result):
+    """A key with its value."""
+
+    key: Key
+    value_b64: Annotated[bytes, Meta(description="The value, in standard base64 with padding.")]
+    author: Annotated[EndpointIdHex, Meta(description="Who has written it, proven by a signature.")]
+    time_ms: Annotated[int, Meta(description="The write's stamp, see `state.set`.")]
+
+
+class StateListResult(Result):
+    """One page of entries, in the order of their keys."""
+
+    entries: Annotated[list[StateEntry], Meta(description="Fewer than `limit` if they are large.")]
+    next: Annotated[str | None, Meta(description="`after` of the next page; null: this is the last page.")]
+    version: Version
+    full: Annotated[bool, Meta(description="true: this node lacks writes because of its `max_bytes`.")]
+
+
+@rpc("state.set", errors=(*_ERRORS, NotOwner, MessageTooLarge))
+def state_set(call: Call, params: StateSetParams) -> StateSetResult | Awaitable[StateSetResult]:
+    """Set keys of a topic's shared state. It also works alone, and in a paused topic.
+
+    The call answers when the write survives a kill; calls apply in the order in which they were sent. The
+    write wins over all that this node has seen of its keys. Of two that have not seen each other, every
+    member keeps the one with the later stamp. A full state fails with `limit_reached`.
+    """
+    if params.entries is None and params.key is not None and params.value_b64 is not None:
+        return _write(call, params.topic_id, {"key": (params.key, params.value_b64)})
+    if params.entries is None or params.key is not None or params.value_b64 is not None:
+        raise invalid("key", "either key and value_b64 or entries is expected; state.delete deletes a key")
+    writes = {f"entries[{at}].key": (one.key, one.value_b64) for at, one in enumerate(params.entries)}
+    return _write(call, params.topic_id, writes)
+
+
+@rpc("state.delete", errors=(*_ERRORS, NotOwner))
+def state_delete(call: Call, params: StateKeyParams) -> StateSetResult | Awaitable[StateSetResult]:
+    """Delete a key, as `state.set` sets one. Its name and value leave the disk of each member that hears it.
+
+    A mark without them stays for ever, so that a member who was away brings nothing back.
+    """
+    return _write(call, params.topic_id, {"key": (params.key, None)})
+
+
+@rpc("state.get", errors=_ERRORS)
+def state_get(call: Call, params: StateKeyParams) -> StateGetResult:
+    """Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for."""
+    key = _read_key(params.key, "key")
+    entries, _ = _state(call, params.topic_id).entries(key, key + b"\0", 1, reverse=False)
+    for _, value, envelope in entries:
+        return StateGetResult(params.key, value, envelope.author.hex(), envelope.ts_ms)
+    return StateGetResult(params.key, None, None, None)
+
+
+@rpc("state.list", errors=_ERRORS)
+def state_list(call: Call, params: StateListParams) -> StateListResult:
+    """Read a page of this node's copy of a topic's shared state.
+
+    For a view that follows changes: subscribe to `state.changed`, read all pages, and apply the events whose
+    `version` is above the first page's. The view is consistent from the last page's `version` on.
+    """
+    state, low = _state(call, params.topic_id), _encode(params.prefix, "prefix")
+    high = low + b"\xff"  # No UTF-8 has this byte.
+    if params.after is not None and params.reverse:
+        high = min(high, _encode(params.after, "after"))
+    elif params.after is not None:
+        low = max(low, _encode(params.after, "after") + b"\0")
+    found, has_more = state.entries(low, high, params.limit, reverse=params.reverse)
+    entries = [StateEntry(key.decode(), value, by.author.hex(), by.ts_ms) for key, value, by in found]
+    return StateListResult(entries, entries[-1].key if has_more else None, state.store.version, state.is_full)
+
+
+def _state(call: Call, topic_id: str) -> Replica:
+    return call.server.node.shared_states.of(read_topic_id(topic_id, "topic_id"))
+
+
+def _write(
+    call: Call, topic_id: str, writes: dict[str, tuple[str, bytes | None]]
+) -> StateSetResult | Awaitable[StateSetResult]:
+    """``writes`` has each key and value under the path of its param."""
+    from kukuri_sidecar.wire.state import MAX_KEYS_BYTES, MAX_VALUES_BYTES, may_write, own_prefix
+
+    state, own_id = _state(call, topic_id), call.server.node.endpoint_id
+    changes = {_read_key(key, path): value for path, (key, value) in writes.items()}
+    if not all(may_write(own_id, key) for key in changes):
+        prefix = own_prefix(own_id).decode()
+        raise NotOwner(
+            f"of the keys that begin with ~, this node can write those below {prefix}", prefix=prefix
+        )
+    sizes = [len(value or b"") for value in changes.values()]
+    for what, size, limit in (
+        ("a value has", max(sizes), min(state.topic.max_payload_bytes, MAX_VALUES_BYTES)),
+        ("the values have", sum(sizes), MAX_VALUES_BYTES),
+        ("the keys have", sum(map(len, changes)), MAX_KEYS_BYTES),
+    ):
+        if size > limit:
+            raise MessageTooLarge(f"{what} {size} bytes, but at most {limit} fit", size=size, limit=limit)
+    outcome = state.write(changes)
+    return StateSetResult(*outcome) if isinstance(outcome, tuple) else _once_written(outcome)
+
+
+async def _once_written(waiting: Waiting) -> StateSetResult:
+    with suppress(CancelledError):  # It will be written, so a cancelled call must not say otherwise.
+        await waiting.ended.wait()
+    return StateSetResult(*await waiting.result())
+
+
+def _read_key(text: str, path: str) -> bytes:
+    from kukuri_sidecar.wire.state import fault_of
+
+    key = _encode(text, path)
+    if fault := fault_of(key):
+        raise invalid(path, fault)
+    return key
+
+
+def _encode(text: str, path: str) -> bytes:
+    try:
+        return text.encode()
+    except UnicodeError:
+        raise invalid(path, "not valid Unicode: it has half of a surrogate pair") from None
