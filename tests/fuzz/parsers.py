@@ -14,6 +14,7 @@ from decoders import BYTES, ENDPOINT_ID, TEXT
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded
 from kukuri_sidecar.wire import bencode, hpke
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
 from kukuri_sidecar.wire.history import decode_history
@@ -22,6 +23,7 @@ from kukuri_sidecar.wire.mutable_item import MutableItem
 from kukuri_sidecar.wire.reconcile import decode_reconcile
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_keys
+from kukuri_sidecar.wire.state import open_item, parse_write
 
 Target = Callable[[bytes], object]
 
@@ -31,6 +33,12 @@ WITHIN_OTHERS = """
     text_hex_id text_topic_blake3 text_topic_sha512
 """
 """Decoders that a listed one calls with the same bytes, or that check only a length."""
+
+
+def _state(data: bytes) -> None:
+    write, access = parse_write(data), TopicAccess(TopicId(bytes(32)))
+    for item in write.items:
+        open_item(access, write.envelope.author, item)
 
 
 def _decoder(decode: Callable[[bytes], object]) -> Target:
@@ -96,6 +104,7 @@ PARSERS: dict[str, Target] = {
         "direct": _decoder(decode_direct),
         "history": _decoder(decode_history),
         "reconcile": _decoder(decode_reconcile),
+        "state": _decoder(_state),
         "roster": _decoder(_roster),
         # Mutated ciphertext never decrypts, so this target encrypts its input to reach the parser of the ids.
         "roster_plaintext": _decoder(lambda data: _roster(sealed_roster(data))),

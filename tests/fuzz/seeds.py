@@ -18,6 +18,7 @@ from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
 from kukuri_sidecar.wire import delivery, direct, reconcile
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.bao import LAST_CHUNK
 from kukuri_sidecar.wire.base_n import encode_zbase32
@@ -29,6 +30,7 @@ from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_wher
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_frames import SUBPROTOCOL_V2
+from kukuri_sidecar.wire.state import own_prefix, seal_write
 from kukuri_sidecar.wire.tracker_record import seal_record, sign_record
 from quic_packets import client_initial, crypto
 from vector_files import load
@@ -128,6 +130,10 @@ SEEDS = {
             reconcile.Get(*head, 1, 4096, ((b"c", b"d"), (b"a", b"b"))),
             reconcile.Entries(*head, True, b"r", (bytes(120), bytes(200))),
         )
+    ],
+    "state": [
+        seal_write(TopicAccess(TopicId(bytes(32))), SECRET, changes, 1, int)
+        for changes in ({b"a": b"milk"}, {b"a": None, own_prefix(SECRET.endpoint_id) + b"b": b""})
     ],
     "roster": [sealed_roster(SECRET.endpoint_id)],
     "roster_plaintext": [SECRET.endpoint_id, SECRET.endpoint_id * 5],

@@ -6,6 +6,7 @@ The model is the list of all answered writes. It judges only what hosts see, and
 from __future__ import annotations
 
 import argparse
+import re
 import shutil
 import sys
 import traceback
@@ -184,9 +185,10 @@ class Run:
             allowed = [one.changes[key] for one in writes if one.stamp >= least] + [None] * (not least)
             assert final.get(key) in allowed, f"{key} has not its latest value"
         files = b"".join(path.read_bytes() for one in self.places for path in one.folder.glob("state-*"))
-        for value in self.by_value:
-            is_kept = value in final.values() and not self.is_private
-            assert (value[: value.index(b">") + 1] in files) == is_kept, f"{value[:12]} on a disk"
+        found = set(re.findall(rb"<\d+ \d>", files))
+        kept = set() if self.is_private else {value[: value.index(b">") + 1] for value in final.values()}
+        assert found <= kept, f"{found - kept} is on a disk"
+        assert found or len(kept) < 2  # A page's end can cut a value in two.
         self.done["writes"] = len(self.writes)
 
 

@@ -17,6 +17,7 @@ from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.history.files import MAX_OPEN_FILES
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage, result_code
+from kukuri_sidecar.node.storage.sqlite_scrub import Scrubber
 from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 
 CACHE_KIB = 192  # for each open file; the system's cache holds the rest
@@ -74,11 +75,22 @@ class Database:
         self._open_files = open_files
         self._connection: sqlite3.Connection | None = None
         self._is_exclusive = False
+        self._scrubber = Scrubber(profile.path / name) if profile else None
 
     @property
     def is_open(self) -> bool:
         """Whether a connection is open."""
         return self._connection is not None
+
+    @property
+    def needs_checkpoint(self) -> bool:
+        """Whether the log has pages, or the file may have copies of what was erased."""
+        return self.is_dirty or bool(self._scrubber and self._scrubber.is_due)
+
+    def erased(self) -> None:
+        """Have the next checkpoints see to it that no copy of the deleted rows stays in the file."""
+        if self._scrubber:
+            self._scrubber.begin()
 
     def create(self) -> None:
         """Make the file if it is missing, and see whether it opens. Blocks; notes a failure."""
@@ -131,9 +143,9 @@ class Database:
         Blocks, and raises ``ERRORS``. Nobody can write while it ``empties_log``.
         """
         if self._is_exclusive:
-            return _checkpoint(self._sql(), empties_log)
+            return _checkpoint(self._sql(), empties_log, self._scrubber)
         with closing(self._connect()) as sql:
-            return _checkpoint(sql, empties_log)
+            return _checkpoint(sql, empties_log, self._scrubber)
 
     def close(self) -> None:
         """Close the file, which also empties its log. The next statement opens it again."""
@@ -142,6 +154,8 @@ class Database:
             with suppress(sqlite3.Error):
                 self._connection.close()
             self._connection, self.is_dirty = None, False
+            if self._scrubber:
+                self._scrubber.close()
 
     def _sql(self) -> sqlite3.Connection:
         self.was_used = True
@@ -194,7 +208,7 @@ def _open(path: str, schema: str, *, is_exclusive: bool) -> sqlite3.Connection:
     return sql
 
 
-def _checkpoint(sql: sqlite3.Connection, empties_log: bool) -> bool:
+def _checkpoint(sql: sqlite3.Connection, empties_log: bool, scrubber: Scrubber | None) -> bool:
     if not empties_log:
         sql.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
         return True
@@ -203,9 +217,16 @@ def _checkpoint(sql: sqlite3.Connection, empties_log: bool) -> bool:
             sql.executescript(f"PRAGMA incremental_vacuum({SPARE_PAGES})")
         if sql.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()[0][0]:
             return False
-        # The first write to an empty log waits for the disk, which must not happen on the event loop.
-        ((version,),) = sql.execute("PRAGMA user_version").fetchall()
-        sql.execute(f"PRAGMA user_version = {version}")
+        with sql:
+            sql.execute("BEGIN IMMEDIATE")
+            ((version, page_bytes),) = sql.execute(
+                "SELECT * FROM pragma_user_version, pragma_page_size"
+            ).fetchall()
+            if scrubber and scrubber.is_due:
+                scrubber.step(page_bytes)
+                sql.execute("PRAGMA shrink_memory")  # Other connections drop their caches after our write.
+            # The first write to an empty log waits for the disk, which must not happen on the event loop.
+            sql.execute(f"PRAGMA user_version = {version}")
     except sqlite3.OperationalError as exc:
         if classify(exc) is not Trouble.BUSY:
             raise

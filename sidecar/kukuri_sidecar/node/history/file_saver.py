@@ -47,7 +47,7 @@ class FileSaver(ABC):
     @property
     def is_due(self) -> bool:
         """Whether ``save`` has something to do."""
-        return bool(self._database.is_dirty or self._database.trouble or self._unread or self._read)
+        return bool(self._database.needs_checkpoint or self._database.trouble or self._unread or self._read)
 
     @property
     def has_unread(self) -> bool:
@@ -61,7 +61,7 @@ class FileSaver(ABC):
             await self._reopen()
         trouble = await self._import()
         is_saved = self._flush()
-        if database.is_dirty and not database.damage:
+        if database.needs_checkpoint and not database.damage:
             await self._checkpoint()
         if database.trouble is Trouble.BUSY:
             trouble = await self._bypass()

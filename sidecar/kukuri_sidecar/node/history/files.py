@@ -7,7 +7,7 @@ from kukuri_sidecar.wire.ids import TopicId
 
 SPARE_SUFFIX = ".spare"
 DAMAGED_SUFFIX = ".damaged"  # A damaged file has this name until its intact rows are copied.
-MAX_OPEN_FILES = 32  # Each takes three descriptors.
+MAX_OPEN_FILES = 32  # Each takes up to four descriptors.
 MAX_UNSAVED_BYTES = 16 << 20  # While the disk fails, a topic keeps this much in memory.
 
 

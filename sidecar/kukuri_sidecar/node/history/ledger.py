@@ -92,6 +92,7 @@ class Ledger:
         self.totals = totals
         self.sources: dict[bytes, Source] = {}  # Those that have changed.
         self.lost: list[bytes] = []  # The deleted messages that nobody else has.
+        self.has_retracted = False
         self._shares: dict[bytes, list[int]] = {}
         self._changes: list[tuple[int, bytes, int]] = []
         self._has_deleted = False
@@ -120,6 +121,7 @@ class Ledger:
             if old and kind <= old[0].kind:
                 continue
             self.delete([one._replace(flags=0) for one in old])
+            self.has_retracted |= bool(old)
             is_permanent = totals.size_bytes - totals.rolling_bytes + size <= permanent_bytes
             # A date in the future must not let a message outlast those that arrive after it.
             rank = None if is_permanent else min(time_ms, wall_ms)

@@ -306,6 +306,8 @@ class HistoryStore:
             rolling_below,
             retention.is_unfinished,
         )
+        if ledger.has_retracted:
+            database.erased()
         self.unsaved, self.unsaved_bytes, self._shared = {}, 0, []
         self.lost += ledger.lost
         return True

@@ -90,6 +90,7 @@ class Merge:
 
     def __init__(self, sql: sqlite3.Connection, totals: Totals, access: TopicAccess) -> None:
         self.totals = totals
+        self.has_replaced = False
         self._sql = sql
         self._access = access
         self._changes: list[tuple[int, bytes, int]] = []
@@ -129,6 +130,7 @@ class Merge:
     def _replace(self, holders: dict[bytes, _Holder]) -> None:
         """Cut slots out of the one write that holds them, and delete it with its last slot."""
         sql, old = self._sql, next(iter(holders.values()))
+        self.has_replaced = True
         self.totals.size_bytes -= old.write_bytes
         if len(holders) >= old.live:
             sql.execute("DELETE FROM entries WHERE arrival = ?", (old.arrival,))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from itertools import islice
@@ -32,6 +33,10 @@ class StateSaver(FileSaver):
     def __init__(self, profile: Profile, store: StateStore, *others: str) -> None:
         super().__init__(profile, store, *others)
         self._store = store
+        if os.path.lexists(
+            profile.path / f"{store.database.name}-wal"
+        ):  # A kill may have cut an erasure short.
+            store.database.erased()
 
     async def _import_file(self, name: str) -> bool:
         path, steps = self._profile.path / name, 0

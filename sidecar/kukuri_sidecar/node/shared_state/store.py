@@ -117,6 +117,8 @@ class StateStore:
             )
             return None
         self.totals = merge.totals
+        if merge.has_replaced:
+            self.database.erased()
         return results
 
     # --- for the exchange ----------------------------------------------------------------------------------
