@@ -1,14 +1,16 @@
 """Shared state as hosts see it: through kills, keepers, a new key and released sidecars."""
 
 import secrets
+import shutil
 
 import pytest
 
+from compat import write_state
 from e2e.hosts import health_of, meet, new_topic, peer_info, refused, topic_info, until
 from e2e.test_private_topics import holds, invite, join
 from e2e.test_restart import killed
 from peers import released
-from peers.sidecar import node
+from peers.sidecar import ROOT, node
 from sim.devices import b64
 
 pytestmark = pytest.mark.anyio
@@ -102,6 +104,16 @@ async def test_the_limit_and_the_entries_outlast_joins_and_a_new_key(tmp_path, h
         assert "shared state" in (await health_of(ada, "storage", "degraded"))["detail"]
         await ada.call("topic.leave", topic_id=topic, forget=False)
         assert (await put(ada, topic, "a", b""))["version"] == 2
+
+
+async def test_a_file_of_version_1_opens_whole_and_its_writes_still_verify(tmp_path):
+    shutil.copytree(ROOT / "tests/compat/state-1", tmp_path, dirs_exist_ok=True)
+    async with node(data_dir=str(tmp_path)) as ada, node() as ben:
+        topic = await join(ada, **write_state.TOPIC)
+        await join(ben, invitation=await invite(ada, topic))
+        await has(ben, topic, "a", "b")
+        entries = (await ben.call("state.list", topic_id=topic))["entries"]
+        assert [entry["value_b64"] for entry in entries] == [b64(b"first"), b64(b"second")]
 
 
 @pytest.mark.long
