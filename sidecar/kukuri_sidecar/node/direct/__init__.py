@@ -1,5 +1,5 @@
 """Direct messages, which go to a single peer (see docs/direct-messages.md).
 
-They share the gossip connections but belong to no topic. Only the module ``direct`` is imported at start-up;
-the other modules are imported on first use.
+They share the gossip connections but belong to no topic. Only ``direct`` and ``carrier`` are imported at
+start-up; the other modules are imported on first use.
 """

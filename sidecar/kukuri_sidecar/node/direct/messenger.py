@@ -5,16 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.events import HandOver
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.direct.pending import PendingMessage, too_large
-from kukuri_sidecar.node.direct.receiver import DirectReceiver, RolesOf
+from kukuri_sidecar.node.direct.receiver import Channel, DirectReceiver
 from kukuri_sidecar.node.direct.sender import DirectSender
-from kukuri_sidecar.node.direct.stream import max_payload_bytes
 from kukuri_sidecar.node.peers.link import Link
-from kukuri_sidecar.node.peers.pool import PeerPool
-from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire import direct
@@ -25,25 +21,20 @@ from kukuri_sidecar.wire.ids import EndpointId
 class Messenger:
     """Sends and receives direct messages. Use it only from the event loop; no method blocks."""
 
-    def __init__(
-        self,
-        context: NodeContext,
-        peers: PeerPool,
-        hand_over: HandOver,
-        start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object],
-        roles_of: RolesOf,
-    ) -> None:
-        self.context = context
-        self.peers = peers
-        self.start_task = start_task
-        self.receiver = DirectReceiver(context, peers, hand_over, roles_of)
+    def __init__(self, carrier: Channel) -> None:
+        self.context = context = carrier.context
+        self.peers = carrier.peers
+        self.header = carrier.header
+        self.start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object] = carrier.start_task
+        self.receiver = DirectReceiver(carrier)
+        self._carrier = carrier
         self.senders: dict[EndpointId, DirectSender] = {}
         self.configure(context.config)
 
     def configure(self, config: Config) -> None:
         """Apply the size and rate limits, starting with a full token bucket."""
         self.rate = TokenBucket(config.limits.publish_per_s, 2.0 * config.limits.publish_per_s)
-        self._max_payload_bytes = max_payload_bytes(config)
+        self._max_payload_bytes = self._carrier.max_payload_bytes
         self.max_frame_bytes = direct.HEADER_BYTES + self._max_payload_bytes
 
     def send(

@@ -7,7 +7,14 @@ from copy import copy
 
 import anyio
 
-from kukuri_sidecar.errors import InvalidParams, MessageTooLarge, NotDelivered, OutcomeUnknown, SidecarError
+from kukuri_sidecar.errors import (
+    Cancelled,
+    InvalidParams,
+    MessageTooLarge,
+    NotDelivered,
+    OutcomeUnknown,
+    SidecarError,
+)
 from kukuri_sidecar.wire.direct import DirectReceipt, DirectStatus
 
 _REFUSALS = {
@@ -36,6 +43,7 @@ class PendingMessage:
         self.done = anyio.Event()
         self.error: SidecarError | None = None
         self.is_duplicate = False
+        self.then: Callable[[SidecarError | None], None] | None = None  # Is told the outcome at once.
         self._on_done = on_done
 
     def settle(self, receipt: DirectReceipt) -> None:
@@ -70,11 +78,18 @@ class PendingMessage:
         """Fail the send because its timeout has expired."""
         self.fail(NotDelivered("the message could not be sent in time: try again later", reason="timeout"))
 
+    def withdraw(self) -> None:
+        """Stop sending and repeating the message, without telling ``then``."""
+        self.then = None
+        self.fail(Cancelled("the message was withdrawn"))
+
     def _end(self, error: SidecarError | None) -> None:
         if not self.done.is_set():
             self.error = error
             self.done.set()
             self._on_done(self)
+            if self.then:
+                self.then(error)
 
 
 def too_large(payload: bytes, limit: int, whose: str) -> MessageTooLarge:

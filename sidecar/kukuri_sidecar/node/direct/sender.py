@@ -20,7 +20,7 @@ from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.direct.limits import MAX_IDS
 from kukuri_sidecar.wire.direct import DirectGreeting, DirectMessage, DirectReceipt, DirectWelcome
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # Before sending direct messages, we send the peer a greeting. We repeat the greeting at this interval until
 # the peer replies.
@@ -38,6 +38,7 @@ class SenderOwner(Protocol):
 
     context: NodeContext
     peers: PeerPool
+    header: TopicId
     rate: TokenBucket
     senders: dict[EndpointId, DirectSender]
     start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object]
@@ -64,6 +65,16 @@ class DirectSender:
         self._ignored_greetings = 0
         self._is_dialling = False
         self._dial_at = -inf
+
+    @property
+    def backlog(self) -> int:
+        """The number of messages that await their receipt."""
+        return len(self._pending)
+
+    @property
+    def is_ignored(self) -> bool:
+        """Whether the peer has left more greetings unanswered than a slow start explains."""
+        return not self._is_welcome and self._ignored_greetings > 1
 
     def send(self, message_id: str, after: str, payload: bytes, timeout_s: float) -> PendingMessage:
         """Append a direct message to the peer's send queue; return a handle that tracks the delivery."""
@@ -165,7 +176,7 @@ class DirectSender:
             self._start_over(link)
             return inf
         self._greeted_at = now
-        write(link, DirectGreeting(self._number))
+        write(link, self._owner.header, DirectGreeting(self._number))
         return now + GREET_AGAIN_S
 
     def _transmit(self, link: Link, now: float) -> float:
@@ -175,7 +186,7 @@ class DirectSender:
             if wait_s := self._owner.rate.wait_s(now):
                 return now + wait_s
             frame = DirectMessage(self._number + 1, message.message_id, message.after, message.payload)
-            if link.is_behind or not write(link, frame):
+            if link.is_behind or not write(link, self._owner.header, frame):
                 return now + CONGESTED_S
             self._owner.rate.take(now)
             self._pending[message] = self._number = frame.number

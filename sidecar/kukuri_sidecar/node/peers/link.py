@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
 from math import inf
 from typing import NamedTuple, Protocol
 
@@ -129,6 +130,10 @@ class _Portion(NamedTuple):
     end: bool = False
 
 
+def _max_frame_bytes(raised: dict[TopicId, int], owner: LinkOwner, header: TopicId) -> int:
+    return raised.get(header) or owner.max_frame_bytes(header)
+
+
 class Link:
     """Sends and receives frames on one QUIC connection. Runs on the event loop and never blocks."""
 
@@ -147,6 +152,8 @@ class Link:
         self._has_left = False
         self.dropped = 0
         self._owner = owner
+        self.frame_limits: dict[TopicId, int] = {}  # By header, where this peer may exceed the usual limit.
+        self._max_frame_bytes = partial(_max_frame_bytes, self.frame_limits, owner)
         self.intake = intake
         self.held = HeldPayloads(owner.bandwidth.counters)
         self._bandwidth = owner.bandwidth
@@ -320,7 +327,7 @@ class Link:
         outgoing.written += len(data)
         self._owner.traffic.bytes_out += len(data)
         self._outgoing[topic_id] = outgoing
-        most = MAX_BACKLOG_BYTES + self._owner.max_frame_bytes(topic_id)
+        most = MAX_BACKLOG_BYTES + self._max_frame_bytes(topic_id)
         self._max_backlog_bytes = max(self._max_backlog_bytes, most)
         if batch.receipts and not self._unacked:
             self.connection.hasten_ack()
@@ -346,9 +353,7 @@ class Link:
         self._owner.traffic.bytes_in += len(data)
         reader = self._readers.get(stream_id)
         if reader is None:
-            reader = self._readers[stream_id] = FrameReader(
-                MIN_MAX_MESSAGE_BYTES, self._owner.max_frame_bytes
-            )
+            reader = self._readers[stream_id] = FrameReader(MIN_MAX_MESSAGE_BYTES, self._max_frame_bytes)
         try:
             bodies = reader.feed(data)
         except DecodeError:
