@@ -181,6 +181,9 @@ bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/files.py $(ARGS)
 
+bench-requests: $(if $(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
+
 bench-presence: $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
 

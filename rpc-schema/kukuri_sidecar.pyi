@@ -3,7 +3,7 @@ from typing import Any, Literal, Protocol, TypeAlias, overload
 
 from typing_extensions import Required, TypedDict, Unpack
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "not_owner", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -1436,6 +1436,34 @@ class StateWrite(TypedDict, total=False):
     value_b64: Required[str | None]
     """The value in standard base64; null deletes the key."""
 
+class TopicCancelParams(TypedDict, total=False):
+    """Params of `topic.cancel`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    label: Required[str]
+    """The `label` of a call of `topic.request`."""
+
+class TopicCancelResult(TypedDict, total=False):
+    """Result of `topic.cancel`."""
+    was_open: Required[bool]
+    """false: no request with this label was waiting."""
+
+class TopicDirectEvent(EventHeader, total=False):
+    """A member has sent a message to this node alone. Confirm it with `topic.respond`."""
+    type: Required[Literal["topic.direct"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    request_id: Required[str]
+    """Names the request in `topic.respond`."""
+    owners: Required[list[str]]
+    """The `owner` of each `topic.handle` call that asked for it."""
+    endpoint_id: Required[str]
+    """The member, authenticated by the connection."""
+    message_id: Required[str]
+    """Id of the message, as the sender's `topic.send` gives it."""
+    payload_b64: Required[str]
+    """The message, in standard base64 with padding."""
+
 class TopicDisclosure(TypedDict, total=False):
     """How members of one topic can find this node."""
     topic_id: Required[str]
@@ -1512,6 +1540,21 @@ class TopicGapEvent(EventHeader, total=False):
     """false: they were published with `keep: false`, so no history lacks them."""
     verified: Required[bool]
     """true: a later signed message of the session shows that they exist. false: only a neighbour says so."""
+
+class TopicHandleParams(TypedDict, total=False):
+    """Params of `topic.handle`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    names: list[str]
+    """The names of the requests that come as `topic.request` events."""
+    messages: bool
+    """true: messages to this node alone come as `topic.direct` events."""
+    owner: str
+    """Tells apart the parts of an application, such as windows, that have handlers of their own."""
+
+class TopicHandleResult(TypedDict, total=False):
+    """Result of `topic.handle`."""
+    pass
 
 class TopicHealth(TypedDict, total=False):
     """Number of topics in each state."""
@@ -1815,6 +1858,70 @@ class TopicPublishedEvent(EventHeader, total=False):
     reason: str | None
     """For `refused`: the cause, as in `topic.invalid`. `unsigned` means that the others have joined in mode `signed`. Otherwise null."""
 
+class TopicRequestEndedEvent(EventHeader, total=False):
+    """Nobody waits for the answer to a `topic.request` event any more, so stop working on it."""
+    type: Required[Literal["topic.request_ended"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    request_id: Required[str]
+    """Names the request in `topic.respond`."""
+    reason: Required[Literal["cancelled", "left", "timeout"]]
+    """`cancelled`: by the member. `timeout`: its time is up. `left`: this node has left the topic."""
+
+class TopicRequestEvent(EventHeader, total=False):
+    """A member has sent a request with a name given to `topic.handle`. Answer it with `topic.respond`."""
+    type: Required[Literal["topic.request"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    request_id: Required[str]
+    """Names the request in `topic.respond`."""
+    owners: Required[list[str]]
+    """The `owner` of each `topic.handle` call that asked for it."""
+    endpoint_id: Required[str]
+    """The member, authenticated by the connection."""
+    name: Required[str]
+    """Name of the request."""
+    payload_b64: Required[str]
+    """The request, in standard base64 with padding."""
+    timeout_ms: Required[int]
+    """For how long the member waits."""
+
+class TopicRequestParams(TypedDict, total=False):
+    """Params of `topic.request`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: Required[str]
+    """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
+    name: Required[str]
+    """One of the `names` that the member has given to `topic.handle`."""
+    payload_b64: Required[str]
+    """Standard base64 with padding, of at most the topic's `max_payload_bytes`."""
+    timeout_ms: int
+    """Time limit in milliseconds, including the dial."""
+    label: str | None
+    """A unique text by which `topic.cancel` finds the call."""
+
+class TopicRequestResult(TypedDict, total=False):
+    """Result of `topic.request`."""
+    payload_b64: Required[str]
+    """The answer, in standard base64 with padding."""
+
+class TopicRespondParams(TypedDict, total=False):
+    """Params of `topic.respond`."""
+    request_id: Required[str]
+    """Names the request in `topic.respond`."""
+    payload_b64: str
+    """Standard base64 with padding, of at most the topic's `max_payload_bytes`."""
+    error: str | None
+    """Fails the request with `handler_failed`. The member gets the first 256 characters."""
+    declined: bool
+    """true: this owner does not take it after all. Once all `owners` have said so, the member gets `no_handler`, or `not_delivered` for a message."""
+
+class TopicRespondResult(TypedDict, total=False):
+    """Result of `topic.respond`."""
+    taken: Required[bool]
+    """false: the request has ended, or has been answered already."""
+
 class TopicRestoredEvent(EventHeader, total=False):
     """A message of this node was missing from its own history, and a neighbour has supplied it. This happens after a profile was restored from a backup, or after a crash."""
     type: Required[Literal["topic.restored"]]
@@ -1855,6 +1962,22 @@ class TopicRetractedEvent(EventHeader, total=False):
     """The session of the message."""
     author_seq: Required[int]
     """Its number in that session."""
+
+class TopicSendParams(TypedDict, total=False):
+    """Params of `topic.send`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: Required[str]
+    """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
+    payload_b64: Required[str]
+    """Standard base64 with padding, of at most the topic's `max_payload_bytes`."""
+    timeout_ms: int
+    """Time limit in milliseconds, including the dial."""
+
+class TopicSendResult(TypedDict, total=False):
+    """Result of `topic.send`. The member's application has the message."""
+    message_id: Required[str]
+    """Id of the message, as in the member's `topic.direct`."""
 
 class TopicStateEvent(EventHeader, total=False):
     """A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state."""
@@ -1917,7 +2040,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     pass
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload
@@ -2110,6 +2233,31 @@ class Call(Protocol):
         self, method: Literal["state.list"], /, *, timeout_s: float = ..., **params: Unpack[StateListParams]
     ) -> StateListResult:
         """Read a page of this node's copy of a topic's shared state."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.handle"], /, *, timeout_s: float = ..., **params: Unpack[TopicHandleParams]
+    ) -> TopicHandleResult:
+        """Say which requests the application answers in a topic, and whether it takes messages to it alone."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.request"], /, *, timeout_s: float = ..., **params: Unpack[TopicRequestParams]
+    ) -> TopicRequestResult:
+        """Ask one member of a topic, which may be this node, and wait for its application's answer."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.send"], /, *, timeout_s: float = ..., **params: Unpack[TopicSendParams]
+    ) -> TopicSendResult:
+        """Send a message to one member of a topic, as `topic.request` does. Nobody stores it."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.respond"], /, *, timeout_s: float = ..., **params: Unpack[TopicRespondParams]
+    ) -> TopicRespondResult:
+        """Answer a `topic.request` event, or confirm a `topic.direct` event. The first answer counts."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.cancel"], /, *, timeout_s: float = ..., **params: Unpack[TopicCancelParams]
+    ) -> TopicCancelResult:
+        """Fail a waiting `topic.request` with `cancelled`, for hosts that cannot send `$/cancelRequest`."""
     @overload
     def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
@@ -2342,6 +2490,31 @@ class AsyncCall(Protocol):
         self, method: Literal["state.list"], /, *, timeout_s: float = ..., **params: Unpack[StateListParams]
     ) -> StateListResult:
         """Read a page of this node's copy of a topic's shared state."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.handle"], /, *, timeout_s: float = ..., **params: Unpack[TopicHandleParams]
+    ) -> TopicHandleResult:
+        """Say which requests the application answers in a topic, and whether it takes messages to it alone."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.request"], /, *, timeout_s: float = ..., **params: Unpack[TopicRequestParams]
+    ) -> TopicRequestResult:
+        """Ask one member of a topic, which may be this node, and wait for its application's answer."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.send"], /, *, timeout_s: float = ..., **params: Unpack[TopicSendParams]
+    ) -> TopicSendResult:
+        """Send a message to one member of a topic, as `topic.request` does. Nobody stores it."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.respond"], /, *, timeout_s: float = ..., **params: Unpack[TopicRespondParams]
+    ) -> TopicRespondResult:
+        """Answer a `topic.request` event, or confirm a `topic.direct` event. The first answer counts."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.cancel"], /, *, timeout_s: float = ..., **params: Unpack[TopicCancelParams]
+    ) -> TopicCancelResult:
+        """Fail a waiting `topic.request` with `cancelled`, for hosts that cannot send `$/cancelRequest`."""
     @overload
     async def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]

@@ -38,6 +38,8 @@ OF_ONE = """
     proto.history.pull.MAX_OPEN_SURVEYS node.history.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
     node.storage.profile.MAX_BACKUPS
+    node.requests.limits.MAX_SERVED_PER_PEER node.requests.limits.MAX_SERVED_BYTES_PER_PEER
+    node.requests.limits.MAX_UNSENT_PER_PEER rpc.methods.requests.MAX_NAMES
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.quic.MAX_UNREAD net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS
@@ -85,6 +87,7 @@ KEPT_FULL = """
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
+    node.requests.limits.MAX_KNOWN_MEMBERS
     node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES node.history.store.MAX_CACHED_SOURCES
 """
 """Limits of caches and saved data, which are normally full."""

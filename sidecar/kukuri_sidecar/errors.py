@@ -338,6 +338,33 @@ class UnknownMessage(SidecarError):
     kind, code = "unknown_message", 1306
 
 
+class MemberAbsent(SidecarError):
+    """The member cannot be asked; `reason` is `not_in_topic`, `unreachable`, `unsupported` or `gone`.
+
+    Only with `gone` may its application have got the request.
+    """
+
+    kind, code, retryable = "member_absent", 1310, True
+
+
+class NoHandler(SidecarError):
+    """The member is in the topic, but its application handles no request of this name."""
+
+    kind, code = "no_handler", 1311
+
+
+class HandlerFailed(SidecarError):
+    """The member's application has answered the request with an error, whose text is `reason`."""
+
+    kind, code = "handler_failed", 1312
+
+
+class RequestTimeout(SidecarError):
+    """The request was sent, but no answer came within `timeout_ms`. Its handler may have run."""
+
+    kind, code = "request_timeout", 1313
+
+
 class NotOwner(SidecarError):
     """A key that begins with `~` belongs to one author. This node can write those below `prefix`."""
 

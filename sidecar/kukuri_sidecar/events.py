@@ -665,6 +665,50 @@ class TopicPublishedEvent(Event, tag="topic.published"):
     ] = None
 
 
+RequestId = Annotated[str, Meta(max_length=32, description="Names the request in `topic.respond`.")]
+Owners = Annotated[list[str], Meta(description="The `owner` of each `topic.handle` call that asked for it.")]
+
+
+class TopicRequestEvent(Event, tag="topic.request"):
+    """A member has sent a request with a name given to `topic.handle`. Answer it with `topic.respond`."""
+
+    topic_id: TopicIdHex
+    request_id: RequestId
+    owners: Owners
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The member, authenticated by the connection.")]
+    name: Annotated[str, Meta(description="Name of the request.")]
+    payload_b64: Annotated[bytes, Meta(description="The request, in standard base64 with padding.")]
+    timeout_ms: Annotated[int, Meta(description="For how long the member waits.")]
+
+
+class TopicDirectEvent(Event, tag="topic.direct"):
+    """A member has sent a message to this node alone. Confirm it with `topic.respond`."""
+
+    topic_id: TopicIdHex
+    request_id: RequestId
+    owners: Owners
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The member, authenticated by the connection.")]
+    message_id: Annotated[str, Meta(description="Id of the message, as the sender's `topic.send` gives it.")]
+    payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
+
+
+RequestEnd = Literal["cancelled", "timeout", "left"]
+
+
+class TopicRequestEndedEvent(Event, tag="topic.request_ended"):
+    """Nobody waits for the answer to a `topic.request` event any more, so stop working on it."""
+
+    topic_id: TopicIdHex
+    request_id: RequestId
+    reason: Annotated[
+        RequestEnd,
+        Meta(
+            description="`cancelled`: by the member. `timeout`: its time is up. `left`: this node has left "
+            "the topic."
+        ),
+    ]
+
+
 BlobTask = Literal["add", "get", "serve"]
 
 
@@ -741,6 +785,9 @@ EVENTS: tuple[type[Event], ...] = (
     StateSyncedEvent,
     TopicInvalidEvent,
     TopicPublishedEvent,
+    TopicRequestEvent,
+    TopicDirectEvent,
+    TopicRequestEndedEvent,
     BlobProgressEvent,
     LogEvent,
     LaggedEvent,

@@ -22,6 +22,7 @@ from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.mutable_item import MutableItem
 from kukuri_sidecar.wire.reconcile import decode_reconcile
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
+from kukuri_sidecar.wire.requests import decode_note
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_keys
 from kukuri_sidecar.wire.state import open_item, parse_write
 
@@ -102,6 +103,7 @@ PARSERS: dict[str, Target] = {
         **{f"text_{name}": _text_decoder(decode) for name, decode in TEXT.items()},
         "delivery": _decoder(decode_delivery),
         "direct": _decoder(decode_direct),
+        "requests": _decoder(decode_note),
         "history": _decoder(decode_history),
         "reconcile": _decoder(decode_reconcile),
         "state": _decoder(_state),

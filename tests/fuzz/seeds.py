@@ -17,7 +17,7 @@ from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
-from kukuri_sidecar.wire import delivery, direct, reconcile
+from kukuri_sidecar.wire import delivery, direct, reconcile, requests
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.bao import LAST_CHUNK
@@ -105,6 +105,10 @@ SEEDS = {
             delivery.Greeting(True, 30),
         )
         for body in delivery.encode_delivery(message, 4096)
+    ],
+    "requests": [
+        requests.encode_note(requests.MemberNote(kind, bytes(16), bytes(16), 4096, 1, name, b"hello"))
+        for kind, name in ((requests.NoteKind.REQUEST, "quote"), (requests.NoteKind.ANSWER, ""))
     ],
     "direct": [
         direct.encode_direct(direct.DirectGreeting(1)),

@@ -58,6 +58,14 @@ SCENARIO: list[tuple[str, Json]] = [
     ("state.get", {"topic_id": "68" * 32, "key": "a"}),
     ("state.list", {"topic_id": "68" * 32}),
     ("state.delete", {"topic_id": "68" * 32, "key": "a"}),
+    ("topic.handle", {"topic_id": TOPIC}),
+    (
+        "topic.request",
+        {"topic_id": TOPIC, "endpoint_id": PEER, "name": "a", "payload_b64": "", "timeout_ms": 1},
+    ),
+    ("topic.send", {"topic_id": TOPIC, "endpoint_id": PEER, "payload_b64": "", "timeout_ms": 1}),
+    ("topic.respond", {"request_id": "00"}),
+    ("topic.cancel", {"topic_id": TOPIC, "label": "a"}),
     ("blob.add", {"data_b64": "aGVsbG8="}),
     ("blob.get", {"hash": HELLO}),
     ("blob.list", {}),
@@ -83,6 +91,7 @@ SCENARIO: list[tuple[str, Json]] = [
 ]
 # These need another peer, or a message's id.
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
+FAILS |= {"topic.request", "topic.send"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 

@@ -56,12 +56,14 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
     async with node.live_config.lock:
         await anyio.to_thread.run_sync(identity.replace, node.profile, secret)
         state = _state_before_shutdown(node, secret)
+        handlers = node.requests.handlers()
         await node.shutdown(deadline_s)
     successor = Node(_with_known_peers(state, node.peers), node.context.emit)
     node.profile = None  # the successor now owns the profile and will close it
     successor.providers.adopt(node.providers)
     successor.history.adopt(node.history)
     successor.shared_states.adopt(node.shared_states)
+    successor.requests.adopt(node.requests, handlers)
     return successor
 
 

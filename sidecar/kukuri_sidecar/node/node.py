@@ -31,6 +31,7 @@ from kukuri_sidecar.node.reachability.port_rotation import PortRotation
 from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
+from kukuri_sidecar.node.requests.requests import Requests
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
@@ -87,6 +88,7 @@ class Node:
         add(topics)
         self.direct = add(DirectMessages(context, peers))
         self.direct.roles_of = topics.roles_of
+        self.requests = add(Requests(context, peers, topics))
         self.blobs = add(Blobs(context, peers, topics, state.profile))
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))

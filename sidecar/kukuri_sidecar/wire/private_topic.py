@@ -101,6 +101,10 @@ class TopicKeys:
         """Return what shows that ``prover`` may have a blob on this connection; a keeper has no proof."""
         return None if self.is_keeper else _derive(self.secret, b"blob" + blob_hash + prover + binding)
 
+    def member_proof(self, prover: EndpointId, receiver: EndpointId) -> bytes:
+        """Return what shows ``receiver`` that ``prover`` has the topic's key, which no keeper can show."""
+        return _derive(self.secret, b"member" + prover + receiver)
+
     def __repr__(self) -> str:
         return f"TopicKeys(of {self.topic_id.short()})"
 
