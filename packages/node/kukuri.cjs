@@ -1,5 +1,5 @@
 /** Starts a sidecar for rooms. The rooms themselves are ES modules, because pages of Tauri load the same files. */
-const { SidecarClosed, SidecarExit } = require("./errors.cjs");
+const { RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
 const { tidyName } = require("./names.cjs");
 const { KEEP_OPTIONS, knownOptions } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
@@ -41,6 +41,7 @@ const Kukuri = {
       hasProfile: !ephemeral,
       close: () => kept.close(),
       closedError: () => new SidecarClosed(0),
+      errorOf: (method, { code, message, ...data }) => new RpcError(method, { code, message, data }),
       run: () => kept.call("ping").then(() => kept.run()),
       runOf: (event) => kept.run(event),
       absolute: (path) => runtime.path.resolve(path),

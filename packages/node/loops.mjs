@@ -133,6 +133,12 @@ export class Loops {
     for (const { reader } of this.#loops) if (reader.bytes > mostBytes) await reader.hasRoom(mostBytes);
   }
 
+  /** Hands a message to this member alone to the loops, as `pass` does. Returns null if no loop will get it. */
+  passDirect(entry) {
+    if (this.#isOver || !(this.#early || this.#loops.size)) return null;
+    return this.pass(entry);
+  }
+
   end(error) {
     this.#isOver = true;
     for (const loop of this.#loops) this.#end(loop, error);
@@ -152,7 +158,7 @@ export class Loops {
 
   #give(loop, message, stored) {
     if (message.own && message.seq <= loop.sent?.get(message.session)) return;
-    if (message.own) loop.lastOwn = message.id;
+    if (message.own && !message.direct) loop.lastOwn = message.id;
     if (loop.held) return void loop.held.push(message);
     if (loop.seen && (stored || this.#node.isOlder) && !loop.seen.add(message)) return;
     // Whoever saves the room's position from a loop that is behind would skip the messages between.

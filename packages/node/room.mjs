@@ -1,6 +1,7 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
 import { Loops } from "./loops.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64 } from "./payload.mjs";
+import { Requests } from "./requests.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted"];
@@ -13,6 +14,7 @@ export class Room {
   #members = new Map();
   #listeners = new Map(EVENTS.map((name) => [name, new Set()]));
   #loops;
+  #requests;
   #syncing = new Set(); // the `onProgress` of each `synced` that waits
   #sending = Promise.resolve();
   #maxPayloadBytes;
@@ -29,7 +31,9 @@ export class Room {
       hears: (name) => this.#listeners.get(name).size > 0,
       history: (options) => this.history(options),
     });
+    this.#requests = new Requests(node, { maxPayloadBytes: max_payload_bytes, take: (event) => this.#takeDirect(event) });
     node.attach({
+      requests: this.#requests,
       loops: this.#loops,
       hear: (event) => this.#hear(event),
       list: (members) => this.#list(members),
@@ -54,7 +58,8 @@ export class Room {
   }
 
   async send(data, options = {}) {
-    checkOptions("send", options, ["keep"]);
+    checkOptions("send", options, ["keep", "to"]);
+    if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
     const payload = encode(data);
     // One at a time keeps the order through a restart, and through Tauri, which runs commands side by side.
@@ -78,6 +83,14 @@ export class Room {
       if (error.kind === "message_too_large") error.details.limit = Math.min(error.details.limit, this.#maxPayloadBytes);
       throw error;
     }
+  }
+
+  handle(name, handler) {
+    return this.#requests.handle(name, handler);
+  }
+
+  request(memberId, name, data, options) {
+    return this.#requests.request(memberId, name, data, options);
   }
 
   messages(options = {}) {
@@ -167,6 +180,11 @@ export class Room {
       case "topic.message": // of an older sidecar
         await this.#loops.pass(event);
         break;
+      case "topic.request":
+      case "topic.request_ended":
+      case "topic.direct":
+        await this.#requests.hear(event);
+        break;
       case "topic.synced":
         this.#emit("synced", { complete: event.complete, older: event.older });
         break;
@@ -187,6 +205,10 @@ export class Room {
     }
   }
 
+  #takeDirect(event) {
+    return this.#loops.passDirect({ ...event, author: event.endpoint_id, direct: true });
+  }
+
   #message(told, position) {
     const payload = fromBase64(told.payload_b64);
     return {
@@ -197,6 +219,7 @@ export class Room {
       own: told.own ?? told.author === this.#node.id(),
       time: told.author_time_ms ?? told.ts_ms,
       late: told.late ?? false,
+      direct: told.direct ?? false,
       session: told.author_session ?? null,
       seq: told.author_seq ?? null,
       via: told.delivered_from ?? null,

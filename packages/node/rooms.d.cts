@@ -40,7 +40,9 @@ export interface RoomMessage<Data = any> {
   time: number;
   /** It was sent while this node was away, and has now come from a member's history. */
   late: boolean;
-  /** `author_session` and `author_seq`; null only for an unsigned message. */
+  /** It was sent to this node alone and is stored nowhere; `time` is then that of its arrival. */
+  direct: boolean;
+  /** `author_session` and `author_seq`; null only for an unsigned or direct message. */
   session: number | null;
   seq: number | null;
   /** The neighbour that passed it on, and how many did before; null for a stored message. */
@@ -100,6 +102,16 @@ export interface FetchOptions {
   signal?: AbortSignal;
 }
 
+export interface RequestOptions {
+  /** With the dial. Default 20000, at most 300000. */
+  timeoutMs?: number;
+  /** Fails the request with the kind `cancelled`, and aborts the handler's signal. */
+  signal?: AbortSignal;
+}
+
+/** `data` is whatever the member `from` has sent: check it. `signal` aborts once nobody waits for the answer. */
+export type RequestHandler<Asked = any, Answer = unknown> = (data: Asked, from: string, signal: AbortSignal) => Answer | PromiseLike<Answer>;
+
 export interface RoomEvents {
   /** Called at once, and whenever somebody comes, changes or goes. */
   members: RoomMember[];
@@ -128,11 +140,17 @@ export interface Room<Data = any> {
   /** Returns a function that removes the listener. */
   on<Name extends keyof RoomEvents>(name: Name, listener: (value: RoomEvents[Name]) => void): () => void;
   setMe(me: MemberState): Promise<void>;
+  /** Sends to one member alone, and resolves once its program has the message. Nobody stores it. */
+  send(data: Data, options: { to: string }): Promise<{ id: string; state: "delivered" }>;
   /** Sends text, a JSON value or bytes, and waits for its turn. With `keep: false` it is for those here now. */
   send(
     data: Data,
     options?: { keep?: boolean },
   ): Promise<{ id: string; state: "accepted" | "queued" } | { id: null; state: "alone" }>;
+  /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
+  handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
+  /** Returns what a member's handler answers. Fails with `no_handler`, `handler_failed`, `member_absent`, `request_timeout` or `cancelled`. */
+  request<Answer = any>(memberId: string, name: string, data?: unknown, options?: RequestOptions): Promise<Answer>;
   /** Each message once, own ones included. With `past`, the stored ones come first. It ends with the room. */
   messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
   /** Returns the newest `limit` stored messages, by default 50, or those before an earlier page. */

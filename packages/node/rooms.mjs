@@ -1,5 +1,6 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
 import { Joins } from "./joins.mjs";
+import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
@@ -15,7 +16,7 @@ export async function eventTypes(call) {
     () => false,
     (error) => error.kind === "method_not_found" || Promise.reject(error),
   );
-  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing"])];
+  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES])];
 }
 
 export class Rooms {
@@ -28,8 +29,8 @@ export class Rooms {
   #run; // the process that is known to have every room
 
   /**
-   * `host` has `call`, `close`, `events`, `types`, `tidyName`, `absolute`, `isDeath`, `closedError`, `hasProfile`, `name`,
-   * `run` and `runOf`, each in the way of its platform. `run` waits for a process, and returns what tells it from the
+   * `host` has `call`, `close`, `events`, `types`, `tidyName`, `absolute`, `isDeath`, `closedError`, `errorOf`, `hasProfile`,
+   * `name`, `run` and `runOf`, each in the way of its platform. `run` waits for a process, and returns what tells it from the
    * others; `runOf` returns that for an event. `name` tells this host's cursors from those of others at the same sidecar.
    */
   constructor(host, id) {
@@ -74,6 +75,7 @@ export class Rooms {
   /** The platform calls this when the process has died. */
   stopped() {
     for (const entry of this.#joined.values()) entry.isLost = true;
+    for (const { inside } of this.#joined.values()) inside.requests.abortAll("lost");
   }
 
   /** The platform calls this when a new process runs. */
@@ -102,6 +104,7 @@ export class Rooms {
 
   #lagged(missed) {
     for (const { inside } of this.#joined.values()) inside.loops.lagged();
+    for (const { inside } of this.#joined.values()) inside.requests.abortAll("lost");
     void this.#recover(missed);
   }
 
@@ -181,6 +184,7 @@ export class Rooms {
   async #update(entry, { topic_id, presence, note, history }) {
     entry.inside.loops.isForever = history?.forever ?? false;
     this.#note(entry, note);
+    if (entry.room.access !== "keeper") await entry.inside.requests.restore(topic_id);
     const members = presence ? await this.#all("topic.members", { topic_id }, "members") : [];
     entry.inside.list({ me: presence?.state ?? {}, members });
   }
@@ -236,6 +240,9 @@ export class Rooms {
         isDeath: this.#host.isDeath,
         hasProfile: this.#host.hasProfile,
         isOlder: this.#isOlder,
+        name: this.#host.name,
+        call: this.call,
+        errorOf: this.#host.errorOf,
         follow: (work) =>
           this.#inTurn(async () => {
             const run = await this.#host.run();
@@ -273,6 +280,7 @@ export class Rooms {
             this.#joined.delete(topic_id);
             entry.error = new Error("this room was left");
             entry.inside.loops.end();
+            entry.inside.requests.abortAll("left");
             await this.call("topic.leave", { topic_id }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
@@ -312,6 +320,7 @@ export class Rooms {
 
   #endAll(error) {
     for (const { inside } of this.#joined.values()) inside.loops.end(error);
+    for (const [topic_id, { inside }] of this.#joined) inside.requests.close(topic_id);
     this.#joined.clear();
   }
 }

@@ -225,7 +225,7 @@ test("windows of Tauri have cursors of their own, which a reload replaces", LIMI
   assert.deepEqual(await take(rooms[0].messages({ past: true }), 1), ["one"]);
   const permissions = await readFile(new URL("../../../host-example/tauri-plugin-kukuri/permissions/default.toml", import.meta.url), "utf8");
   const [look, talk] = ["look", "talk"].map((name) => permissions.split("[[permission]]").find((one) => one.includes(`identifier = "${name}"`)));
-  assert.deepEqual([...called].filter((method) => !look.includes(`"${method}"`)).sort(), ["topic.join", "topic.publish", "topic.retract"]);
+  assert.deepEqual([...called].filter((method) => !look.includes(`"${method}"`)).sort(), ["topic.handle", "topic.join", "topic.publish", "topic.retract"]);
   assert.ok(talk.includes('"topic.retract"'));
 });
 

@@ -11,7 +11,8 @@ if TYPE_CHECKING:
 MAX_FRAME_BYTES = 1 << 20
 _MESSAGE = ("payload_b64", 786_048, "message_too_large", 1301, "offer it with `share` or `blob.add`")
 _BLOB = ("data_b64", 750 * 1024, "blob_too_large", 1501, "write it to a file and pass its path")
-_CARRIES = {"topic.publish": _MESSAGE, "peer.send": _MESSAGE, "blob.add": _BLOB}
+_SENDS = ("topic.publish", "peer.send", "topic.request", "topic.respond", "topic.send")
+_CARRIES = {**dict.fromkeys(_SENDS, _MESSAGE), "blob.add": _BLOB}
 
 
 class RpcError(Exception):

@@ -14,8 +14,9 @@ from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.node import LOG, NodeState
 from kukuri_client.rooms.options import JoinOptions, Network, initialize_params
 from kukuri_client.rooms.reader import Reader
+from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler, Signal
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
-from kukuri_client.rooms.steps import Call, NextEvent, Step, Steps, Until
+from kukuri_client.rooms.steps import Call, NextEvent, Start, Step, Steps, Until
 from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
 from kukuri_client.session import Json
 from kukuri_client.subscription import Subscription
@@ -136,6 +137,11 @@ class Kukuri:
                 return self.sidecar._call(step.method, **step.params)
             if isinstance(step, NextEvent):
                 return self._next_event()
+            if isinstance(step, Start):
+                threading.Thread(
+                    target=self._run, args=(step.steps,), name="kukuri-request", daemon=True
+                ).start()
+                return None
             return step.listener(step.value)
         finally:
             self._changed.acquire()
@@ -165,9 +171,36 @@ class Room(RoomBase):
         """Change what the others see of this node."""
         self._node._run(self._state.set_me(me))
 
-    def send(self, data: object, *, keep: bool = True) -> Sent:
-        """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here."""
-        return self._node._run(self._state.send(data, keep))
+    def send(self, data: object, *, keep: bool = True, to: str = EVERYBODY) -> Sent:
+        """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here.
+
+        With ``to`` it goes to that member alone, and the call returns once its program has the message.
+        """
+        return self._node._run(self._state.send(data, keep, to))
+
+    def handle(self, name: str, handler: Handler | None) -> None:
+        """Answer the members' requests of this name with ``handler(data, member_id)``; None removes it.
+
+        Each call runs in a thread of its own. A handler with a parameter ``signal`` gets a
+        ``threading.Event`` that is set once nobody waits for the answer.
+        """
+        self._node._run(self._state.requests.handle(name, handler))
+
+    def request(
+        self,
+        member_id: str,
+        name: str,
+        data: object = None,
+        *,
+        timeout_s: float = REQUEST_S,
+        signal: Signal | None = None,
+    ) -> Any:
+        """Return what a member's handler answers. Setting the event ``signal`` cancels the request.
+
+        Raises RpcError, with a ``kind`` such as ``no_handler``, ``handler_failed``, ``member_absent`` or
+        ``request_timeout``.
+        """
+        return self._node._run(self._state.requests.request(member_id, name, data, timeout_s, signal))
 
     def messages(self, *, past: bool = False, after: str | None = None) -> Messages:
         """Iterate each message once, own ones included.

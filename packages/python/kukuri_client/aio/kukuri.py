@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+import anyio
 
 from kukuri_client.aio.client import AsyncSidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar
@@ -17,12 +19,14 @@ from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.node import LOG, NodeState
 from kukuri_client.rooms.options import JoinOptions, Network, initialize_params
 from kukuri_client.rooms.reader import Reader
+from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
-from kukuri_client.rooms.steps import Call, NextEvent, Step, Steps, Until
+from kukuri_client.rooms.steps import Call, NextEvent, Start, Step, Steps, Until
 from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
 from kukuri_client.session import Json
 
 if TYPE_CHECKING:
+    from anyio.abc import TaskGroup
     from typing_extensions import Unpack
 
     from kukuri_client.schema import AnyEvent, AsyncCall
@@ -35,6 +39,7 @@ class AsyncKukuri:
 
     sidecar: AsyncKeptSidecar
     _events: AsyncSubscription
+    _tasks: TaskGroup
 
     def __init__(self, *, has_profile: bool = True) -> None:
         self._state = NodeState(has_profile=has_profile)
@@ -69,6 +74,7 @@ class AsyncKukuri:
 
         node.sidecar = AsyncSidecar.keep(prepare, command, env=env, log=log, on_down=on_down)
         async with node.sidecar, background() as tasks:
+            node._tasks = tasks
             node._events = await node.sidecar.subscribe(types=await node._run(node._state.event_types()))
             for loop in node._state.loops():
                 tasks.start_soon(node._run, loop)
@@ -124,8 +130,22 @@ class AsyncKukuri:
             return await self.sidecar._call(step.method, **step.params)
         if isinstance(step, NextEvent):
             return await self._next_event()
+        if isinstance(step, Start):
+            return self._tasks.start_soon(self._run_beside, step)
         told = step.listener(step.value)
         return await told if isinstance(told, Awaitable) else told
+
+    async def _run_beside(self, start: Start) -> None:
+        async def cancel_when_over(tasks: TaskGroup) -> None:
+            await self._waiters.until(start.is_over, None)
+            tasks.cancel_scope.cancel()
+
+        # A handler that lets the cancellation of another task escape must not end the node's tasks.
+        with suppress(anyio.get_cancelled_exc_class()):
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(cancel_when_over, tasks)
+                await self._run(start.steps)
+                tasks.cancel_scope.cancel()
 
     async def _next_event(self) -> object:
         try:
@@ -152,9 +172,29 @@ class AsyncRoom(RoomBase):
         """Change what the others see of this node."""
         await self._node._run(self._state.set_me(me))
 
-    async def send(self, data: object, *, keep: bool = True) -> Sent:
-        """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here."""
-        return await self._node._run(self._state.send(data, keep))
+    async def send(self, data: object, *, keep: bool = True, to: str = EVERYBODY) -> Sent:
+        """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here.
+
+        With ``to`` it goes to that member alone, and the call returns once its program has the message.
+        """
+        return await self._node._run(self._state.send(data, keep, to))
+
+    async def handle(self, name: str, handler: Handler | None) -> None:
+        """Answer the members' requests of this name with ``handler(data, member_id)``; None removes it.
+
+        The handler may be async. Each call is a task, which is cancelled once nobody waits for the answer.
+        """
+        await self._node._run(self._state.requests.handle(name, handler))
+
+    async def request(
+        self, member_id: str, name: str, data: object = None, *, timeout_s: float = REQUEST_S
+    ) -> Any:
+        """Return what a member's handler answers. Cancelling the caller cancels the request.
+
+        Raises RpcError, with a ``kind`` such as ``no_handler``, ``handler_failed``, ``member_absent`` or
+        ``request_timeout``.
+        """
+        return await self._node._run(self._state.requests.request(member_id, name, data, timeout_s, None))
 
     def messages(self, *, past: bool = False, after: str | None = None) -> AsyncMessages:
         """Iterate each message once, own ones included.

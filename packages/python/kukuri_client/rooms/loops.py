@@ -194,6 +194,14 @@ class Loops:
                 self._give(loop, message, is_stored)
             self._meet(loop)
 
+    def pass_direct(self, event: Json) -> bool:
+        """Hand a ``topic.direct`` to the loops. Return False if none will get it."""
+        self._forget_ended()
+        if self._is_over or (self._early is None and not self.all):
+            return False
+        self.pass_on({**event, "author": event["endpoint_id"], "direct": True})
+        return True
+
     def end_loop(self, loop: Loop, error: Exception | None = None) -> None:
         """End a loop after what it has got."""
         self.all = [one for one in self.all if one is not loop]
@@ -227,7 +235,7 @@ class Loops:
     def _give(self, loop: Loop, message: Message, is_stored: bool) -> None:
         if message.own and message.seq is not None and message.seq <= loop.sent.get(message.session, 0):
             return
-        if message.own:
+        if message.own and not message.direct:
             loop.last_own = message.id
         if loop.held is not None:
             loop.held.append(message)

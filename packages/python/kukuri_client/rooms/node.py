@@ -11,6 +11,7 @@ from typing import Any
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.rooms.loops import Cursor, Loop
 from kukuri_client.rooms.options import JoinOptions, join_params, settings
+from kukuri_client.rooms.requests import REQUEST_TYPES
 from kukuri_client.rooms.room import Listener, RoomState
 from kukuri_client.rooms.steps import Call, NextEvent, Steps, Tell, Turn, Until
 from kukuri_client.rooms.values import Gap
@@ -56,7 +57,9 @@ class NodeState:
             self.is_older = True
         self._heard = self._starts
         return TYPES + (
-            ["topic.message"] if self.is_older else ["topic.entry", "topic.synced", "topic.syncing"]
+            ["topic.message"]
+            if self.is_older
+            else ["topic.entry", "topic.synced", "topic.syncing", *REQUEST_TYPES]
         )
 
     def loops(self) -> list[Steps[None]]:
@@ -73,6 +76,7 @@ class NodeState:
         """Note that the process has died."""
         for room in self._rooms.values():
             room.is_lost = True
+            room.requests.abort_all()
 
     def settle(self, *rooms: RoomState) -> Steps[None]:
         """Wait briefly for the entries of the last own messages, so that the end does not overtake them."""
@@ -205,6 +209,7 @@ class NodeState:
             for one in self._rooms.values():  # Later entries must not move a position past the lost ones.
                 one.loops.release()
                 one.loops.stop_loops()
+                one.requests.abort_all()
         elif event["type"] == "blob.progress":
             for listener in self.on_progress:
                 listener(event)
@@ -214,6 +219,8 @@ class NodeState:
                 room.loops.pass_on(event)
             elif event["type"] == "topic.entry":
                 is_live = room.loops.hear(event, self._heard)
+            elif event["type"] in REQUEST_TYPES:
+                is_live = yield from room.requests.hear(event)
             else:
                 room.hear(event)
             while not self._has_room(room, is_live):
@@ -300,6 +307,8 @@ class NodeState:
 def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:
     room.joins.add(params, joined)
     room.loops.is_forever = (joined.get("history") or {}).get("forever", False)
+    if room.access != "keeper":
+        yield from room.requests.restore()
     members = []
     if joined["presence"]:
         room.me = joined["presence"]["state"]

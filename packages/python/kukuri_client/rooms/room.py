@@ -13,6 +13,7 @@ from typing import Any, Protocol, Union
 from kukuri_client.errors import RpcError
 from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.loops import Host, Loops
+from kukuri_client.rooms.requests import EVERYBODY, Requests
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.rooms.values import (
     Fetched,
@@ -63,6 +64,7 @@ class RoomState:
         self.members: list[Member] = []
         self.sending = Turn()
         self.loops = Loops(node, self.emit, is_keeper=self.access == "keeper")
+        self.requests = Requests(self.call, self.loops.pass_direct, joined)
         self.is_lost = False  # its process has died, and the next has not been given the room yet
         self.cursor_name = ""
         self._node = node
@@ -88,8 +90,10 @@ class RoomState:
         """Change what the others see of this node."""
         yield from self._node.rejoin(self, {"presence": {"state": dict(me)}})
 
-    def send(self, data: object, keep: bool) -> Steps[Sent]:
+    def send(self, data: object, keep: bool, to: str = EVERYBODY) -> Steps[Sent]:
         """Publish one message at a time, which keeps their order through a restart."""
+        if to is not EVERYBODY:
+            return (yield from self.requests.send(to, data))
         return (yield from self.sending.take(self._publish(encode(data), keep)))
 
     def history(self, before: str | None, limit: int) -> Steps[Page]:
@@ -216,6 +220,7 @@ class RoomState:
         """End the loops, and fail later calls with the text ``why``."""
         self.why_over = why
         self.loops.end(error)
+        self.requests.abort_all()
 
     def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
         payload_b64 = b64encode(payload).decode()

@@ -40,7 +40,15 @@ class Tell:
     value: object
 
 
-Step = Union[Call, Until, NextEvent, Tell]  # noqa: UP007 - Python 3.9 evaluates this line
+@dataclass
+class Start:
+    """Run steps beside the present ones. A client that can cancel them does so once ``is_over`` is true."""
+
+    steps: Steps[None]
+    is_over: Callable[[], bool]
+
+
+Step = Union[Call, Until, NextEvent, Tell, Start]  # noqa: UP007 - Python 3.9 evaluates this line
 Steps = Generator[Step, Any, T]
 
 

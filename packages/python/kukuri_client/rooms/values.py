@@ -22,9 +22,12 @@ class Message:
     own: bool
     time: int  # Unix time in milliseconds, by the author's clock; the same for all members
     late: bool  # it was sent while this node was away, and has now come from a member's history
-    session: int | None  # None, like `seq`, only for an unsigned message
+    session: int | None  # None, like `seq`, only for an unsigned or direct message
     seq: int | None
     position: str | None = None  # `messages(after=…)` goes on behind it; None in a page of `history`
+    direct: bool = (
+        False  # it was sent to this node alone and is stored nowhere; `time` is that of its arrival
+    )
 
 
 @dataclass(frozen=True)
@@ -38,7 +41,7 @@ class Member:
 
 @dataclass(frozen=True)
 class Sent:
-    """A message's id, and its state: ``accepted``, ``queued``, ``alone``, or one of ``topic.published``."""
+    """A message's id, and its state: ``accepted``, ``queued``, ``alone``, ``delivered``, or a later one."""
 
     id: str | None
     state: str
@@ -109,6 +112,7 @@ def message_of(told: Json, own_id: str, position: str | None) -> Message:
         session=told.get("author_session"),
         seq=told.get("author_seq"),
         position=position,
+        direct=told.get("direct", False),
     )
 
 
