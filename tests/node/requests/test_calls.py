@@ -328,6 +328,13 @@ async def test_a_member_that_has_restarted_in_a_pause_is_asked_on_its_new_connec
     assert (await outcome(call), len(b.got), len(again.got)) == (SECRET, 1, 1)
 
 
+async def test_a_welcome_that_went_to_our_dead_process_is_asked_for_again(hosts) -> None:
+    a, b = await hosts.room()
+    send = b.requests.exchange.post.send
+    b.requests.exchange.post.send = lambda *_: setattr(b.requests.exchange.post, "send", send)
+    assert await outcome(a.call(b, timeout_s=5)) == SECRET
+
+
 async def test_lost_connections_neither_lose_nor_repeat_nor_reorder(hosts, rng) -> None:
     a, b = await hosts.room()
     said = [b"%d" % number + bytes(1000) for number in range(200)]

@@ -35,6 +35,7 @@ from kukuri_sidecar.wire.requests import ID_BYTES, MAX_FAILURE_CHARS, MemberNote
 # After a longer silence we knock first. A member may have restarted meanwhile, and a knock can be repeated,
 # whereas a payload on a dead connection would have an unknown outcome.
 FRESH_S = 0.25
+KNOCK_AGAIN_S = 1.0  # After our restart, a welcome can go to the connection of our dead process.
 
 _ABSENT = {
     "not_in_topic": "this peer is not a member of the topic now",
@@ -172,9 +173,7 @@ class Calls:
         self._send(call, NoteKind.REQUEST if call.name else NoteKind.MESSAGE, call.name, call.payload)
 
     def _send(self, call: MemberCall, kind: NoteKind, name: str = "", payload: bytes = b"") -> None:
-        if call.pending:
-            call.pending.withdraw()
-        call.pending = None
+        self._withdraw(call)
         pending = self._post.send(
             call.desk,
             call.peer,
@@ -187,11 +186,22 @@ class Calls:
         )
         call.pending = pending or call.pending
 
+    def _withdraw(self, call: MemberCall) -> None:
+        self._context.timer_queue.cancel((call, "knock"))
+        if call.pending:
+            call.pending.withdraw()
+        call.pending = None
+
     def _sent(self, call: MemberCall, error: SidecarError | None) -> None:
         call.pending = None
         reason = error.details.get("reason") if error else None
-        if error is None:
-            call.is_taken = call.is_posted
+        if error is None and call.is_posted:
+            call.is_taken = True
+        elif error is None:
+            again_at = anyio.current_time() + KNOCK_AGAIN_S
+            self._context.timer_queue.set(
+                (call, "knock"), again_at, lambda _: self._send(call, NoteKind.KNOCK)
+            )
         elif call.is_taken and reason == "busy":
             return  # The member lives, and has only refused a probe.
         elif call.is_taken or (call.is_posted and isinstance(error, OutcomeUnknown)):
@@ -239,8 +249,7 @@ class Calls:
             return
         self.size_bytes -= len(call.payload)
         self._context.timer_queue.cancel(call)
-        if call.pending:
-            call.pending.withdraw()
+        self._withdraw(call)
         self._peers.leases.release(call.peer, call)
         call.error = error
         call.done.set()
