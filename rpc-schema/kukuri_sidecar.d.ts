@@ -2255,7 +2255,7 @@ export interface ErrorDetails {
   no_handler: { [other: string]: unknown };
   handler_failed: { reason: string; [other: string]: unknown };
   request_timeout: { [other: string]: unknown };
-  not_owner: { [other: string]: unknown };
+  not_owner: { prefix: string; [other: string]: unknown };
   limit_reached: { limit: string; max: number; retry_at_ms?: number | null; providers?: Record<string, string>; [other: string]: unknown };
   rate_limited: { retry_after_ms: number; [other: string]: unknown };
   unknown_blob: { providers?: Record<string, string>; [other: string]: unknown };

@@ -56,6 +56,7 @@ CONTRACT = {
     "no_handler": 1311,
     "handler_failed": 1312,
     "request_timeout": 1313,
+    "not_owner": 1320,
     "limit_reached": 1400,
     "rate_limited": 1401,
     "unknown_blob": 1500,

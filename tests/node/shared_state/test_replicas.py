@@ -171,7 +171,7 @@ async def test_a_full_member_says_so_keeps_what_it_has_and_catches_up_with_room(
 
 
 async def test_without_a_profile_the_limit_is_lower(village, tmp_path):
-    limits = [(await device(village, folder=folder)).replica.max_bytes for folder in (None, tmp_path)]
+    limits = [(await device(village, folder=folder)).replica.limit_bytes for folder in (None, tmp_path)]
     assert limits == [MEMORY_STATE_BYTES, 256 << 20]
 
 

@@ -71,7 +71,7 @@ class Replica:
         changed: Callable[[], None],
     ) -> None:
         self.topic, self.store, self.saver = topic, store, saver
-        self.max_bytes = 0
+        self.limit_bytes = 0
         self.waiting_bytes = 0
         self.is_closed = False
         self.catch_up = CatchUp(topic.topic_id.hex(), self._report)
@@ -98,7 +98,7 @@ class Replica:
 
     def limit(self, max_bytes: int) -> None:
         """Change the limit. A lower one deletes nothing."""
-        self.max_bytes = max_bytes
+        self.limit_bytes = max_bytes
         self._use_room()
 
     def close(self) -> None:
@@ -148,12 +148,12 @@ class Replica:
         replaced = store.stamp_of(slot_of(access, context.secret.endpoint_id, key) for key in changes)
         stamp = next_stamp(context.wall_ms(), replaced)
         content = seal_write(access, context.secret, changes, stamp, context.rng.getrandbits)
-        results = store.merge([parse_write(content)], self.max_bytes) if self.is_whole else None
+        results = store.merge([parse_write(content)], self.limit_bytes) if self.is_whole else None
         if results is None:
             raise self._failure("write")
         if results[0].outcome == "full":
             reason = "the state is full: delete entries, or join again with a higher `state.max_bytes`"
-            raise LimitReached(reason, limit="state_bytes", max=self.max_bytes, retry_at_ms=None)
+            raise LimitReached(reason, limit="state_bytes", max=self.limit_bytes, retry_at_ms=None)
         self.exchange.push(content, anyio.current_time())
         self._merged(results)
         return Written(store.version, stamp)
@@ -191,7 +191,7 @@ class Replica:
         contents = [content for _, _, content in exchange.receive(peer, message, now)]
         if not (contents and self.is_whole):
             return
-        results = self.store.merge(map(parse_write, contents), SLACK * self.max_bytes) or []
+        results = self.store.merge(map(parse_write, contents), SLACK * self.limit_bytes) or []
         taken = [content for content, one in zip(contents, results, strict=False) if one.outcome == "taken"]
         if is_push(message):
             for content in taken:
@@ -235,7 +235,7 @@ class Replica:
         self._context.emit(StateChangedEvent(self.topic.topic_id.hex(), self.store.version, entries))
 
     def _use_room(self) -> None:
-        if self.store.size_bytes + self._refused_bytes <= SLACK * self.max_bytes:
+        if self.store.size_bytes + self._refused_bytes <= SLACK * self.limit_bytes:
             self._refused_bytes, self.catch_up.synced = inf, None
             self.exchange.fetch_again(anyio.current_time())
         self.wake()
