@@ -15,6 +15,7 @@ export class Joins {
     const before = this.#options;
     this.#options = { ...before, ...options, access: joined.access, presence: joined.presence };
     this.#options.bootstrap = [...new Set([...bootstrap, ...(before.bootstrap ?? [])])].slice(0, MAX_PEERS);
+    if (options.state) this.#options.state = { ...before.state, ...options.state }; // `{}` keeps a limit.
     if (history) {
       // Only limits that the host has named are repeated, as any other could lower a stored one.
       const named = Object.entries({ ...before.history, ...history }).filter(([, limit]) => limit != null);

@@ -2,9 +2,10 @@
 import { Loops } from "./loops.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { Requests } from "./requests.mjs";
+import { State } from "./state.mjs";
 import { checkOptions } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full"];
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` takes
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
@@ -15,6 +16,7 @@ export class Room {
   #listeners = new Map(EVENTS.map((name) => [name, new Set()]));
   #loops;
   #requests;
+  #state; // what only the room may call of `state`
   #syncing = new Set(); // the `onProgress` of each `synced` that waits
   #sending = Promise.resolve();
   #maxPayloadBytes;
@@ -32,9 +34,17 @@ export class Room {
       history: (options) => this.history(options),
     });
     this.#requests = new Requests(node, { maxPayloadBytes: max_payload_bytes, take: (event) => this.#takeDirect(event) });
+    this.state = new State(node, {
+      isKeeper: access === "keeper",
+      maxPayloadBytes: max_payload_bytes,
+      emit: (name, value) => this.#emit(name, value),
+      hears: (name) => this.#listeners.get(name).size > 0,
+      attach: (inside) => (this.#state = inside),
+    });
     node.attach({
       requests: this.#requests,
       loops: this.#loops,
+      state: this.#state,
       hear: (event) => this.#hear(event),
       list: (members) => this.#list(members),
       recover: (cause) => this.#recover(cause),
@@ -171,6 +181,7 @@ export class Room {
 
   async leave() {
     await this.#sending;
+    await this.#state.written();
     await this.#loops.settle();
     await this.#node.leave();
   }
@@ -237,6 +248,7 @@ export class Room {
   /** Makes up for events that were lost. `missed` is their number, or null if the sidecar has restarted. */
   #recover(missed) {
     this.#loops.resume();
+    this.#state.reload();
     if (missed === null) this.#emit("rejoin");
     else if (missed) this.#emit("gap", { author: null, count: missed, keep: true });
   }

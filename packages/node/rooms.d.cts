@@ -1,3 +1,4 @@
+/// <reference lib="esnext.disposable" />
 import type { BlobProgressEvent, HistoryParams, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 /** What a member says of itself, up to 256 bytes as JSON. Only its `id` is proven. */
@@ -10,6 +11,8 @@ export interface JoinOptions {
   key?: string;
   /** Keep messages, and exchange them with members who were away. `true` never lowers the room's limits; `"forever"` keeps 1 GiB of any age. */
   history?: boolean | "forever" | HistoryParams;
+  /** Turns on `room.state`. `true` holds up to 256 MiB, and never lowers the room's limit. */
+  state?: boolean | { maxBytes?: number };
   /** Left out, it stays as it was. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
@@ -112,7 +115,46 @@ export interface RequestOptions {
 /** `data` is whatever the member `from` has sent: check it. `signal` aborts once nobody waits for the answer. */
 export type RequestHandler<Asked = any, Answer = unknown> = (data: Asked, from: string, signal: AbortSignal) => Answer | PromiseLike<Answer>;
 
-export interface RoomEvents {
+export interface StateEntry<Value = any> {
+  key: string;
+  /** Whatever the author has written: check it before you use it. */
+  value: Value;
+  /** The endpoint id of the last writer, proven by a signature. */
+  author: string;
+  /** Unix time in milliseconds of the write. */
+  time: number;
+  own: boolean;
+}
+
+export interface ListOptions {
+  prefix?: string;
+  /** Default: all. */
+  limit?: number;
+  /** Begin behind this key, in the direction of the list. */
+  after?: string | null;
+  reverse?: boolean;
+}
+
+/** A map that all members write, also offline. The latest write of a key wins. Keys are ordered by their UTF-8. */
+export interface SharedState<Value = any> {
+  /** `~<own id>/`. Only this member can write the keys that begin with it. */
+  readonly mine: string;
+  /** This member cannot hold everything that its neighbours have. */
+  readonly full: boolean;
+  /** Writes text, a JSON value or bytes, and resolves when that survives a kill. Writes keep the order of the calls. */
+  set(key: string, value: Value): Promise<void>;
+  /** Writes up to 256 keys, which members see together or not at all. `undefined` deletes. */
+  setMany(changes: Record<string, Value | undefined> | Iterable<readonly [string, Value | undefined]>): Promise<void>;
+  delete(key: string): Promise<void>;
+  get(key: string): Promise<Value | undefined>;
+  entry(key: string): Promise<StateEntry<Value> | undefined>;
+  /** Returns entries in key order. */
+  list(options?: ListOptions): Promise<StateEntry<Value>[]>;
+  /** The entries in key order, now and after each change; a slow loop gets the latest. It ends with the room or `signal`. */
+  watch(options?: { prefix?: string; signal?: AbortSignal }): AsyncIterableIterator<StateEntry<Value>[]>;
+}
+
+export interface RoomEvents<Value = any> {
   /** Called at once, and whenever somebody comes, changes or goes. */
   members: RoomMember[];
   /** What became of a message that was sent while this listener was set. */
@@ -125,9 +167,14 @@ export interface RoomEvents {
   synced: Pick<Synced, "complete" | "older">;
   /** An author, or this node, has taken a message back. A loop with `past` or `after` brings up earlier ones too. */
   retracted: { id: string; author: string };
+  /** Keys were written, in this order; a deleted one has no `value`. Changes may be missing at `gap` and `rejoin`. */
+  state: { entries: StateEntry<Value | undefined>[] };
+  /** `state.full` has changed. */
+  full: boolean;
 }
 
-export interface Room<Data = any> {
+/** `Data` is the type of messages, and `Value` that of the values of `state`. */
+export interface Room<Data = any, Value = any> {
   /** The topic id, for `call`. */
   readonly id: string;
   readonly name: string | null;
@@ -137,8 +184,10 @@ export interface Room<Data = any> {
   readonly note: string | null;
   /** Everybody who is here, this node first. */
   readonly members: RoomMember[];
+  /** It needs the option `state`, or an invitation to a room with it. */
+  readonly state: SharedState<Value>;
   /** Returns a function that removes the listener. */
-  on<Name extends keyof RoomEvents>(name: Name, listener: (value: RoomEvents[Name]) => void): () => void;
+  on<Name extends keyof RoomEvents>(name: Name, listener: (value: RoomEvents<Value>[Name]) => void): () => void;
   setMe(me: MemberState): Promise<void>;
   /** Sends to one member alone, and resolves once its program has the message. Nobody stores it. */
   send(data: Data, options: { to: string }): Promise<{ id: string; state: "delivered" }>;
@@ -173,8 +222,10 @@ export interface Rooms {
   /** This node's endpoint id. */
   readonly id: string;
   /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */
-  join<Data = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data>>;
+  join<Data = any, Value = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data, Value>>;
   /** Returns the rooms that were joined with `remember`, in this run or an earlier one. */
-  remembered<Data = any>(options?: Pick<JoinOptions, "history" | "me" | "params">): Promise<Room<Data>[]>;
+  remembered<Data = any, Value = any>(options?: Pick<JoinOptions, "history" | "state" | "me" | "params">): Promise<Room<Data, Value>[]>;
   close(): Promise<void>;
+  /** `await using` closes the node. */
+  [Symbol.asyncDispose](): Promise<void>;
 }

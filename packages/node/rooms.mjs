@@ -2,12 +2,14 @@
 import { Joins } from "./joins.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
+import { explainJoin, stateParams } from "./state.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
 const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"];
+const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
-const OPTIONS = ["password", "key", "history", "me", "remember", "peers", "params"];
+const OPTIONS = ["password", "key", "history", "state", "me", "remember", "peers", "params"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 /** Returns the events that rooms need of this sidecar. An older one has no cursors. */
@@ -16,7 +18,7 @@ export async function eventTypes(call) {
     () => false,
     (error) => error.kind === "method_not_found" || Promise.reject(error),
   );
-  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES])];
+  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES, ...STATE_TYPES])];
 }
 
 export class Rooms {
@@ -47,15 +49,15 @@ export class Rooms {
   }
 
   async remembered(options = {}) {
-    checkOptions("remembered", options, ["history", "me", "params"]);
-    const { params, history, me } = options;
+    checkOptions("remembered", options, ["history", "state", "me", "params"]);
+    const { params, ...wanted } = options;
     return await this.#inTurn(async () => {
       this.#requireOpen();
       const rooms = [];
       for (const { topic_id, mode, state, access, remember } of await this.#all("topic.list", {}, "topics")) {
         if (!remember || mode !== "signed" || state === "paused") continue;
         const known = this.#joined.get(topic_id)?.room;
-        rooms.push(known ?? (await this.#enter({ topic_id, ...settings({ history, me }), ...params, access })));
+        rooms.push(known ?? (await this.#enter({ topic_id, ...settings(wanted), ...params, access })));
       }
       return rooms;
     });
@@ -98,8 +100,19 @@ export class Rooms {
       if (event.type === "lagged") this.#lagged(event.missed);
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));
       else if (event.type === "topic.entry") await inside?.loops.hear(event, this.#host.runOf(event));
+      else if (event.type.startsWith("state.")) inside?.state.hear(event, this.#host.runOf(event));
+      else if (event.type === "node.changed") await this.#checkId(event.endpoint_id);
       else await inside?.hear(event);
     }
+  }
+
+  /** `identity.rotate` opens the topics anew, which ends their cursors and restarts the versions of their state. */
+  async #checkId(id) {
+    if (id === this.id) return;
+    const now = await this.call("node.info").catch(() => null); // The event may be that of an earlier process.
+    if (now?.endpoint_id !== id) return;
+    this.id = id;
+    this.#lagged(0);
   }
 
   #lagged(missed) {
@@ -212,6 +225,7 @@ export class Rooms {
   /** Calls `topic.join`, also at an older sidecar, which neither takes `access` nor returns the settings. */
   async #ask(attempt, follow) {
     const joined = await this.call("topic.join", { ...attempt, follow }).catch((error) => {
+      explainJoin(error);
       if (error.kind !== "invalid_params" || error.details.path !== "access" || !/unknown/i.test(error.details.reason)) throw error;
       return this.#ask({ ...attempt, access: undefined });
     });
@@ -236,6 +250,7 @@ export class Rooms {
     entry.room = new Room(
       {
         id: () => this.id,
+        run: this.#host.run,
         absolute: this.#host.absolute,
         isDeath: this.#host.isDeath,
         hasProfile: this.#host.hasProfile,
@@ -281,6 +296,7 @@ export class Rooms {
             entry.error = new Error("this room was left");
             entry.inside.loops.end();
             entry.inside.requests.abortAll("left");
+            entry.inside.state.end();
             await this.call("topic.leave", { topic_id }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
@@ -302,6 +318,7 @@ export class Rooms {
         this.#joined.delete(topic_id);
         entry.error = error;
         entry.inside.loops.end(error);
+        entry.inside.state.end(error);
       }
     };
     return Promise.all(Array.from(this.#joined, recover));
@@ -321,6 +338,7 @@ export class Rooms {
   #endAll(error) {
     for (const { inside } of this.#joined.values()) inside.loops.end(error);
     for (const [topic_id, { inside }] of this.#joined) inside.requests.close(topic_id);
+    for (const { inside } of this.#joined.values()) inside.state.end(error);
     this.#joined.clear();
   }
 }
@@ -340,9 +358,10 @@ function joinParams(which, options, tidyName) {
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));
 }
 
-function settings({ history, me }) {
+function settings({ history, state, me }) {
   const limits = history === "forever" ? { forever: true } : history === true ? {} : history;
-  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...(limits && { history: limits }) };
+  const kept = { ...(limits && { history: limits }), ...(state && { state: stateParams(state) }) };
+  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...kept };
 }
 
 /** True for a damaged invitation too, whose key must not become the name of a public room. */

@@ -1,0 +1,163 @@
+/** A room's shared state: a map that all members write. Types are in rooms.d.cts. */
+import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
+import { iterate } from "./reader.mjs";
+import { checkOptions, warn } from "./warnings.mjs";
+import { Watch } from "./watch.mjs";
+
+const PAGE_ENTRIES = 1000; // as many as `state.list` gives
+const OLDER = "this sidecar is older than shared state: update it";
+const FULL = "this member cannot hold all of a room's shared state: join with a larger `state: { maxBytes }`";
+
+/** Returns the `state` of `topic.join` for the option `state`. */
+export function stateParams(option) {
+  if (option === true) return {};
+  const { maxBytes, ...others } = option;
+  if (typeof option !== "object" || Object.keys(others).length > 0) throw new TypeError("state is true or { maxBytes }");
+  return maxBytes === undefined ? {} : { max_bytes: maxBytes };
+}
+
+/** Adds what to do to the error of a `topic.join` whose `state` an older sidecar has refused. */
+export function explainJoin(error) {
+  if (error.details?.path === "state" && /unknown/i.test(error.details.reason)) error.message += `; ${OLDER}`;
+}
+
+export class State {
+  #node;
+  #room;
+  #watches = new Set();
+  #writing = Promise.resolve();
+  #isFull = false;
+  #end = null;
+
+  /** `room` has `emit`, `hears`, `isKeeper`, `maxPayloadBytes` and `attach`, which takes what only the room may call. */
+  constructor(node, room) {
+    this.#node = node;
+    this.#room = room;
+    room.attach({
+      hear: (event, run) => this.#hear(event, run),
+      written: () => this.#writing,
+      reload: () => this.#watches.forEach((watch) => watch.reload()),
+      end: (error) => {
+        this.#end ??= { error };
+        for (const watch of this.#watches) watch.end(error);
+      },
+    });
+  }
+
+  get mine() {
+    return `~${this.#node.id()}/`;
+  }
+
+  get full() {
+    return this.#isFull;
+  }
+
+  async set(key, value) {
+    await this.#write("state.set", { key: checked(key), value_b64: toBase64(encode(value)) });
+  }
+
+  async setMany(changes) {
+    if (typeof changes !== "object" || changes === null) throw new TypeError("setMany takes an object, a Map or pairs");
+    const entries = Array.from(Symbol.iterator in changes ? changes : Object.entries(changes), (pair) => {
+      if (!Array.isArray(pair) || pair.length !== 2) throw new TypeError("setMany takes pairs of a key and a value");
+      return { key: checked(pair[0]), value_b64: pair[1] === undefined ? null : toBase64(encode(pair[1])) };
+    });
+    if (entries.length > 0) await this.#write("state.set", { entries });
+  }
+
+  async delete(key) {
+    await this.#write("state.delete", { key: checked(key) });
+  }
+
+  async get(key) {
+    return (await this.entry(key))?.value;
+  }
+
+  async entry(key) {
+    await this.#writing;
+    const told = await this.#call("state.get", { key: checked(key) });
+    return told.value_b64 === null ? undefined : this.#entry(told);
+  }
+
+  async list(options = {}) {
+    checkOptions("list", options, ["prefix", "limit", "after", "reverse"]);
+    const { prefix = "", limit = Infinity, reverse = false } = options;
+    if (!(limit >= 1) || Math.floor(limit) !== limit) throw new TypeError("limit is a whole number of entries, at least 1");
+    const entries = [];
+    let { after = null } = options;
+    do {
+      const page = await this.#page({ prefix: checked(prefix), after, reverse, limit: Math.min(PAGE_ENTRIES, limit - entries.length) });
+      entries.push(...page.entries);
+      after = page.next;
+    } while (after !== null && entries.length < limit);
+    return entries;
+  }
+
+  watch(options = {}) {
+    checkOptions("watch", options, ["prefix", "signal"]);
+    const { prefix = "", signal } = options;
+    const watch = new Watch(this.#node, checked(prefix), (after) => this.#page({ prefix, after }));
+    const close = () => {
+      signal?.removeEventListener("abort", close);
+      this.#watches.delete(watch);
+      watch.close();
+    };
+    this.#watches.add(watch);
+    signal?.addEventListener("abort", close);
+    if (signal?.aborted) close();
+    if (this.#end) watch.end(this.#end.error);
+    return iterate(watch, close);
+  }
+
+  /** One at a time keeps the order through a restart, and through Tauri, which runs commands side by side. */
+  #write(method, params) {
+    const written = this.#writing.then(() => this.#call(method, params));
+    this.#writing = written.catch(() => {});
+    return written;
+  }
+
+  async #page(params) {
+    await this.#writing;
+    const page = await this.#call("state.list", params);
+    this.#setFull(page.full);
+    return { ...page, entries: page.entries.map((told) => this.#entry(told)) };
+  }
+
+  async #call(method, params) {
+    try {
+      return await this.#node.inTopic(method, params);
+    } catch (error) {
+      if (error.kind === "method_not_found") error.message += `; ${OLDER}`;
+      if (error.kind === "mode_mismatch" && !this.#room.isKeeper) error.message += "; join the room with { state: true }";
+      // A request that is too large to be read is refused with the limit of all topics.
+      if (error.kind === "message_too_large") error.details.limit = Math.min(error.details.limit, this.#room.maxPayloadBytes);
+      throw error;
+    }
+  }
+
+  #hear(event, run) {
+    if (event.type === "state.synced") return this.#setFull(event.full);
+    if (this.#watches.size === 0 && !this.#room.hears("state")) return;
+    const entries = event.entries.map((told) => this.#entry(told));
+    for (const watch of this.#watches) watch.hear(run, event.version, entries);
+    this.#room.emit("state", { entries });
+  }
+
+  #setFull(isFull) {
+    if (isFull === this.#isFull) return;
+    this.#isFull = isFull;
+    if (isFull && !this.#room.hears("full")) warn(FULL);
+    this.#room.emit("full", isFull);
+  }
+
+  #entry({ key, value_b64, author, time_ms }) {
+    const value = value_b64 === null ? undefined : decode(fromBase64(value_b64));
+    return { key, value, author, time: time_ms, own: author === this.#node.id() };
+  }
+}
+
+/** The sidecar cannot read a request with half a surrogate pair, which would fail the other open calls too. */
+function checked(key) {
+  if (typeof key !== "string" || /\p{Surrogate}/u.test(key)) throw new TypeError("a key or prefix is well-formed text");
+  return key;
+}
