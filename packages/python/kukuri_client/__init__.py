@@ -19,13 +19,26 @@ from kukuri_client.launch import GRACE_S as GRACE_S
 from kukuri_client.names import tidy_name
 from kukuri_client.network import TestNetwork
 from kukuri_client.restarts import FIRST_PAUSE_S as FIRST_PAUSE_S
-from kukuri_client.rooms.values import Fetched, Gap, Member, Message, Page, Progress, Retracted, Sent, Synced
+from kukuri_client.rooms.values import (
+    Entry,
+    Fetched,
+    Gap,
+    Member,
+    Message,
+    Page,
+    Progress,
+    Retracted,
+    Sent,
+    Synced,
+)
 from kukuri_client.session import TIMEOUT_S as TIMEOUT_S
 from kukuri_client.session import Json as Json
+from kukuri_client.state import State, Watch
 from kukuri_client.subscription import Subscription
 
 __all__ = [
     "MAX_WAITING_EVENTS",
+    "Entry",
     "Fetched",
     "Gap",
     "KeptSidecar",
@@ -42,9 +55,11 @@ __all__ = [
     "Sidecar",
     "SidecarClosed",
     "SidecarExit",
+    "State",
     "Subscription",
     "Synced",
     "TestNetwork",
+    "Watch",
     "find_sidecar",
     "tidy_name",
 ]

@@ -13,6 +13,7 @@ _MESSAGE = ("payload_b64", 786_048, "message_too_large", 1301, "offer it with `s
 _BLOB = ("data_b64", 750 * 1024, "blob_too_large", 1501, "write it to a file and pass its path")
 _SENDS = ("topic.publish", "peer.send", "topic.request", "topic.respond", "topic.send")
 _CARRIES = {**dict.fromkeys(_SENDS, _MESSAGE), "blob.add": _BLOB}
+_CARRIES["state.set"] = ("value_b64", *_MESSAGE[1:])
 
 
 class RpcError(Exception):

@@ -19,6 +19,7 @@ from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, NextEvent, Start, Step, Steps, Until
 from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
 from kukuri_client.session import Json
+from kukuri_client.state import State
 from kukuri_client.subscription import Subscription
 
 if TYPE_CHECKING:
@@ -90,7 +91,7 @@ class Kukuri:
         return self._room(self._run(self._state.join(which, options)))
 
     def remembered(self, **options: Unpack[JoinOptions]) -> list[Room]:
-        """Return the rooms that were joined with ``remember``; takes ``history``, ``me`` and ``params``."""
+        """Return the rooms joined with ``remember``; takes ``history``, ``state``, ``me`` and ``params``."""
         return [self._room(room) for room in self._run(self._state.remembered(options))]
 
     def close(self) -> None:
@@ -159,9 +160,10 @@ class Room(RoomBase):
 
     def __init__(self, state: RoomState, node: Kukuri) -> None:
         self._state, self._node = state, node
+        self.state: State[Any] = State(state.shared, node)
 
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
-        """Listen to ``members``, ``delivery``, ``gap``, ``rejoin``, ``synced`` or ``retracted``.
+        """Listen to an event that docs/rooms.md names, such as ``members``, ``gap`` or ``state``.
 
         The listener runs in a background thread. Returns a function that removes the listener.
         """

@@ -14,6 +14,7 @@ if find_spec("anyio") is None:
 
 from kukuri_client import (
     MAX_WAITING_EVENTS,
+    Entry,
     Fetched,
     Gap,
     Member,
@@ -35,10 +36,13 @@ from kukuri_client.aio.keep import AsyncKeptSidecar as KeptSidecar
 from kukuri_client.aio.kukuri import AsyncKukuri as Kukuri
 from kukuri_client.aio.kukuri import AsyncMessages as Messages
 from kukuri_client.aio.kukuri import AsyncRoom as Room
+from kukuri_client.aio.state import AsyncState as State
+from kukuri_client.aio.state import AsyncWatch as Watch
 from kukuri_client.aio.subscription import AsyncSubscription as Subscription
 
-__all__ = ["KeptSidecar", "Kukuri", "Messages", "Room", "Sidecar", "Subscription"]
+__all__ = ["KeptSidecar", "Kukuri", "Messages", "Room", "Sidecar", "State", "Subscription", "Watch"]
 __all__ += [
+    "Entry",
     "Fetched",
     "Gap",
     "Member",

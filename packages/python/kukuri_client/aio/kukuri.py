@@ -11,6 +11,7 @@ import anyio
 
 from kukuri_client.aio.client import AsyncSidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar
+from kukuri_client.aio.state import AsyncState
 from kukuri_client.aio.subscription import AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.launch import Command
@@ -99,7 +100,7 @@ class AsyncKukuri:
         return self._room(await self._run(self._state.join(which, options)))
 
     async def remembered(self, **options: Unpack[JoinOptions]) -> list[AsyncRoom]:
-        """Return the rooms that were joined with ``remember``; takes ``history``, ``me`` and ``params``."""
+        """Return the rooms joined with ``remember``; takes ``history``, ``state``, ``me`` and ``params``."""
         return [self._room(room) for room in await self._run(self._state.remembered(options))]
 
     def _room(self, state: RoomState) -> AsyncRoom:
@@ -160,9 +161,10 @@ class AsyncRoom(RoomBase):
 
     def __init__(self, state: RoomState, node: AsyncKukuri) -> None:
         self._state, self._node = state, node
+        self.state: AsyncState[Any] = AsyncState(state.shared, node)
 
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
-        """Listen to ``members``, ``delivery``, ``gap``, ``rejoin``, ``synced`` or ``retracted``.
+        """Listen to an event that docs/rooms.md names, such as ``members``, ``gap`` or ``state``.
 
         The listener may be async. Returns a function that removes the listener.
         """

@@ -31,6 +31,8 @@ class Joins:
             given["history"] = {
                 name: limits[name] for name in named if None not in (named[name], limits.get(name))
             }
+        if "state" in given:  # `{}` keeps a limit.
+            given["state"] = {**self._options.get("state", {}), **given["state"]}
         self._options.update(given, bootstrap=[*peers][:MAX_PEERS])
         self._options.update(access=joined["access"], presence=joined["presence"])
         self._add_way(way)

@@ -13,11 +13,13 @@ from kukuri_client.rooms.loops import Cursor, Loop
 from kukuri_client.rooms.options import JoinOptions, join_params, settings
 from kukuri_client.rooms.requests import REQUEST_TYPES
 from kukuri_client.rooms.room import Listener, RoomState
+from kukuri_client.rooms.state import explain_join
 from kukuri_client.rooms.steps import Call, NextEvent, Steps, Tell, Turn, Until
 from kukuri_client.rooms.values import Gap
 from kukuri_client.session import Json
 
 TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"]
+STATE_TYPES = ["state.changed", "state.synced", "node.changed"]  # The last tells of a new key of the node.
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
 SETTLE_S = 0.5
@@ -42,6 +44,7 @@ class NodeState:
         self._turn = Turn()  # Events wait for a join, because they can come before the answer names the room.
         self._untold: deque[Tell] = deque()
         self._has_restarted, self._missed = False, 0
+        self._has_new_key = False
         self._starts = self._restored = 0  # The second is the process that is known to have every room.
         self._heard = 0  # the process whose events are being read
         self._joins = 0
@@ -59,7 +62,7 @@ class NodeState:
         return TYPES + (
             ["topic.message"]
             if self.is_older
-            else ["topic.entry", "topic.synced", "topic.syncing", *REQUEST_TYPES]
+            else ["topic.entry", "topic.synced", "topic.syncing", *REQUEST_TYPES, *STATE_TYPES]
         )
 
     def loops(self) -> list[Steps[None]]:
@@ -98,8 +101,8 @@ class NodeState:
 
     def remembered(self, options: JoinOptions) -> Steps[list[RoomState]]:
         """Return the rooms that were joined with ``remember``."""
-        for name in sorted(options.keys() - {"history", "me", "params"}):
-            LOG.warning("remembered has no option %r, and ignores it: use history, me, params", name)
+        for name in sorted(options.keys() - {"history", "state", "me", "params"}):
+            LOG.warning("remembered has no option %r, and ignores it: use history, state, me, params", name)
         rooms = []
         for topic in (yield from _all("topic.list", {}, "topics")):
             if topic["remember"] and topic["mode"] == "signed" and topic["state"] != "paused":
@@ -128,6 +131,7 @@ class NodeState:
                         raise
 
         yield from room.sending.pass_by()
+        yield from room.shared.writing.pass_by()
         yield from self.settle(room)
         yield from self._turn.take(work())
 
@@ -152,14 +156,14 @@ class NodeState:
         yield from _update(room, used, joined)
         return room
 
-    def _run(self) -> Steps[int]:
+    def current_run(self) -> Steps[int]:
         """Wait for a process, and return what tells it from the others."""
         yield Call("ping", {})
         return self._starts
 
     def _restore(self) -> Steps[int]:
         """Bring the rooms to a new process before a join, which may name one of them without its key."""
-        run = yield from self._run()
+        run = yield from self.current_run()
         for room in list(self._rooms.values()) if run != self._restored else ():
             with suppress(RpcError, RuntimeError):  # `_recover` reports it to the room.
                 yield from self._enter_again(room, {})
@@ -168,7 +172,7 @@ class NodeState:
 
     def _enter_again(self, room: RoomState, changes: Json) -> Steps[None]:
         room.require_joined()
-        run = yield from self._run()
+        run = yield from self.current_run()
         follow = (
             {} if room.loops.follows(run) else {"follow": {**room.loops.release(), "name": room.cursor_name}}
         )
@@ -206,10 +210,12 @@ class NodeState:
             self._heard = event["run"]
         elif event["type"] == "lagged":
             self._missed += event["missed"]
-            for one in self._rooms.values():  # Later entries must not move a position past the lost ones.
-                one.loops.release()
-                one.loops.stop_loops()
-                one.requests.abort_all()
+            self._drop_cursors()
+        elif event["type"] == "node.changed":
+            # `identity.rotate` opens the topics anew, which ends their cursors and restarts their versions.
+            if event["endpoint_id"] != self.id and self._heard == self._starts:
+                self.id, self._has_new_key = event["endpoint_id"], True
+                self._drop_cursors()
         elif event["type"] == "blob.progress":
             for listener in self.on_progress:
                 listener(event)
@@ -221,10 +227,21 @@ class NodeState:
                 is_live = room.loops.hear(event, self._heard)
             elif event["type"] in REQUEST_TYPES:
                 is_live = yield from room.requests.hear(event)
+            elif event["type"].startswith("state."):
+                room.shared.hear(event, self._heard)
             else:
                 room.hear(event)
             while not self._has_room(room, is_live):
                 yield Until(lambda: self._has_room(room, is_live), DROPPED_LOOP_S)
+
+    def _drop_cursors(self) -> None:
+        for room in self._rooms.values():  # Later entries must not move a position past the lost ones.
+            room.loops.release()
+            room.loops.stop_loops()
+            room.requests.abort_all()
+
+    def _must_recover(self) -> bool:
+        return bool(self._has_restarted or self._missed or self._has_new_key)
 
     def _has_room(self, room: RoomState, is_live: bool) -> bool:
         return (len(self._untold) < MAX_UNTOLD and (not is_live or room.loops.has_room)) or self._is_closed
@@ -239,16 +256,12 @@ class NodeState:
     def _catch_up(self) -> Steps[None]:
         """Make up for events that were lost, and begin and end the cursors of loops."""
         while True:
-            yield Until(
-                lambda: (
-                    self._has_restarted or self._missed or self.unfollows or self._is_closed or self._behind()
-                )
-            )
+            yield Until(lambda: self._must_recover() or self.unfollows or self._is_closed or self._behind())
             if self._is_closed:
                 return
-            if self._has_restarted or self._missed:
+            if self._must_recover():
                 has_restarted, missed = self._has_restarted, self._missed
-                self._has_restarted, self._missed = False, 0
+                self._has_restarted, self._missed, self._has_new_key = False, 0, False
                 for room in list(self._rooms.values()):
                     yield from self._recover(room, has_restarted, missed)
             elif self.unfollows:
@@ -264,12 +277,14 @@ class NodeState:
         return next(loops, None)
 
     def _unfollow(self, run: int, cursor: int) -> Steps[None]:
-        if run == self._starts and run == (yield from self._run()):  # A later process numbers cursors anew.
+        if run == self._starts and run == (
+            yield from self.current_run()
+        ):  # A later process numbers cursors anew.
             yield Call("topic.unfollow", {"cursor": cursor})
 
     def _follow(self, room: RoomState, loop: Loop) -> Steps[None]:
         def work() -> Steps[None]:
-            run = yield from self._run()
+            run = yield from self.current_run()
             if not room.loops.follows(run):
                 yield from self._enter_again(room, {})
             if loop.needs_cursor:
@@ -298,6 +313,7 @@ class NodeState:
                     f"this room was left, because it could not be joined again: {error}", error
                 )
             return
+        room.shared.reload()
         if has_restarted:
             room.emit("rejoin", None)
         if missed:
@@ -355,6 +371,7 @@ def _ask(params: Json) -> Steps[Json]:
     try:
         joined = yield Call("topic.join", params)
     except RpcError as error:
+        explain_join(error)
         if error.details.get("path") != "access" or "unknown" not in error.details["reason"].lower():
             raise
         joined = yield Call("topic.join", {name: params[name] for name in params if name != "access"})

@@ -8,10 +8,13 @@ import secrets
 import unicodedata
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, Protocol, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 
 from kukuri_client.names import tidy_name
 from kukuri_client.session import Json
+
+if TYPE_CHECKING:
+    from kukuri_client.schema import HistoryParams, TopicJoinParams
 
 KEY_BYTES = 32
 
@@ -22,16 +25,23 @@ class Network(Protocol):
     config: Json
 
 
+class StateOptions(TypedDict, total=False):
+    """The limit of a room's shared state."""
+
+    max_bytes: int
+
+
 class JoinOptions(TypedDict, total=False):
     """The keyword arguments of ``join``; docs/rooms.md describes them."""
 
     password: str
     key: str
-    history: bool | Literal["forever"] | Mapping[str, Any]
+    history: bool | Literal["forever"] | HistoryParams
+    state: bool | StateOptions
     me: Mapping[str, Any]
     remember: bool
     peers: Sequence[str]
-    params: Mapping[str, Any]
+    params: TopicJoinParams
 
 
 def initialize_params(
@@ -76,6 +86,10 @@ def settings(options: JoinOptions) -> Json:
         params["history"] = {"forever": True}
     elif history is not False:
         params["history"] = {} if history is True else dict(history)
+    if (state := options.get("state", False)) not in (False, None):
+        if state is not True and not isinstance(state, Mapping):
+            raise TypeError(f'state is True or {{"max_bytes": …}}, not {state!r}')
+        params["state"] = {} if state is True else dict(state)
     return {**params, **options.get("params", {})}
 
 

@@ -14,6 +14,7 @@ from kukuri_client.errors import RpcError
 from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.loops import Host, Loops
 from kukuri_client.rooms.requests import EVERYBODY, Requests
+from kukuri_client.rooms.state import SharedMap
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.rooms.values import (
     Fetched,
@@ -29,7 +30,7 @@ from kukuri_client.rooms.values import (
 )
 from kukuri_client.session import TIMEOUT_S, Json
 
-EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted")
+EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full")
 LONGEST_SYNC_S = 300.0  # what `topic.sync` takes
 PAGE_MESSAGES = 64  # as many as `topic.history` gives
 
@@ -44,6 +45,9 @@ class Node(Host, Protocol):
 
     def tell(self, listener: Listener, value: object) -> None:
         """Call a listener soon, outside these steps."""
+
+    def current_run(self) -> Steps[int]:
+        """Wait for a process, and return what tells it from the others."""
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join the room again, with changed params."""
@@ -65,6 +69,7 @@ class RoomState:
         self.sending = Turn()
         self.loops = Loops(node, self.emit, is_keeper=self.access == "keeper")
         self.requests = Requests(self.call, self.loops.pass_direct, joined)
+        self.shared = SharedMap(node, self, joined["max_payload_bytes"])
         self.is_lost = False  # its process has died, and the next has not been given the room yet
         self.cursor_name = ""
         self._node = node
@@ -221,6 +226,7 @@ class RoomState:
         self.why_over = why
         self.loops.end(error)
         self.requests.abort_all()
+        self.shared.end(error)
 
     def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
         payload_b64 = b64encode(payload).decode()

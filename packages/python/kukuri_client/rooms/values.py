@@ -6,9 +6,11 @@ import json
 from base64 import b64decode
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any, Generic, NoReturn, TypeVar
 
 from kukuri_client.session import Json
+
+V_co = TypeVar("V_co", covariant=True)
 
 
 @dataclass(frozen=True)
@@ -96,6 +98,18 @@ class Retracted:
 
     id: str
     author: str
+
+
+@dataclass(frozen=True)
+class Entry(Generic[V_co]):
+    """A key of a room's shared state. ``value`` is whatever its author has written, so check it."""
+
+    key: str
+    value: V_co
+    author: str  # the endpoint id of the last writer, proven by a signature
+    time: int  # Unix time in milliseconds of the write
+    own: bool
+    deleted: bool = False  # only in the event `state`; `value` is then None
 
 
 def message_of(told: Json, own_id: str, position: str | None) -> Message:

@@ -1,0 +1,92 @@
+"""A room's shared state for asyncio and trio. docs/shared-state.md describes it."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import AsyncIterator, Iterable, Mapping
+from typing import TYPE_CHECKING, Generic, TypeVar, overload
+
+from kukuri_client.rooms.state import SharedMap
+from kukuri_client.rooms.values import Entry
+from kukuri_client.rooms.watch import Watcher
+
+if TYPE_CHECKING:
+    from kukuri_client.aio.kukuri import AsyncKukuri
+
+V = TypeVar("V")
+T = TypeVar("T")
+
+
+class AsyncState(Generic[V]):
+    """As ``kukuri_client.State``."""
+
+    def __init__(self, shared: SharedMap, node: AsyncKukuri) -> None:
+        self._map, self._node = shared, node
+
+    @property
+    def mine(self) -> str:
+        """``~<own id>/``. Only this member can write the keys that begin with it."""
+        return self._map.mine
+
+    @property
+    def full(self) -> bool:
+        """Whether this member cannot hold everything that its neighbours have."""
+        return self._map.is_full
+
+    async def set(self, key: str, value: V) -> None:
+        """Write text, a JSON value or bytes, and return when that survives a kill."""
+        await self._node._run(self._map.set(key, value))
+
+    async def set_many(
+        self, values: Mapping[str, V] | Iterable[tuple[str, V]] = (), *, delete: Iterable[str] = ()
+    ) -> None:
+        """Delete and then write up to 256 keys, which members see together or not at all."""
+        await self._node._run(self._map.set_many(values, delete))
+
+    async def delete(self, key: str) -> None:
+        """Delete a key for all members."""
+        await self._node._run(self._map.delete(key))
+
+    @overload
+    async def get(self, key: str) -> V | None: ...
+
+    @overload
+    async def get(self, key: str, default: T) -> V | T: ...
+
+    async def get(self, key: str, default: object = None) -> object:
+        """Return a key's value, or ``default``."""
+        return entry.value if (entry := await self.entry(key)) else default
+
+    async def entry(self, key: str) -> Entry[V] | None:
+        """Return a key's value with its author and time."""
+        return await self._node._run(self._map.entry(key))
+
+    async def list(
+        self, *, prefix: str = "", limit: int | None = None, after: str | None = None, reverse: bool = False
+    ) -> builtins.list[Entry[V]]:
+        """Return entries in key order, beginning behind the key ``after``."""
+        return await self._node._run(self._map.entries(prefix, limit, after, reverse))
+
+    def watch(self, *, prefix: str = "") -> AsyncWatch[V]:
+        """Iterate the entries in key order, now and after each change. A slow loop gets the latest."""
+        return AsyncWatch(self._node._now(lambda: self._map.watch(prefix)), self._node)
+
+
+class AsyncWatch(AsyncIterator[list[Entry[V]]], Generic[V]):
+    """A loop over the views of a room's state. It ends with the room. Cancelling a read loses nothing."""
+
+    def __init__(self, watcher: Watcher, node: AsyncKukuri) -> None:
+        self._watcher, self._node = watcher, node
+
+    async def __anext__(self) -> list[Entry[V]]:
+        return await self.get()
+
+    async def get(self, timeout_s: float | None = None) -> list[Entry[V]]:
+        """Return the next view. Raises TimeoutError, or StopAsyncIteration at the end."""
+        if (entries := await self._node._run(self._watcher.take(timeout_s))) is None:
+            raise StopAsyncIteration
+        return entries
+
+    def close(self) -> None:
+        """End the loop, also from another task."""
+        self._node._now(self._watcher.close)

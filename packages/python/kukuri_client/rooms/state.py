@@ -1,0 +1,176 @@
+"""A room's shared state: a map that all members write."""
+
+from __future__ import annotations
+
+import logging
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Mapping
+from typing import Any, Protocol
+from weakref import WeakSet
+
+from kukuri_client.errors import RpcError
+from kukuri_client.rooms.steps import Steps, Turn
+from kukuri_client.rooms.values import Entry, decode, encode
+from kukuri_client.rooms.watch import Watcher
+from kukuri_client.session import Json
+
+PAGE_ENTRIES = 1000  # as many as `state.list` gives
+OLDER = "this sidecar is older than shared state: update it"
+FULL = 'this member cannot hold all of a room\'s shared state: join with a larger state={"max_bytes": …}'
+
+LOG = logging.getLogger("kukuri")
+
+
+class Node(Protocol):
+    """What the map needs of the node."""
+
+    id: str
+
+    def current_run(self) -> Steps[int]:
+        """Wait for a process, and return what tells it from the others."""
+
+
+class Room(Protocol):
+    """What the map needs of its room."""
+
+    access: str
+
+    def call(self, method: str, **params: Any) -> Steps[Any]:
+        """Call a method for this topic."""
+
+    def emit(self, name: str, value: object) -> bool:
+        """Tell the listeners of an event, and return whether there are any."""
+
+
+class SharedMap:
+    """What both clients' ``State`` objects share."""
+
+    def __init__(self, node: Node, room: Room, max_payload_bytes: int) -> None:
+        self.is_full = False
+        self.writing = Turn()  # One write at a time keeps their order through a restart.
+        self._node, self._room, self._max_payload_bytes = node, room, max_payload_bytes
+        self._watchers: WeakSet[Watcher] = WeakSet()
+        self._has_ended = False
+        self._error: Exception | None = None
+
+    @property
+    def mine(self) -> str:
+        """The prefix of the keys that only this member can write."""
+        return f"~{self._node.id}/"
+
+    def set(self, key: str, value: object) -> Steps[None]:
+        """Write one key."""
+        yield from self.writing.take(self._call("state.set", key=_checked(key), value_b64=_encoded(value)))
+
+    def set_many(
+        self, values: Mapping[str, object] | Iterable[tuple[str, object]], delete: Iterable[str]
+    ) -> Steps[None]:
+        """Delete and write keys in one call."""
+        if isinstance(delete, str):
+            raise TypeError("delete is a list of keys")
+        entries: list[Json] = [{"key": _checked(key), "value_b64": None} for key in delete]
+        entries += [{"key": _checked(key), "value_b64": _encoded(one)} for key, one in dict(values).items()]
+        if entries:
+            yield from self.writing.take(self._call("state.set", entries=entries))
+
+    def delete(self, key: str) -> Steps[None]:
+        """Delete one key."""
+        yield from self.writing.take(self._call("state.delete", key=_checked(key)))
+
+    def entry(self, key: str) -> Steps[Entry[Any] | None]:
+        """Read one key."""
+        yield from self.writing.pass_by()
+        told = yield from self._call("state.get", key=_checked(key))
+        return None if told["value_b64"] is None else self._entry(told)
+
+    def entries(
+        self, prefix: str, limit: int | None, after: str | None, reverse: bool
+    ) -> Steps[list[Entry[Any]]]:
+        """Read keys in order, page by page."""
+        if limit is not None and limit < 1:
+            raise ValueError("limit is a number of entries, at least 1")
+        found: list[Entry[Any]] = []
+        while True:
+            count = PAGE_ENTRIES if limit is None else min(PAGE_ENTRIES, limit - len(found))
+            page = yield from self._page(prefix=_checked(prefix), after=after, reverse=reverse, limit=count)
+            found += page["entries"]
+            if (after := page["next"]) is None or len(found) == limit:
+                return found
+
+    def watch(self, prefix: str) -> Watcher:
+        """Begin a loop. It ends by itself when nobody holds it."""
+        watcher = Watcher(
+            _checked(prefix), self._node.current_run, lambda after: self._page(prefix=prefix, after=after)
+        )
+        self._watchers.add(watcher)
+        if self._has_ended:
+            watcher.end(self._error)
+        return watcher
+
+    def hear(self, event: Json, run: int) -> None:
+        """Take an event ``state.*`` of the process ``run``."""
+        if event["type"] == "state.synced":
+            self._set_full(event["full"])
+            return
+        entries = [self._entry(told) for told in event["entries"]]
+        for watcher in self._watchers:
+            watcher.hear(run, event["version"], entries)
+        self._room.emit("state", entries)
+
+    def reload(self) -> None:
+        """Make up for events that were lost."""
+        for watcher in self._watchers:
+            watcher.reload()
+
+    def end(self, error: Exception | None) -> None:
+        """End the loops."""
+        self._has_ended, self._error = True, error
+        for watcher in self._watchers:
+            watcher.end(error)
+
+    def _page(self, **params: Any) -> Steps[Json]:
+        yield from self.writing.pass_by()
+        page = yield from self._call("state.list", **params)
+        self._set_full(page["full"])
+        return {**page, "entries": [self._entry(told) for told in page["entries"]]}
+
+    def _call(self, method: str, **params: Any) -> Steps[Any]:
+        try:
+            return (yield from self._room.call(method, **params))
+        except RpcError as error:
+            if error.kind == "method_not_found":
+                error.args = (f"{error}; {OLDER}",)
+            elif error.kind == "mode_mismatch" and self._room.access != "keeper":
+                error.args = (f"{error}; join the room with state=True",)
+            elif error.kind == "message_too_large":  # An unreadable request gets the limit of all topics.
+                error.details["limit"] = min(error.details["limit"], self._max_payload_bytes)
+            raise
+
+    def _set_full(self, is_full: bool) -> None:
+        if is_full != self.is_full:
+            self.is_full = is_full
+            if not self._room.emit("full", is_full) and is_full:
+                LOG.warning("%s", FULL)
+
+    def _entry(self, told: Json) -> Entry[Any]:
+        is_deleted = told["value_b64"] is None
+        value = None if is_deleted else decode(b64decode(told["value_b64"]))
+        author = told["author"]
+        return Entry(told["key"], value, author, told["time_ms"], author == self._node.id, is_deleted)
+
+
+def explain_join(error: RpcError) -> None:
+    """Add what to do to the error of a ``topic.join`` whose ``state`` an older sidecar has refused."""
+    if error.details.get("path") == "state" and "unknown" in error.details["reason"].lower():
+        error.args = (f"{error}; {OLDER}",)
+
+
+def _checked(key: str) -> str:
+    if not isinstance(key, str):
+        raise TypeError(f"a key or prefix is text, not {type(key).__name__}")
+    key.encode()  # The sidecar cannot read a request with a lone surrogate, which fails other open calls too.
+    return key
+
+
+def _encoded(value: object) -> str:
+    return b64encode(encode(value)).decode()

@@ -1,0 +1,92 @@
+"""A room's shared state for the blocking client. docs/shared-state.md describes it."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Generic, TypeVar, overload
+
+from kukuri_client.rooms.state import SharedMap
+from kukuri_client.rooms.values import Entry
+from kukuri_client.rooms.watch import Watcher
+
+if TYPE_CHECKING:
+    from kukuri_client.kukuri import Kukuri
+
+V = TypeVar("V")
+T = TypeVar("T")
+
+
+class State(Generic[V]):
+    """A map that all members write, also offline. ``items: State[Item] = room.state`` types its values."""
+
+    def __init__(self, shared: SharedMap, node: Kukuri) -> None:
+        self._map, self._node = shared, node
+
+    @property
+    def mine(self) -> str:
+        """``~<own id>/``. Only this member can write the keys that begin with it."""
+        return self._map.mine
+
+    @property
+    def full(self) -> bool:
+        """Whether this member cannot hold everything that its neighbours have."""
+        return self._map.is_full
+
+    def set(self, key: str, value: V) -> None:
+        """Write text, a JSON value or bytes, and return when that survives a kill."""
+        self._node._run(self._map.set(key, value))
+
+    def set_many(
+        self, values: Mapping[str, V] | Iterable[tuple[str, V]] = (), *, delete: Iterable[str] = ()
+    ) -> None:
+        """Delete and then write up to 256 keys, which members see together or not at all."""
+        self._node._run(self._map.set_many(values, delete))
+
+    def delete(self, key: str) -> None:
+        """Delete a key for all members."""
+        self._node._run(self._map.delete(key))
+
+    @overload
+    def get(self, key: str) -> V | None: ...
+
+    @overload
+    def get(self, key: str, default: T) -> V | T: ...
+
+    def get(self, key: str, default: object = None) -> object:
+        """Return a key's value, or ``default``."""
+        return entry.value if (entry := self.entry(key)) else default
+
+    def entry(self, key: str) -> Entry[V] | None:
+        """Return a key's value with its author and time."""
+        return self._node._run(self._map.entry(key))
+
+    def list(
+        self, *, prefix: str = "", limit: int | None = None, after: str | None = None, reverse: bool = False
+    ) -> builtins.list[Entry[V]]:
+        """Return entries in key order, beginning behind the key ``after``."""
+        return self._node._run(self._map.entries(prefix, limit, after, reverse))
+
+    def watch(self, *, prefix: str = "") -> Watch[V]:
+        """Iterate the entries in key order, now and after each change. A slow loop gets the latest."""
+        return Watch(self._node._now(lambda: self._map.watch(prefix)), self._node)
+
+
+class Watch(Iterator[list[Entry[V]]], Generic[V]):
+    """A loop over the views of a room's state. It ends with the room."""
+
+    def __init__(self, watcher: Watcher, node: Kukuri) -> None:
+        self._watcher, self._node = watcher, node
+
+    def __next__(self) -> list[Entry[V]]:
+        return self.get()
+
+    def get(self, timeout_s: float | None = None) -> list[Entry[V]]:
+        """Return the next view. Raises TimeoutError, or StopIteration at the end."""
+        if (entries := self._node._run(self._watcher.take(timeout_s))) is None:
+            raise StopIteration
+        return entries
+
+    def close(self) -> None:
+        """End the loop, also from another thread."""
+        self._node._now(self._watcher.close)
