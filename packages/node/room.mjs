@@ -179,11 +179,19 @@ export class Room {
     return (await this.#node.inTopic("topic.invite", { role })).invitation;
   }
 
-  async leave() {
+  leave() {
+    return this.#end(true);
+  }
+
+  [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {
+    return this.#end(false);
+  }
+
+  async #end(forget) {
     await this.#sending;
     await this.#state.written();
     await this.#loops.settle();
-    await this.#node.leave();
+    await this.#node.leave(forget);
   }
 
   async #hear(event) {

@@ -1,5 +1,11 @@
-/// <reference lib="esnext.disposable" />
 import type { BlobProgressEvent, HistoryParams, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+
+// As in `lib.esnext.disposable`, which a project without `await using` need not have.
+declare global {
+  interface SymbolConstructor {
+    readonly asyncDispose: unique symbol;
+  }
+}
 
 /** What a member says of itself, up to 256 bytes as JSON. Only its `id` is proven. */
 export type MemberState = Record<string, any>;
@@ -216,6 +222,8 @@ export interface Room<Data = any, Value = any> {
   invite(role?: "member" | "keeper"): Promise<string>;
   /** Leaves for good and deletes the history. To keep it, close the node instead. */
   leave(): Promise<void>;
+  /** `await using` ends the loops and deletes nothing. It pauses the topic until the next `join`, unless that is remembered. */
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
 export interface Rooms {

@@ -288,16 +288,18 @@ export class Rooms {
           this.#progress.add(listener);
           return () => this.#progress.delete(listener);
         },
-        leave: () =>
+        leave: (forget) =>
           this.#inTurn(async () => {
-            if (this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
+            if (forget && this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
             if (this.#joined.get(topic_id) !== entry) return;
             this.#joined.delete(topic_id);
             entry.error = new Error("this room was left");
             entry.inside.loops.end();
             entry.inside.requests.abortAll("left");
             entry.inside.state.end();
-            await this.call("topic.leave", { topic_id }).catch((error) => {
+            // `remembered` leaves out a paused topic.
+            if (!forget && (await this.call("topic.list", { topic_ids: [topic_id] })).topics[0]?.remember) return;
+            await this.call("topic.leave", { topic_id, forget }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
           }),
