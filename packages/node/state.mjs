@@ -130,7 +130,7 @@ export class State {
       if (error.kind === "method_not_found") error.message += `; ${OLDER}`;
       if (error.kind === "mode_mismatch" && !this.#room.isKeeper) error.message += "; join the room with { state: true }";
       // A request that is too large to be read is refused with the limit of all topics.
-      if (error.kind === "message_too_large") error.details.limit = Math.min(error.details.limit, this.#room.maxPayloadBytes);
+      if (error.kind === "message_too_large" && params.key) error.details.limit = Math.min(error.details.limit, this.#room.maxPayloadBytes);
       throw error;
     }
   }

@@ -1,5 +1,6 @@
 /** One loop over a part of a room's shared state. It keeps the latest view only, so a slow reader holds nothing up. */
 const RETRY_MS = 100;
+const REPAIR_TRIES = 600; // A damaged file cannot be read while it is repaired; a minute of that is an error.
 
 export class Watch {
   #node;
@@ -7,6 +8,7 @@ export class Watch {
   #page;
   #view = null; // null until the reader asks, and after changes were lost
   #isLoading = false;
+  #failures = 0;
   #end = null;
   #waiting = [];
 
@@ -63,10 +65,12 @@ export class Watch {
       while (pages.at(-1).next !== null && this.#view === view);
       if (run !== (await this.#node.run())) this.#view = null; // The pages may be of two processes.
       if (this.#view === view) view.fill(pages);
+      this.#failures = 0;
     } catch (error) {
       this.#view = null;
       // A new key of the node cancels the open calls.
-      if (this.#node.isDeath(error) || error.kind === "cancelled") await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+      const mayPass = error.kind === "cancelled" || (error.kind === "storage_error" && ++this.#failures < REPAIR_TRIES);
+      if (mayPass || this.#node.isDeath(error)) await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       else this.end(error);
     } finally {
       this.#isLoading = false;

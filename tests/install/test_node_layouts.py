@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from install.guides import NODE, commands, files
-from install.projects import TOOLS, EmptyProject
+from install.projects import PATIENCE_S, TOOLS, EmptyProject
 from peers.sidecar import BINARY, ROOT
 
 pytestmark = pytest.mark.e2e
@@ -180,3 +180,25 @@ def test_a_call_without_its_params_does_not_compile(npm: EmptyProject, module: s
     npm.write(dict.fromkeys(["calls.mts", "calls.cts"], "\n".join(lines)))
     options = f"--strict --noEmit --module {module} --types node --typeRoots {TOOLS}/@types"
     assert npm.run(f"tsc {options} calls.mts calls.cts") == ""
+
+
+def test_await_using_closes_a_room_and_its_node_and_values_are_typed(npm: EmptyProject) -> None:
+    code = """import { Kukuri } from "kukuri-sidecar";
+        async function run() {
+          await using node = await Kukuri.open({ app: "a", ephemeral: true, config: { enable_dht: false } });
+          let messages;
+          {
+            await using room = await node.join<string, { done: boolean }>("a", { state: true });
+            await room.state.setMany({ milk: { done: true }, tea: undefined });
+            // @ts-expect-error
+            const wrong = () => room.state.set("milk", { done: "yes" });
+            console.log((await room.state.list())[0].value.done);
+            messages = room.messages();
+          }
+          console.log((await messages.next()).done);
+        }
+        await run();"""
+    npm.write({"using.mts": code})
+    options = f"--strict --target es2022 --module node16 --types node --typeRoots {TOOLS}/@types"
+    # A node that is not closed would keep the program alive.
+    assert npm.run(f"tsc {options} using.mts && timeout {PATIENCE_S} node using.mjs") == "true\ntrue\n"

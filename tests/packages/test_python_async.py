@@ -35,7 +35,7 @@ def fail(*_: object) -> None:
 
 def test_both_clients_have_the_same_names() -> None:
     assert sorted(aio.__all__) == sorted(kukuri_client.__all__)
-    for name in ("Sidecar", "KeptSidecar", "Subscription", "Room", "Messages"):
+    for name in ("Sidecar", "KeptSidecar", "Subscription", "Room", "Messages", "State", "Watch"):
         different = set(dir(getattr(aio, name))) ^ set(dir(getattr(kukuri_client, name)))
         assert {member for member in different if member[0] != "_"} <= {"start"}
 

@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Generic, TypeVar, overload
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Generic, Protocol, TypeVar, overload
 
 from kukuri_client.rooms.state import SharedMap
+from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.values import Entry
 from kukuri_client.rooms.watch import Watcher
-
-if TYPE_CHECKING:
-    from kukuri_client.kukuri import Kukuri
 
 V = TypeVar("V")
 T = TypeVar("T")
 
 
+class _Node(Protocol):
+    def _now(self, change: Callable[[], T]) -> T: ...
+
+    def _run(self, steps: Steps[T]) -> T: ...
+
+
 class State(Generic[V]):
     """A map that all members write, also offline. ``items: State[Item] = room.state`` types its values."""
 
-    def __init__(self, shared: SharedMap, node: Kukuri) -> None:
+    def __init__(self, shared: SharedMap, node: _Node) -> None:
         self._map, self._node = shared, node
 
     @property
@@ -75,7 +79,7 @@ class State(Generic[V]):
 class Watch(Iterator[list[Entry[V]]], Generic[V]):
     """A loop over the views of a room's state. It ends with the room."""
 
-    def __init__(self, watcher: Watcher, node: Kukuri) -> None:
+    def __init__(self, watcher: Watcher, node: _Node) -> None:
         self._watcher, self._node = watcher, node
 
     def __next__(self) -> list[Entry[V]]:

@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import AsyncIterator, Iterable, Mapping
-from typing import TYPE_CHECKING, Generic, TypeVar, overload
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from typing import Generic, Protocol, TypeVar, overload
 
 from kukuri_client.rooms.state import SharedMap
+from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.values import Entry
 from kukuri_client.rooms.watch import Watcher
-
-if TYPE_CHECKING:
-    from kukuri_client.aio.kukuri import AsyncKukuri
 
 V = TypeVar("V")
 T = TypeVar("T")
 
 
+class _Node(Protocol):
+    def _now(self, change: Callable[[], T]) -> T: ...
+
+    async def _run(self, steps: Steps[T]) -> T: ...
+
+
 class AsyncState(Generic[V]):
     """As ``kukuri_client.State``."""
 
-    def __init__(self, shared: SharedMap, node: AsyncKukuri) -> None:
+    def __init__(self, shared: SharedMap, node: _Node) -> None:
         self._map, self._node = shared, node
 
     @property
@@ -75,7 +79,7 @@ class AsyncState(Generic[V]):
 class AsyncWatch(AsyncIterator[list[Entry[V]]], Generic[V]):
     """A loop over the views of a room's state. It ends with the room. Cancelling a read loses nothing."""
 
-    def __init__(self, watcher: Watcher, node: AsyncKukuri) -> None:
+    def __init__(self, watcher: Watcher, node: _Node) -> None:
         self._watcher, self._node = watcher, node
 
     async def __anext__(self) -> list[Entry[V]]:

@@ -142,7 +142,8 @@ class SharedMap:
                 error.args = (f"{error}; {OLDER}",)
             elif error.kind == "mode_mismatch" and self._room.access != "keeper":
                 error.args = (f"{error}; join the room with state=True",)
-            elif error.kind == "message_too_large":  # An unreadable request gets the limit of all topics.
+            elif error.kind == "message_too_large" and "key" in params:
+                # An unreadable request gets the limit of all topics.
                 error.details["limit"] = min(error.details["limit"], self._max_payload_bytes)
             raise
 

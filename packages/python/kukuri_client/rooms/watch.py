@@ -13,6 +13,7 @@ from kukuri_client.rooms.values import Entry
 from kukuri_client.session import Json
 
 RETRY_S = 0.1
+REPAIR_TRIES = 600  # A damaged file cannot be read while it is repaired; a minute of that is an error.
 
 
 class View:
@@ -83,6 +84,7 @@ class Watcher:
         self._prefix, self._run, self._page = prefix, run, page
         self._view: View | None = None
         self._is_loading = self._has_ended = False
+        self._failures = 0
         self._error: Exception | None = None
 
     def hear(self, run: int, version: int, entries: Sequence[Entry[Any]]) -> None:
@@ -141,12 +143,15 @@ class Watcher:
                 pages.append((yield from self._page(pages[-1]["next"])))
             if run == (yield from self._run()) and self._view is view:  # Else the pages are of two processes.
                 view.fill(pages)
-                is_filled = True
+                is_filled, self._failures = True, 0
         except (SidecarExit, TimeoutError):
             yield Until(lambda: self._has_ended, RETRY_S)
         except (RpcError, RuntimeError) as error:
-            if getattr(error, "kind", None) != "cancelled":  # A new key of the node cancels the open calls.
+            kind = getattr(error, "kind", None)  # A new key of the node cancels the open calls.
+            self._failures += 1
+            if kind not in ("cancelled", "storage_error") or self._failures >= REPAIR_TRIES:
                 self.end(error)
+            yield Until(lambda: self._has_ended, RETRY_S)
         finally:
             self._is_loading = False
             if not is_filled:
