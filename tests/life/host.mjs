@@ -18,10 +18,15 @@ function watch(room, positions = {}) {
       }
     };
     read().catch((error) => (view.ended = String(error)));
+    const follow = async () => {
+      for await (const entries of room.state.watch()) view.watched = plain(entries);
+    };
+    follow().catch((error) => (view.watched = String(error))); // Not every room and release has state.
   }
   return { topic_id: room.id, access: room.access, note: room.note ?? null };
 }
 
+const plain = (entries) => Object.fromEntries(entries.map(({ key, value }) => [key, value]));
 const roomOf = (topic_id) => rooms.get(topic_id).room;
 
 const actions = {
@@ -38,6 +43,8 @@ const actions = {
   send: async ({ topic_id, data }) => (await roomOf(topic_id).send(data)).id,
   retract: ({ topic_id, id }) => roomOf(topic_id).retract(id),
   synced: ({ topic_id }) => roomOf(topic_id).synced(),
+  write: ({ topic_id, values, deleted }) => roomOf(topic_id).state.setMany([...deleted.map((key) => [key, undefined]), ...Object.entries(values)]),
+  state: async ({ topic_id }) => plain(await roomOf(topic_id).state.list()),
   share: ({ topic_id, text }) => roomOf(topic_id).share(Buffer.from(text)),
   fetch: async ({ topic_id, file }) => Buffer.from((await roomOf(topic_id).fetch(file)).bytes).toString(),
   async leave({ topic_id }) {

@@ -47,6 +47,12 @@ class Actions:
     def synced(self, topic_id: str) -> Json:
         return vars(self._rooms[topic_id].synced())
 
+    def write(self, topic_id: str, values: Json, deleted: list[str]) -> None:
+        self._rooms[topic_id].state.set_many(values, delete=deleted)
+
+    def state(self, topic_id: str) -> Json:
+        return {entry.key: entry.value for entry in self._rooms[topic_id].state.list()}
+
     def share(self, topic_id: str, text: str) -> Json:
         return self._rooms[topic_id].share(text.encode())
 
@@ -68,11 +74,12 @@ class Actions:
         """``positions`` are those that an earlier run has saved, by topic id."""
         if self._rooms.get(room.id) is not room:
             self._rooms[room.id] = room
-            self._views[room.id] = view = {"heard": [], "rejoins": 0, "ended": None}
+            self._views[room.id] = view = {"heard": [], "rejoins": 0, "ended": None, "watched": None}
             room.on("rejoin", lambda _: view.update(rejoins=view["rejoins"] + 1))
             after = (positions or {}).get(room.id)
             messages = room.messages(after=after) if after else room.messages()
             threading.Thread(target=read, args=(messages, view), daemon=True).start()
+            threading.Thread(target=follow, args=(room, view), daemon=True).start()
         return {"topic_id": room.id, "access": room.access, "note": getattr(room, "note", None)}
 
 
@@ -85,6 +92,14 @@ def read(messages: Messages, view: Json) -> None:
             )
     except Exception as error:
         view["ended"] = repr(error)
+
+
+def follow(room: Room, view: Json) -> None:
+    try:
+        for entries in room.state.watch():
+            view["watched"] = {entry.key: entry.value for entry in entries}
+    except Exception as error:  # Not every room and release has state.
+        view["watched"] = repr(error)
 
 
 actions = Actions()

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from life.model import Model, Person
+from life.model import Model, Person, Seat
 from peers.sidecar import Json
 
 CONFIDENTIAL = "confidential"  # is in every message of a private room, and in no other
@@ -33,7 +33,7 @@ def no_plaintext_without_the_key(model: Model, person: Person, view: View) -> It
         if seat.access != "private" and (read := [text for text in texts if CONFIDENTIAL in text]):
             yield f"reads {read[0]} with access {seat.access}"
     if person.role != "member":
-        for file in view.folder.glob("history-*"):
+        for file in (*view.folder.glob("history-*"), *view.folder.glob("state-*")):
             if CONFIDENTIAL.encode() in _content(file):
                 yield f"has plaintext in {file.name}"
 
@@ -148,6 +148,17 @@ def not_met(model: Model, person: Person, topics: Json, rooms: Json, ids: dict[s
             seen = rooms[person.name][topic_id]["members"].get(ids[other.name])
             if seen != rooms[other.name][topic_id]["me"]:
                 yield f"{person.name} sees {other.name} in {room} as {seen}"
+
+
+def state_is_wrong(model: Model, room: str, seat: Seat, state: Json) -> Iterator[str]:
+    """Yield each key whose value is that of no write, or of one before the latest that the seat must know."""
+    for key in sorted(state.keys() | seat.written.keys()):
+        later = model.writes[seat.written.get(key, 0) :]
+        allowed = [values[key] for one, values in later if one == room and key in values]
+        if state.get(key) not in allowed:
+            yield f"has {key} = {state.get(key)!r} in {room} instead of one of {allowed}"
+    if seat.access != "private" and CONFIDENTIAL in json.dumps(state):
+        yield f"reads {state} with access {seat.access}"
 
 
 def _content(file: Path) -> bytes:

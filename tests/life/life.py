@@ -76,6 +76,7 @@ class Life:
                 getattr(self, step.action)(**step.args)
                 self._meet()
                 self._resume()
+                self._agree()
                 self._look()
             except HostError as error:
                 self._fault("calls_succeed", str(error))
@@ -148,6 +149,13 @@ class Life:
         for seat in (one.seats[room] for one in readers):
             if name in seat.stored:
                 seat.retracted.add(name)
+
+    def write(self, who: str, room: str, keys: list[str], deleted: list[str]) -> None:
+        seat, number = self.model.people[who].seats[room], len(self.model.writes)
+        values = dict.fromkeys(keys, f"{judge.CONFIDENTIAL if seat.access == 'private' else 'open'} {number}")
+        self.hosts[who].ask("write", topic_id=self.model.ids[room], values=values, deleted=deleted)
+        self.model.writes.append((room, values | dict.fromkeys(deleted)))
+        seat.written |= dict.fromkeys(keys + deleted, number)
 
     def catch_up(self) -> None:
         for person, _ in self._online():
@@ -317,6 +325,33 @@ class Life:
 
         self._until("members_catch_up", missing)
         seat.is_resuming = False
+
+    def _agree(self) -> None:
+        """Members who have met hold the same state, with all that either knew, and their watches show it."""
+        groups: dict[tuple[str, str], dict[str, Seat]] = {}
+        for person, _ in self._online():
+            for room, seat in person.open_seats.items():
+                if seat.has_state:
+                    groups.setdefault((room, seat.access), {})[person.name] = seat
+        for seats in groups.values():
+            known = sorted(write for seat in seats.values() for write in seat.written.items())
+            for seat in seats.values():
+                seat.written = dict(known)
+
+        def differences() -> Iterable[str]:
+            for (room, _), seats in groups.items():
+                topic_id = self.model.ids[room]
+                states = {who: self.hosts[who].ask("state", topic_id=topic_id) for who in seats}
+                for who, state in states.items():
+                    yield from (
+                        f"{who} {text}" for text in judge.state_is_wrong(self.model, room, seats[who], state)
+                    )
+                    if any(state != other for other in states.values()):
+                        yield f"the states of {room} differ: {states}"
+                    if (watched := self.hosts[who].ask("rooms")[topic_id].get("watched")) != state:
+                        yield f"{who}'s watch of {room} shows {watched} instead of {state}"
+
+        self._until("state_is_kept_and_shared", differences)
 
     def _stored(self, who: str, room: str) -> set[str]:
         return {one["message_id"] for one in _history(self.hosts[who], self.model.ids[room]) or ()}

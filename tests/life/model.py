@@ -38,11 +38,14 @@ class Seat:
     handled: set[str] = field(default_factory=set)  # given by its loops, and stored ever since
     known: set[str] = field(default_factory=set)  # given or stored at any time
     is_resuming: bool = False  # its loop has just gone on from `position`
+    has_state: bool = False
+    written: dict[str, int] = field(default_factory=dict)  # key -> the latest write that it must know
 
     def apply(self, options: Json, invited_limits: Json | None, now: float, *, persists: bool) -> None:
         """Take over the options of a join. What they leave out stays."""
         self.remember = options.get("remember", self.remember)
         if self.access != "keeper":
+            self.has_state = options.get("state", self.has_state)
             self.me = options.get("me", self.me)
         history, before = options.get("history"), self.limits
         if history == "forever":
@@ -122,6 +125,8 @@ class Model:
     invitations: dict[tuple[str, str], tuple[str, Json | None]] = field(default_factory=dict)
     """By room and access: the latest invitation, and the limits of its history."""
     retracted: set[str] = field(default_factory=set)
+    writes: list[tuple[str, dict[str, str | None]]] = field(default_factory=list)
+    """The room and the values, None for a deletion. All share one clock, so the later in this list wins."""
 
     def present(self, room: str, access: str | None) -> list[Person]:
         """Return who is online in a room. Its public twin, with the same id, is another room."""

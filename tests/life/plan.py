@@ -10,6 +10,7 @@ from peers.sidecar import Json
 STEPS = 22
 RESTARTS = 3  # Starts are most of what a life costs.
 ENDS = ["close", "kill host", "kill both"]
+KEYS = ["milk", "tea", "rice"]
 JUMPS_DAYS = [2, 2, 30, 400]
 
 
@@ -39,17 +40,20 @@ class Plan:
         # Some lives go without these, so that a fault of theirs does not end every life early.
         self._persist_share = rng.choice([1.0, 1.0, 0.4])
         self._has_invitations_as_topics = rng.random() < 0.4
+        self._state = {"state": True} if rng.random() < 0.7 and not is_released else {}
 
     def steps(self) -> Iterator[Step]:
         rng, people, room = self._rng, self._model.people, self._rooms[0]
         yield step("begin", persist_peers={name: rng.random() < self._persist_share for name in people})
         yield step("join", who=rng.choice(["ada", "ben"]), room=room, by="name", options=self._options())
-        yield step("join", who="eve", room=room, by="id", options={"history": True})
-        yield step("join", who="eve", room="staff without password", by="name", options={"history": True})
+        storing = {"history": True} | self._state
+        yield step("join", who="eve", room=room, by="id", options=storing)
+        yield step("join", who="eve", room="staff without password", by="name", options=storing)
         yield step("join", who="kim", room=room, by="keeper invitation", options={"history": True})
         choices: dict[Callable[[Person], Iterator[Step]], int] = {
             self._join: 8,
             self._send: 6,
+            self._write: 6 if self._state else 0,
             self._restart: 4,
             self._leave: 2,
             self._retract: 0 if self._is_released else 3,
@@ -73,7 +77,7 @@ class Plan:
             by = self._rng.choice(spellings)
             # No document says which options a join with another access than the room's may change.
             seat, offered = person.seats.get(room), access_by(room, by)
-            options = self._options() if seat is None or seat.access == offered else {}
+            options = self._options() if seat is None or seat.access == offered else self._state
             yield step("join", who=person.name, room=room, by=by, options=options)
             seat = person.open_seats.get(room)
             if person.role == "member" and seat and seat.access != ROOMS[room]:
@@ -101,7 +105,7 @@ class Plan:
             "remember": rng.choice([None, None, None, True, True, False]),
             "me": rng.choice([None, self._me()]),
         }
-        return {name: value for name, value in options.items() if value is not None}
+        return {name: value for name, value in options.items() if value is not None} | self._state
 
     def _me(self) -> Json:
         return {"name": f"name {self._rng.randrange(1000)}"}
@@ -113,6 +117,15 @@ class Plan:
     def _send(self, person: Person) -> Iterator[Step]:
         if person.role == "member" and (room := self._room_of(person)):
             yield step("send", who=person.name, room=room, count=self._rng.choice([1, 1, 4]))
+        else:
+            yield from self._join(person)
+
+    def _write(self, person: Person) -> Iterator[Step]:
+        if person.role == "member" and (room := self._room_of(person)):
+            keys, count = self._rng.sample(KEYS, self._rng.choice([1, 2, 3])), self._rng.choice([0, 0, 1])
+            yield step("write", who=person.name, room=room, keys=keys[count:], deleted=keys[:count])
+            if self._rng.random() < 0.3:
+                yield from self._restart(person)
         else:
             yield from self._join(person)
 
