@@ -96,7 +96,7 @@ else
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and not alone" -n $(WORKERS) $(BY_FILE)
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and alone"
 endif
-	node --test packages/node/test/ host-example/node/test/ host-example/yjs/test/
+	node --test packages/node/test/ host-example/node/test/ host-example/list/test/ host-example/yjs/test/
 
 quick: setup ##* most tests in a few minutes: those that need no frozen program, network or long simulation
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e)" \

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from install.guides import NODE, PYTHON, README, TAURI, apps, blocks, commands, files, ways
+from install.guides import NODE, PYTHON, README, STATE, TAURI, apps, blocks, commands, files, ways
 from install.projects import RUNTIMES, TOOLS, YARNS, EmptyProject, clone
 from kukuri_sidecar import __version__
 from peers.sidecar import ROOT
@@ -196,7 +196,7 @@ def test_the_example_of_the_readme_hears_a_second_copy_of_itself(installed: Inst
 @pytest.mark.parametrize("way", ["npm-build", "npm-folder", "npm-git"])
 def test_the_javascript_passes_strict_tsc(installed: Installed, way: str) -> None:
     project, code = installed(way), files(NODE) | {"readme.mjs": blocks(README, "js")[0]}
-    code["typed.mts"] = TYPED
+    code |= {"typed.mts": TYPED, "list.mjs": files(STATE)["list.mjs"]}
     project.write(code)
     options = f"--strict --noEmit --checkJs --module node16 --types node --typeRoots {TOOLS}/@types"
     assert project.run(f"{TOOLS}/.bin/tsc {options} {' '.join(code)}") == ""
@@ -204,7 +204,8 @@ def test_the_javascript_passes_strict_tsc(installed: Installed, way: str) -> Non
 
 def test_the_python_passes_strict_mypy(installed: Installed) -> None:
     mypy = f"{sys.executable} -m mypy --strict --python-executable venv/bin/python"
-    assert "Success" in installed("pip-git").run(f"{mypy} {' '.join(files(PYTHON))}")
+    installed("pip-git").write({"list.py": files(STATE)["list.py"]})
+    assert "Success" in installed("pip-git").run(f"{mypy} list.py {' '.join(files(PYTHON))}")
 
 
 @pytest.mark.parametrize("guide", [NODE, PYTHON, TAURI], ids=["node", "python", "tauri"])
