@@ -96,7 +96,10 @@ def test_the_programs_are_short() -> None:
 
 
 @pytest.mark.parametrize("ticks", [400, pytest.param(20_000, marks=pytest.mark.long)])
-def test_a_family_keeps_its_list_for_a_year(tmp_path: Path, ticks: int) -> None:
+def test_a_family_keeps_its_list_for_a_year(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ticks: int
+) -> None:
+    monkeypatch.setattr("install.projects.PATIENCE_S", 500)  # The programs live as long as the test.
     node, python = (line.rsplit(" ", 6)[0] for line in commands(STATE)[:2])
     clock = Clock(tmp_path / "clock")
     command = Product().command(clock)
