@@ -298,7 +298,8 @@ export class Rooms {
             entry.inside.requests.abortAll("left");
             entry.inside.state.end();
             // `remembered` leaves out a paused topic.
-            if (!forget && (await this.call("topic.list", { topic_ids: [topic_id] })).topics[0]?.remember) return;
+            const stays = !forget && (await this.call("topic.list", { topic_ids: [topic_id] })).topics[0]?.remember;
+            if (stays) return entry.inside.requests.close(topic_id);
             await this.call("topic.leave", { topic_id, forget }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
