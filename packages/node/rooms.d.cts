@@ -121,7 +121,7 @@ export interface RequestOptions {
 /** `data` is whatever the member `from` has sent: check it. `signal` aborts once nobody waits for the answer. */
 export type RequestHandler<Asked = any, Answer = unknown> = (data: Asked, from: string, signal: AbortSignal) => Answer | PromiseLike<Answer>;
 
-export interface StateEntry<Value = any> {
+export interface RoomEntry<Value = any> {
   key: string;
   /** Whatever the author has written: check it before you use it. */
   value: Value;
@@ -153,11 +153,11 @@ export interface SharedState<Value = any> {
   setMany(changes: Record<string, Value | undefined> | Iterable<readonly [string, Value | undefined]>): Promise<void>;
   delete(key: string): Promise<void>;
   get(key: string): Promise<Value | undefined>;
-  entry(key: string): Promise<StateEntry<Value> | undefined>;
+  entry(key: string): Promise<RoomEntry<Value> | undefined>;
   /** Returns entries in key order. */
-  list(options?: ListOptions): Promise<StateEntry<Value>[]>;
+  list(options?: ListOptions): Promise<RoomEntry<Value>[]>;
   /** The entries in key order, now and after each change; a slow loop gets the latest. It ends with the room or `signal`. */
-  watch(options?: { prefix?: string; signal?: AbortSignal }): AsyncIterableIterator<StateEntry<Value>[]>;
+  watch(options?: { prefix?: string; signal?: AbortSignal }): AsyncIterableIterator<RoomEntry<Value>[]>;
 }
 
 export interface RoomEvents<Value = any> {
@@ -174,7 +174,7 @@ export interface RoomEvents<Value = any> {
   /** An author, or this node, has taken a message back. A loop with `past` or `after` brings up earlier ones too. */
   retracted: { id: string; author: string };
   /** Keys were written, in this order; a deleted one has no `value`. Changes may be missing at `gap` and `rejoin`. */
-  state: { entries: StateEntry<Value | undefined>[] };
+  state: { entries: RoomEntry<Value | undefined>[] };
   /** `state.full` has changed. */
   full: boolean;
 }
