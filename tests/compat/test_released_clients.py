@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 import sys
 import time
 from collections.abc import Callable
@@ -91,3 +92,12 @@ def test_rooms_talk_share_and_come_back(languages: tuple[str, str], tmp_path: Pa
             assert len(ada.call("topic.history", topic_id=topic)["messages"]) == 5
             ada.ask("leave", topic_id=topic)
         assert ada.call("topic.list")["topics"] == []
+
+
+def test_the_released_yjs_provider_shares_a_document_with_ours() -> None:
+    release = {
+        "folder": str(released.folder_of(released.THIRD)),
+        "command": released.command(commit=released.THIRD),
+    }
+    line = ["node", "--test-name-pattern=without the state", f"{ROOT}/host-example/yjs/test/kept.test.mjs"]
+    subprocess.run(line, env=os.environ | {"KUKURI_TEST_RELEASE": json.dumps(release)}, check=True)
