@@ -7,7 +7,7 @@ import gc
 import sys
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import mean
 from types import FunctionType, MethodType
 
@@ -42,6 +42,7 @@ class Plan:
     authors: int
     seed: int = 0
     wrong_clocks: int = 0  # This many authors' clocks are ten minutes ahead.
+    messages: int = MESSAGES
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,13 +65,12 @@ class Outcome:
         return not (self.missed or self.gaps or self.disordered)
 
 
-def plans(members: int, seed: int, wrong_clocks: int) -> Iterator[Plan]:
-    """Yield the run in which a fifth of the members write, or the two that stand for it."""
-    authors = members // 5
-    speaking = min(authors, MAX_DELIVERIES // (MESSAGES * members))
-    yield Plan(members, speaking, seed, wrong_clocks)
-    if speaking < authors:
-        yield Plan(SMALL_SWARM, authors, seed, wrong_clocks)
+def within_reach(plan: Plan) -> Iterator[Plan]:
+    """Yield a run, or if it is too large the two that stand for it."""
+    speaking = min(plan.authors, MAX_DELIVERIES // (plan.messages * plan.members))
+    yield replace(plan, authors=speaking)
+    if speaking < plan.authors:
+        yield replace(plan, members=SMALL_SWARM)
 
 
 def run(plan: Plan) -> Outcome:
@@ -91,7 +91,7 @@ def run(plan: Plan) -> Outcome:
     for author in authors[: plan.wrong_clocks]:
         author.member.lead_ms = WRONG_CLOCK_MS
     for author in authors:
-        for _ in range(MESSAGES):
+        for _ in range(plan.messages):
             sim.kernel.schedule(sim.kernel.now + sim.rng.uniform(0, WINDOW_S), sim.publish, author)
     sim.run(WINDOW_S)
     end = sim.kernel.now + DRAIN_S
@@ -193,6 +193,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[100, 1_000, 10_000])
     parser.add_argument("--authors", type=int, help="instead of a fifth of the members")
+    parser.add_argument("--messages", type=int, default=MESSAGES, help="of each author")
     parser.add_argument("--wrong-clocks", type=int, default=0, help="authors that are ten minutes ahead")
     parser.add_argument("--seed", type=int, default=0)
     args = parser.parse_args()
@@ -203,8 +204,8 @@ def main() -> int:
     )
     is_kept = True
     for members in args.nodes:
-        chosen = [Plan(members, args.authors, args.seed, args.wrong_clocks)] if args.authors else []
-        for plan in chosen or plans(members, args.seed, args.wrong_clocks):
+        whole = Plan(members, args.authors or members // 5, args.seed, args.wrong_clocks, args.messages)
+        for plan in [whole] if args.authors else within_reach(whole):
             started = time.process_time()
             one = run(plan)
             gc.collect()
