@@ -62,7 +62,7 @@ async def _enter(host: Sidecar, contacts: list[str], members: int) -> None:
         await host.publish(topic, b"hello")  # so that the history has something to offer
 
 
-async def _measure(line: list[str], shapes: Sequence[tuple[int, int]], share: float) -> list[Row]:
+async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], share: float) -> list[Row]:
     """Measure all shapes at once, which takes a third of the time."""
     async with AsyncExitStack() as stack:
         crowds = [await _start_crowd(stack, *shape) for shape in shapes]
@@ -98,4 +98,4 @@ async def _measure(line: list[str], shapes: Sequence[tuple[int, int]], share: fl
 
 def measure(binary: Path, is_quick: bool) -> list[Row]:
     """Return a row for each of ``SHAPES``."""
-    return anyio.run(_measure, [str(binary)], SHAPES, 0.1 if is_quick else 1.0)
+    return anyio.run(measure_shapes, [str(binary)], SHAPES, 0.1 if is_quick else 1.0)
