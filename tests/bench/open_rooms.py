@@ -29,6 +29,7 @@ from peers.serve import serving
 from peers.sidecar import Sidecar, sidecar
 
 SHAPES = ((10, 25), (10, 50), (64, 10))  # rooms, and members of each
+JOINS_AT_ONCE = 5
 # For a while after a topic's last message, gossip dials members to test for a partition.
 SETTLE_S = ProbeConfig().max_age_s + 5
 IDLE_S = 60.0  # Each topic shuffles once a minute.
@@ -55,11 +56,15 @@ async def _lists_all(host: Sidecar, topic: str, members: int) -> bool:
 
 
 async def _enter(host: Sidecar, contacts: list[str], members: int) -> None:
-    for room, contact in enumerate(contacts):
-        params = {"bootstrap": [contact], "remember": True, "presence": {"state": {"name": "measured"}}}
-        topic = (await host.call("topic.join", **join_params(room), **params))["topic_id"]
-        await until(partial(_lists_all, host, topic, members), "complete list", LISTS_S)
-        await host.publish(topic, b"hello")  # so that the history has something to offer
+    params = {"remember": True, "presence": {"state": {"name": "measured"}}}
+    for first in range(0, len(contacts), JOINS_AT_ONCE):
+        joined = [
+            await host.call("topic.join", **join_params(room), bootstrap=[contact], **params)
+            for room, contact in enumerate(contacts[first : first + JOINS_AT_ONCE], start=first)
+        ]
+        for topic in (one["topic_id"] for one in joined):
+            await until(partial(_lists_all, host, topic, members), f"list of {members} members", LISTS_S)
+            await host.publish(topic, b"hello")  # so that the history has something to offer
 
 
 async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], share: float) -> list[Row]:
