@@ -23,7 +23,7 @@ from host import cpu_seconds
 from room_crowd import LISTS_S, join_params
 from rows import Row
 
-from e2e.hosts import until
+from e2e.hosts import topic_info, until
 from kukuri_sidecar.proto.gossip.config import ProbeConfig
 from peers.serve import serving
 from peers.sidecar import Sidecar, sidecar
@@ -63,7 +63,12 @@ async def _enter(host: Sidecar, contacts: list[str], members: int) -> None:
             for room, contact in enumerate(contacts[first : first + JOINS_AT_ONCE], start=first)
         ]
         for topic in (one["topic_id"] for one in joined):
-            await until(partial(_lists_all, host, topic, members), f"list of {members} members", LISTS_S)
+            try:
+                await until(partial(_lists_all, host, topic, members), f"list of {members} members", LISTS_S)
+            except AssertionError as exc:
+                listed = (await host.call("topic.members", topic_id=topic))["members"]
+                exc.add_note(f"{len(listed)} others are listed in {await topic_info(host, topic)}")
+                raise
             await host.publish(topic, b"hello")  # so that the history has something to offer
 
 
