@@ -29,7 +29,6 @@ from peers.serve import serving
 from peers.sidecar import Sidecar, sidecar
 
 SHAPES = ((10, 25), (10, 50), (64, 10))  # rooms, and members of each
-JOINS_AT_ONCE = 5
 # For a while after a topic's last message, gossip dials members to test for a partition.
 SETTLE_S = ProbeConfig().max_age_s + 5
 IDLE_S = 60.0  # Each topic shuffles once a minute.
@@ -56,20 +55,17 @@ async def _lists_all(host: Sidecar, topic: str, members: int) -> bool:
 
 
 async def _enter(host: Sidecar, contacts: list[str], members: int) -> None:
-    params = {"remember": True, "presence": {"state": {"name": "measured"}}}
-    for first in range(0, len(contacts), JOINS_AT_ONCE):
-        joined = [
-            await host.call("topic.join", **join_params(room), bootstrap=[contact], **params)
-            for room, contact in enumerate(contacts[first : first + JOINS_AT_ONCE], start=first)
-        ]
-        for topic in (one["topic_id"] for one in joined):
-            try:
-                await until(partial(_lists_all, host, topic, members), f"list of {members} members", LISTS_S)
-            except AssertionError as exc:
-                listed = (await host.call("topic.members", topic_id=topic))["members"]
-                exc.add_note(f"{len(listed)} others are listed in {await topic_info(host, topic)}")
-                raise
-            await host.publish(topic, b"hello")  # so that the history has something to offer
+    """Join the rooms in turn, as the handshakes of several at once overload a crowd on a busy machine."""
+    for room, contact in enumerate(contacts):
+        params = {"bootstrap": [contact], "remember": True, "presence": {"state": {"name": "measured"}}}
+        topic = (await host.call("topic.join", **join_params(room), **params))["topic_id"]
+        try:
+            await until(partial(_lists_all, host, topic, members), f"list of {members} members", LISTS_S)
+        except AssertionError as exc:
+            listed = (await host.call("topic.members", topic_id=topic))["members"]
+            exc.add_note(f"{len(listed)} others are listed in {await topic_info(host, topic)}")
+            raise
+        await host.publish(topic, b"hello")  # so that the history has something to offer
 
 
 async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], share: float) -> list[Row]:
