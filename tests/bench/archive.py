@@ -74,9 +74,9 @@ class Bench:
             middle, p99 = median(page_ms), quantile(page_ms, 0.99)
             return [
                 *_memory_rows("One topic of 1,000,000", rest_mb, host),
-                _row("`topic.join` of that topic", join_s, 0.3, "s", 2),
-                _row("A page of 50 from anywhere: median", middle, 10, "ms", 1),
-                _row("A page of 50 from anywhere: p99", p99, 10, "ms", 1),
+                goal_row("`topic.join` of that topic", join_s, 0.3, "s", 2),
+                goal_row("A page of 50 from anywhere: median", middle, 10, "ms", 1),
+                goal_row("A page of 50 from anywhere: p99", p99, 10, "ms", 1),
             ]
 
     async def topics(self) -> list[Row]:
@@ -104,7 +104,7 @@ class Bench:
                         break
                     await anyio.sleep(POLL_S)
             took_s = time.time() - up_ms / 1000
-            return [_row("A newcomer's newest 50 of 1,000,000, from the connection", took_s, 0.3, "s", 2)]
+            return [goal_row("A newcomer's newest 50 of 1,000,000, from the connection", took_s, 0.3, "s", 2)]
 
     async def newcomer(self) -> list[Row]:
         """Let a newcomer fetch a whole topic, and then Hypercore a log of the same length."""
@@ -158,8 +158,8 @@ class Bench:
             gossip = (await one.call("metrics.get"))["gossip"]
         size_kb = (gossip["bytes_in"] + gossip["bytes_out"]) / 1000
         return [
-            _row("Two stores of 1,000,000 that differ in 10: bytes", size_kb, 100, "kB", 0),
-            _row("Two stores of 1,000,000 that differ in 10: time", took_s, 1, "s", 2),
+            goal_row("Two stores of 1,000,000 that differ in 10: bytes", size_kb, 100, "kB", 0),
+            goal_row("Two stores of 1,000,000 that differ in 10: time", took_s, 1, "s", 2),
         ]
 
     async def live(self) -> list[Row]:
@@ -178,7 +178,7 @@ class Bench:
         live = [one for one in newcomer.events if one.get("author") == provider.endpoint_id]
         delays_ms = [float(one["ts_ms"] - one["author_time_ms"]) for one in live]
         delays_ms += [float("inf")] * (len(sent) - len(live))
-        return [_row("100 live messages a second meanwhile: p99", quantile(delays_ms, 0.99), 50, "ms", 0)]
+        return [goal_row("100 live messages a second meanwhile: p99", quantile(delays_ms, 0.99), 50, "ms", 0)]
 
 
 PARTS = ("stored", "topics", "newest", "newcomer", "differences", "live")
@@ -226,16 +226,16 @@ async def _at_rest_mb(host: Sidecar) -> float:
 
 def _memory_rows(name: str, rest_mb: float, host: Sidecar) -> list[Row]:
     return [
-        _row(f"{name}: memory at rest", rest_mb, 65, "MB", 0),
-        _row(f"{name}: peak memory", peak_rss_mb(host.process.pid), 100, "MB", 0),
+        goal_row(f"{name}: memory at rest", rest_mb, 65, "MB", 0),
+        goal_row(f"{name}: peak memory", peak_rss_mb(host.process.pid), 100, "MB", 0),
     ]
 
 
-def _row(name: str, value: float, goal: float, unit: str, digits: int) -> Row:
+def goal_row(name: str, value: float, goal: float, unit: str, digits: int) -> Row:
     return Row(name, f"{value:.{digits}f} {unit}", f"{goal} {unit}", value <= goal)
 
 
-def _table(columns: dict[str, list[Row]]) -> str:
+def table_of(columns: dict[str, list[Row]]) -> str:
     lines = [["What", "Goal", *columns]]
     for rows in zip(*columns.values(), strict=True):
         cells = [row.value if row.reached else f"**{row.value}**" for row in rows]
@@ -266,7 +266,7 @@ def main() -> None:
     if options.accept and (options.tenth or options.sources or options.only != PARTS):
         parser.error("--accept needs a whole run of the frozen program")
     CACHE.mkdir(parents=True, exist_ok=True)
-    table = _table(anyio.run(measure, options))
+    table = table_of(anyio.run(measure, options))
     print(f"\n{table}")
     if options.accept:
         PAGE_OF_RESULTS.write_text(TABLE.sub(table, PAGE_OF_RESULTS.read_text("utf-8")), "utf-8")

@@ -1,4 +1,4 @@
-"""Hypercore's side of the archive benchmark: a newcomer fetches a whole log from one provider."""
+"""Hypercore's side of the benchmarks: a newcomer fetches a whole log from one provider."""
 
 from __future__ import annotations
 
@@ -28,10 +28,11 @@ class Fetch(NamedTuple):
     newcomer_peak_mb: float
 
 
-def fetch(count: int, scratch: Path) -> Fetch:
-    """Fetch ``count`` entries into ``scratch``."""
-    log = CACHE / f"hypercore-{count}"  # It is used in place, as Hypercore refuses a copied folder.
-    subprocess.run([*PEER, "fill", log, str(count), str(PAYLOAD_BYTES)], check=True)
+def fetch(count: int, scratch: Path, *, is_map: bool = False) -> Fetch:
+    """Fetch ``count`` entries into ``scratch``, or the log of a Hyperbee with so many keys."""
+    name, role, length = ("hyperbee", "put", count + 1) if is_map else ("hypercore", "fill", count)
+    log = CACHE / f"{name}-{count}"  # It is used in place, as Hypercore refuses a copied folder.
+    subprocess.run([*PEER, role, log, str(count), str(PAYLOAD_BYTES)], check=True)
     with (
         _peer("provide", log) as (provider, served),
         _peer("fetch", scratch, served["key"], served["port"]) as (newcomer, _),
@@ -40,7 +41,7 @@ def fetch(count: int, scratch: Path) -> Fetch:
         assert newcomer.stdout is not None
         before, start = [cpu_seconds(one.pid) for one in (newcomer, provider)], time.perf_counter()
         print(file=newcomer.stdin, flush=True)
-        assert json.loads(newcomer.stdout.readline()) == {"length": count, "complete": True}
+        assert json.loads(newcomer.stdout.readline()) == {"length": length, "complete": True}
         return Fetch(
             time.perf_counter() - start,
             cpu_seconds(newcomer.pid) - before[0],

@@ -14,7 +14,7 @@ import tempfile
 import time
 from collections import Counter
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from host import Host, Program, cpu_seconds, peak_rss_mb, request, tree
 from rows import quantile
@@ -25,7 +25,7 @@ LOADED_S = 2.0  # lazy imports after the first response are done by then
 LATE_S = 5.0  # default time to wait after the last publish
 STAMP_BYTES = 8
 MAX_UNANSWERED = 200  # a sidecar refuses requests beyond 288 unanswered ones
-PAYLOAD = b'"payload_b64":"'
+PAYLOAD = b'_b64":"'  # ends the name of a message's payload, and of a value of shared state
 KIND = re.compile(rb'"kind":"(\w+)"')
 MISSED = re.compile(rb'"missed":(\d+)')
 
@@ -38,6 +38,14 @@ class Home(NamedTuple):
 
 
 HERE = (Home(), Home())
+
+
+class Pair(Protocol):
+    """Two programs, of which the second tells its host what the first publishes."""
+
+    def start(self) -> tuple[Host, Host]: ...
+
+    def publish(self, payload_b64: str, serial: int, /) -> bytes: ...
 
 
 class SidecarPair:
@@ -140,7 +148,7 @@ def talk(
     return {"p50_ms": run.p50_ms, "p99_ms": run.p99_ms, "cpu_us": sum(run.cpu_us)}
 
 
-def exchange(pair: SidecarPair | RustPair, *, rate: int, size: int, seconds: float, late_s: float) -> Run:
+def exchange(pair: Pair, *, rate: int, size: int, seconds: float, late_s: float) -> Run:
     """Publish at `rate` and wait up to `late_s` more for what was accepted; losses are only counted."""
     first, second = pair.start()
     with first, second:
@@ -175,9 +183,10 @@ def exchange(pair: SidecarPair | RustPair, *, rate: int, size: int, seconds: flo
             if second.stdout in readable:
                 now = time.monotonic_ns()
                 for line in second.read_lines():
-                    if (due := _stamp(line)) is not None:
-                        heard += 1
-                        late_ms.setdefault(due, (now - due) / 1e6)
+                    if stamps := _stamps(line):
+                        heard += len(stamps)
+                        for due in stamps:
+                            late_ms.setdefault(due, (now - due) / 1e6)
                     elif b'"topic.gap"' in line:
                         gaps += 1
                     elif found := MISSED.search(line):
@@ -206,9 +215,8 @@ def _cpu_s(host: Host) -> float:
     return sum(map(cpu_seconds, tree(host.pid)))  # the one-file program works in a child
 
 
-def _stamp(line: bytes) -> int | None:
-    _, found, rest = line.partition(PAYLOAD)
-    return int.from_bytes(base64.b64decode(rest[:12])[:STAMP_BYTES], "big") if found else None
+def _stamps(line: bytes) -> list[int]:
+    return [int.from_bytes(base64.b64decode(rest[:12])[:STAMP_BYTES]) for rest in line.split(PAYLOAD)[1:]]
 
 
 def _command(name: str, **fields: Any) -> bytes:

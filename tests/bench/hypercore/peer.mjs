@@ -1,6 +1,7 @@
 // One side of a Hypercore replication over TCP on loopback; it prints lines of JSON and ends with its stdin.
 //
 //   node peer.mjs fill FOLDER COUNT BYTES
+//   node peer.mjs put FOLDER COUNT BYTES     fills a Hyperbee, one key at a time
 //   node peer.mjs provide FOLDER
 //   node peer.mjs fetch FOLDER KEY PORT      begins when a line arrives on stdin
 import { randomBytes } from "node:crypto";
@@ -25,6 +26,11 @@ if (role === "fill") {
   while (core.length < count) {
     await core.append(Array.from({ length: Math.min(BATCH, count - core.length) }, () => randomBytes(bytes)));
   }
+} else if (role === "put") {
+  const [count, bytes] = rest.map(Number);
+  const bee = new (await import("hyperbee")).default(core, { keyEncoding: "utf-8" });
+  // The first entry of its log is a header.
+  while (core.length <= count) await bee.put(`item/${randomBytes(8).toString("hex")}`, randomBytes(bytes));
 } else {
   const ended = once(process.stdin, "end");
   if (role === "provide") {
