@@ -530,6 +530,11 @@ def test_it_knows_whether_a_question_would_be_heard() -> None:
     assert started((None, [TOPICS[0]])).hears(question)
 
 
+def test_messages_are_heard_by_a_subscription_to_their_type_and_topic() -> None:
+    assert not started((["topic.entry"], None), (None, TOPICS[1:])).hears_messages(TOPICS[0])
+    assert started((["topic.entry"], None), (None, TOPICS[:1])).hears_messages(TOPICS[0])
+
+
 def test_a_topic_has_room_until_all_its_subscriptions_are_half_full() -> None:
     hub = Feed(nothing)
     assert hub.has_room(TOPICS[0])

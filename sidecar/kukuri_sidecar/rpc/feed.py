@@ -142,6 +142,10 @@ class Feed:
         topic_id: str | None = getattr(event, "topic_id", None)
         return any(one.wants(TYPE_NAMES[type(event)], topic_id) for one in self._subscriptions.values())
 
+    def hears_messages(self, topic_id: str) -> bool:
+        """Return whether any subscription matches a topic's `topic.message`."""
+        return any(one.wants("topic.message", topic_id) for one in self._subscriptions.values())
+
     def has_room(self, topic_id: str, kinds: tuple[str, ...] = ("topic.message", "topic.entry")) -> bool:
         """Return False if a topic's next event of these ``kinds`` should wait for the application to read.
 

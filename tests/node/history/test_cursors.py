@@ -53,6 +53,18 @@ async def writer(village: Village, count: int, folder: Path | None = None) -> tu
     return member, said
 
 
+async def test_fetched_messages_reach_a_cursor_and_count_where_no_event_is_wanted(village: Village) -> None:
+    author, _, said = await village.talkers(30)
+    village.skip(hours=1)
+    late = await village.member()
+    late.topics.filter_by(lambda _: False)
+    await late.enter()
+    reader = Reader(late)
+    await late.enter(author)
+    await until(lambda: reader.payloads == said)
+    assert (late.received, late.topics.require(TOPIC).messages_in) == ([], len(said))
+
+
 async def test_a_full_table_of_cursors_takes_only_one_that_replaces_another(village: Village) -> None:
     member, _ = await writer(village, 0)
     readers = [Reader(member, name=str(number)) for number in range(MAX_CURSORS)]

@@ -225,7 +225,7 @@ class TopicHistory:
             self._due_bytes += len(content)
         else:
             self._add(kind, envelope, content, HEARD if standing == "heard" else SORTED | LATE)
-        delivery.deliver_late(peer, envelope, content)
+        delivery.deliver_late(peer, envelope, content, is_stored=standing == "late")
         if self._due_bytes > DUE_BYTES:
             self._store_due()
         return True

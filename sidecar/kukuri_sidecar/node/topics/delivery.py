@@ -103,14 +103,17 @@ class Delivery(Part):
         """Return what ``deliver_late`` will make of a message."""
         return self.driver.core.intake.standing(envelope, anyio.current_time())
 
-    def deliver_late(self, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
+    def deliver_late(
+        self, sender: EndpointId, envelope: Envelope, content: bytes, *, is_stored: bool
+    ) -> None:
         """Deliver a verified message that our history has just fetched from a neighbour's."""
         driver, now, name = self.driver, anyio.current_time(), message_id(content)
         if envelope.author == self._around.context.secret.endpoint_id:
             driver.restored(envelope, name)
             return
         self._around.verdicts.note(self.topic.topic_id, name, None)
-        driver.core.intake.take_stored(envelope, Logged(content, now, sender, None), now)
+        message = Logged(content, now, sender, None, id=name if is_stored else b"", is_stored=is_stored)
+        driver.core.intake.take_stored(envelope, message, now)
         driver.arm(now)
 
     def _take(self, message: Logged, now: float) -> Flaw | Undecided | None:

@@ -42,6 +42,7 @@ class Surroundings(Struct):
     verdicts: RecentVerdicts
     receipts: Receipts
     has_room: Callable[[str], bool] = lambda _topic_id: True
+    is_subscribed: Callable[[str], bool] = lambda _topic_id: True
     sweep_at: float = inf
 
     def book_sweep(self) -> None:
@@ -149,13 +150,16 @@ class DeliveryDriver:
 
     def deliver(self, envelope: Envelope | None, message: Logged) -> None:
         """Pass a message to the application; ``envelope`` is None for an unsigned one."""
-        topic, counters = self.topic, self._around.counters
+        topic = self.topic
+        if message.is_stored and not self._around.is_subscribed(self._topic_hex):
+            # Decrypting it for an event that nobody gets would take a tenth of a newcomer's time.
+            if topic.access.name != "keeper":
+                self._count()
+            return
         payload = self._open(envelope) if envelope else message.content
         if payload is None:
             return
-        topic.messages_in += 1
-        counters.delivered += 1
-        counters.last_received_ms = topic.last_received_ms = self.wall_ms()
+        self._count()
         if topic.latest is not None and not message.is_late:
             topic.latest.append(tracker_message_hash(message.content))
         name, hops = message.id or message_id(message.content), None if message.is_late else message.round
@@ -186,6 +190,12 @@ class DeliveryDriver:
                     self._topic_hex, name.hex(), payload, envelope.session, envelope.seq, envelope.ts_ms
                 )
             )
+
+    def _count(self) -> None:
+        topic, counters = self.topic, self._around.counters
+        topic.messages_in += 1
+        counters.delivered += 1
+        counters.last_received_ms = topic.last_received_ms = self.wall_ms()
 
     def _open(self, envelope: Envelope) -> bytes | None:
         """Return a message's plaintext, or None if we cannot read it."""

@@ -302,6 +302,10 @@ class Topics(Service):
         """Hold signed messages back while ``has_room(topic id in hex)`` is false."""
         self._around.has_room = has_room
 
+    def filter_by(self, is_subscribed: Callable[[str], bool]) -> None:
+        """Make no events of fetched messages while ``is_subscribed(topic id in hex)`` is false."""
+        self._around.is_subscribed = is_subscribed
+
     def host_has_room(self, topic_id: TopicId) -> bool:
         """Return whether the host keeps up with the topic's messages."""
         return self._around.has_room(topic_id.hex())

@@ -36,6 +36,7 @@ class Logged(Struct, gc=False):
     is_late: bool = False
     id: bytes = b""  # The message id, if it is at hand and has not been released to save memory.
     offset: int = 0  # The session's ``total_bytes`` before this message.
+    is_stored: bool = False  # Whether cursors will read it from the history.
 
 
 class Session(Struct, eq=False):
