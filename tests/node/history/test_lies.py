@@ -17,6 +17,7 @@ from kukuri_sidecar.wire.history import (
     retraction_scope,
 )
 from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.reconcile import MAX_ENTRIES
 from sim.keepers import DAY, Member, Village
 from sim.nodes import TOPIC, until
 
@@ -79,6 +80,19 @@ async def test_a_lie_costs_only_the_liar(village: Village, lie: str, valid: int)
     ban = victim.peers.reputation.of(liar.id).ban
     assert (ban and ban.reason) == (None if lie == "silent" else Fault.FALSE_HISTORY)
     assert victim.peers.reputation.of(honest.id).faults == {}
+
+
+@pytest.mark.parametrize("forged", [1, MAX_ENTRIES // 2, MAX_ENTRIES])
+async def test_one_forgery_spoils_a_whole_page_of_a_reconciliation(village: Village, forged: int) -> None:
+    liar, victim = await village.member(), await village.member()
+    await liar.enter()
+    for seq in range(1, MAX_ENTRIES + 1):
+        content = seal(liar.secret, TOPIC, b"true", ts_ms=liar.wall_ms() - 3_600_000, session=1, seq=seq)
+        content = content.replace(b"true", b"fake") if seq == forged else content
+        liar.history.of(TOPIC).record(content, parse_envelope(content))
+    await victim.enter(liar)
+    await until(lambda: victim.peers.reputation.of(liar.id).ban is not None)
+    assert (victim.kept, victim.peers.reputation.of(liar.id).ban.reason) == ([], Fault.FALSE_HISTORY)
 
 
 async def test_a_neighbour_in_another_topic_gets_no_answer(village: Village) -> None:

@@ -8,7 +8,7 @@
   (``old_files.py``).
 - ``cursors.py`` passes stored and live messages to the host, and ``following.py`` is their registry.
 - ``catch_up.py`` reports the progress, and ``retraction.py`` takes a message back.
-- ``stream.py`` and ``inbox.py`` pace the frames of all topics.
+- ``stream.py`` and ``inbox.py`` pace the frames of all topics; ``two_cores.py`` checks their signatures.
 
 No module that needs SQLite is imported before a topic has history.
 """

@@ -15,6 +15,7 @@ from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, SORTED
 from kukuri_sidecar.node.history.saver import Saver
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.history.stream import HistorySender, TopicLines
+from kukuri_sidecar.node.history.two_cores import all_pass
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.node.topics.topic import Topic
@@ -69,7 +70,8 @@ class TopicHistory:
         context, now = topic.context, anyio.current_time()
         self.topic, self.store, self.saver = topic, store, saver
         self.catch_up = CatchUp(topic.topic_id.hex(), context.emit)
-        self.exchange = HistoryExchange(topic.access, store, context.rng, TopicLines(sender, self.wake))
+        lines = TopicLines(sender, self.wake)
+        self.exchange = HistoryExchange(topic.access, store, context.rng, lines, all_pass=all_pass)
         self.watcher: Watcher | None = None
         self.newest: Row | None = None  # The row that was recorded last.
         # Arrival numbers: the last row that a save has tried, the last to be sorted, the end of a burst.

@@ -20,7 +20,7 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.history import answers
 from kukuri_sidecar.proto.history.fetch import Fetch
 from kukuri_sidecar.proto.history.limits import AHEAD_MS
-from kukuri_sidecar.proto.history.pull import MAX_OPEN_SURVEYS, Pull
+from kukuri_sidecar.proto.history.pull import MAX_OPEN_SURVEYS, AllPass, Pull, one_by_one
 from kukuri_sidecar.proto.history.store import Store
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope
@@ -119,6 +119,7 @@ class HistoryExchange(Struct):
     largest_bytes: int = 0  # The size of the largest signed message that we accept.
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
     refresh_at: float = inf
+    all_pass: AllPass = one_by_one  # Runs the checks of a page's signatures.
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
         """Reset our state for ``peer``, and schedule a message that invites it to fetch our history."""
@@ -298,7 +299,7 @@ class HistoryExchange(Struct):
         elif pull and isinstance(answer, Outline):
             news = [] if pull.on_outline(answer) else None
         elif pull and isinstance(answer, Entries):
-            news = pull.on_entries(answer)
+            news = pull.on_entries(answer, self.all_pass)
         if news is not None:
             partner.heard_at, partner.result = now, None
         return news or []

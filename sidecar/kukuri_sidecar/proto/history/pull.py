@@ -5,7 +5,8 @@ We ask for an outline of a range, and go on into the parts whose fingerprints di
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -22,6 +23,13 @@ LOOKAHEAD = 64  # Only the newest open ranges are surveyed, which bounds their n
 # A neighbour may take this many steps, one more for every 4 entries that we have, and 8 for each new one.
 # Honest ones need fewer, as a range is split only if they have more than 32 entries in it.
 FREE_STEPS, ENTRIES_PER_STEP, STEPS_PER_ENTRY = 2_048, 4, 8
+
+AllPass: TypeAlias = Callable[[Callable[[int], bool], int], bool]
+
+
+def one_by_one(check: Callable[[int], bool], count: int) -> bool:
+    """Return whether ``check`` holds for each index below ``count``."""
+    return all(map(check, range(count)))
 
 
 class _Range(Struct, eq=False):
@@ -124,7 +132,9 @@ class Pull:
         self._todo[index : index + 1] = ranges
         return True
 
-    def on_entries(self, page: Entries) -> list[tuple[int, Envelope, bytes]] | None:
+    def on_entries(
+        self, page: Entries, all_pass: AllPass = one_by_one
+    ) -> list[tuple[int, Envelope, bytes]] | None:
         """Return (kind, envelope, content) of what is new; None if we did not ask. Raises DecodeError."""
         asked = [one for one in self._todo if one.number == page.number and one.expected is not None]
         if not (asked and page.number):
@@ -138,9 +148,9 @@ class Pull:
                 raise DecodeError("history", 0, "out of order, or outside the requested range")
             below = position
             if self._store.wants(kind, position):
-                if not self._admit(kind, envelope, content):
-                    raise DecodeError("history", 0, "bad signature")
                 news.append((kind, envelope, content))
+        if not all_pass(lambda at: self._admit(*news[at]), len(news)):
+            raise DecodeError("history", 0, "bad signature")
         self.steps += 1 + (len(page.contents) - len(news)) // 16
         self._credit += STEPS_PER_ENTRY * len(news)
         self.expected = max(0, self.expected - len(page.contents))
