@@ -133,7 +133,7 @@ export interface BlobProgressEvent {
   task: "add" | "get" | "serve";
   /** `id` of the call; null for `serve`. */
   request_id: string | number | null;
-  /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
+  /** The blob's hash. For `add` it is all zeros until `bytes` equals `size`. */
   hash: string;
   /** How much is through, with what an earlier attempt has left. A download is verified after its last byte, and goes back if a part was false. */
   bytes: number;
@@ -1211,6 +1211,10 @@ export interface ProcessFigures {
   rss_bytes: number | null;
   /** Processor time used by all threads, in milliseconds. */
   cpu_ms: number;
+  /** Bytes of files above 16 KiB that were hashed to add them, or to find false data. */
+  hashed_bytes: number;
+  /** Those of `hashed_bytes` that took the fallback, which needs a minute per GB. */
+  hashed_fallback_bytes: number;
   /** Open file descriptors; null on Windows. */
   open_fds: number | null;
   /** Tasks on the event loop. */

@@ -126,7 +126,7 @@ class BlobProgressEvent(EventHeader, total=False):
     request_id: Required[str | int | None]
     """`id` of the call; null for `serve`."""
     hash: Required[str]
-    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    """The blob's hash. For `add` it is all zeros until `bytes` equals `size`."""
     bytes: Required[int]
     """How much is through, with what an earlier attempt has left. A download is verified after its last byte, and goes back if a part was false."""
     size: Required[int]
@@ -1120,6 +1120,10 @@ class ProcessFigures(TypedDict, total=False):
     """Resident memory in bytes; null except on Linux."""
     cpu_ms: Required[int]
     """Processor time used by all threads, in milliseconds."""
+    hashed_bytes: Required[int]
+    """Bytes of files above 16 KiB that were hashed to add them, or to find false data."""
+    hashed_fallback_bytes: Required[int]
+    """Those of `hashed_bytes` that took the fallback, which needs a minute per GB."""
     open_fds: Required[int | None]
     """Open file descriptors; null on Windows."""
     tasks: Required[int]

@@ -676,7 +676,10 @@ class BlobProgressEvent(Event, tag="blob.progress"):
         Meta(description="`add`, `get`: a call of that method. `serve`: a peer is fetching the blob."),
     ]
     request_id: Annotated[str | int | None, Meta(description="`id` of the call; null for `serve`.")]
-    hash: BlobHashHex
+    hash: Annotated[
+        BlobHashHex,
+        Meta(description="The blob's hash. For `add` it is all zeros until `bytes` equals `size`."),
+    ]
     bytes: Annotated[
         int,
         Meta(

@@ -186,6 +186,12 @@ class ProcessFigures(Struct):
 
     rss_bytes: Annotated[int | None, gauge("Resident memory in bytes; null except on Linux.")]
     cpu_ms: Annotated[int, counter("Processor time used by all threads, in milliseconds.")]
+    hashed_bytes: Annotated[
+        int, counter("Bytes of files above 16 KiB that were hashed to add them, or to find false data.")
+    ]
+    hashed_fallback_bytes: Annotated[
+        int, counter("Those of `hashed_bytes` that took the fallback, which needs a minute per GB.")
+    ]
     open_fds: Annotated[int | None, gauge("Open file descriptors; null on Windows.")]
     tasks: Annotated[int, gauge("Tasks on the event loop.")]
     loop_lag_p99_ms: Annotated[

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 import anyio
+from blake3 import blake3
 from compare import ROOT, machine, rust_peer
 from host import cpu_seconds, peak_rss_mb
 from rows import Row, median, quantile
@@ -134,6 +135,32 @@ async def talking(topic, sender, receiver):
     result.append(quantile((heard - due for heard, due in zip(heard_ms, due_ms, strict=True)), 0.99))
 
 
+def plain_hash_s(path):
+    """Return the seconds of one thread that reads the file and feeds it to the blake3 package."""
+    begun, hasher, buffer = time.monotonic(), blake3(), memoryview(bytearray(256 << 10))
+    with path.open("rb", 0) as file:
+        while size := file.readinto(buffer):
+            hasher.update(buffer[:size])
+    hasher.digest()
+    return time.monotonic() - begun
+
+
+async def add(folder):
+    source, plain, ours, peaks = random_file(folder / "a", 1_000 * MB), [], [], []
+    os.sync()  # Otherwise the sidecar's own small writes would wait behind this file.
+    for _ in range(5):
+        async with node(frozen=True) as host:
+            plain.append(plain_hash_s(source))
+            async with timed() as took:
+                await slowly(host, "blob.add", path=str(source))
+            ours.append(took[0])
+            peaks.append(peak_rss_mb(host.process.pid))
+    ratio = median(ours) / median(plain)
+    value = f"{ratio:.2f} ({median(ours):.2f} and {median(plain):.2f} s)"
+    print(Row("blob.add of 1 GB beside a plain hash", value, "<= 3", ratio <= 3))
+    print(Row("blob.add of 1 GB: peak memory", f"{max(peaks):.0f} MB", "< 100", max(peaks) < 100))
+
+
 async def large(folder):
     for size in (100, 1_000):
         source, topic = random_file(folder / f"a{size}", size * MB), new_topic()
@@ -191,7 +218,7 @@ async def resume(folder):
             print(Row(f"{killed} killed halfway: sent again", f"{more:.1%}", "<= 5 %", more <= 0.05))
 
 
-PARTS = {part.__name__: part for part in (beside_rust, picture, far, large, resume)}
+PARTS = {part.__name__: part for part in (beside_rust, picture, far, add, large, resume)}
 
 
 async def main(names):

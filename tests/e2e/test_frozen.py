@@ -10,6 +10,7 @@ from pathlib import Path
 
 import anyio
 import pytest
+from blake3 import blake3
 
 from kukuri_sidecar import __version__
 from peers.sidecar import LOOPBACK, ROOT, command
@@ -165,6 +166,16 @@ def test_a_short_life(host: Host, tmp_path: Path) -> None:
     assert host.wait() == 0
     for line in host.stderr().splitlines():
         assert {"level", "message"} <= json.loads(line).keys()
+
+
+def test_a_file_is_hashed_without_the_fallback(host: Host, tmp_path: Path) -> None:
+    """Each build of blake3 may keep its state elsewhere, and the fallback gives the same result."""
+    data = os.urandom(5_000_001)
+    (tmp_path / "file").write_bytes(data)
+    host.result("initialize", api_version=1, ephemeral=True, config=LOOPBACK)
+    assert host.result("blob.add", path=str(tmp_path / "file"))["hash"] == blake3(data).hexdigest()
+    process = host.result("metrics.get")["process"]
+    assert (process["hashed_bytes"], process["hashed_fallback_bytes"]) == (len(data), 0)
 
 
 def test_two_of_them_understand_each_other(binary: Path) -> None:

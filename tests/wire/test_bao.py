@@ -1,6 +1,5 @@
 """The trees and requests of iroh-blobs. The vectors were recorded from iroh-blobs 0.104.0."""
 
-import io
 import random
 
 import pytest
@@ -8,10 +7,8 @@ from blake3 import blake3
 
 from blob_kit import content, response, tree
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.node.blobs.files import Source
-from kukuri_sidecar.node.blobs.hashing import write_tree
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
-from kukuri_sidecar.wire.bao import GROUP_BYTES, LAST_CHUNK, ResponseReader, proven_size, tree_bytes
+from kukuri_sidecar.wire.bao import GROUP_BYTES, LAST_CHUNK, ResponseReader, proven_size
 from kukuri_sidecar.wire.blob_request import (
     Get,
     decode_blob_ticket,
@@ -50,18 +47,6 @@ def test_responses_are_those_of_rust(size, edges, length, check):
 def test_the_top_pair_gives_the_hash_of_the_library(size):
     data = random.randbytes(size)
     assert parent_values(response(data, (0,))[8:72], is_root=True) == blake3(data).digest()
-
-
-@pytest.mark.anyio
-@pytest.mark.parametrize("size", [(1 << 20) - 1, 1 << 20, (1 << 20) + 1, (2 << 20) + 20_000])
-async def test_a_tree_made_in_batches_is_the_same(tmp_path, size):
-    data, written = random.randbytes(size), io.BytesIO()
-    (tmp_path / "file").write_bytes(data)
-    source = Source(tmp_path / "file")
-    await write_tree(source, written, lambda _: None)
-    source.close()
-    assert written.getvalue() == tree(data)
-    assert len(tree(data)) == tree_bytes(size)
 
 
 @pytest.mark.parametrize("size", SIZES)

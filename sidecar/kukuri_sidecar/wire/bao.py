@@ -78,6 +78,12 @@ def tree_of(values: bytes) -> tuple[bytes, bytes]:
     return b"".join(pairs), values
 
 
+def root_of(tree: bytes) -> bytes:
+    """Return the hash that the top pair of a tree gives."""
+    at = (1 << len(tree).bit_length() - 1) - PAIR_BYTES
+    return parent_values(tree[at : at + PAIR_BYTES], is_root=True)
+
+
 def proven_size(blob_hash: bytes, response: bytes) -> int:
     """Return the size that the response to a request for ``LAST_CHUNK`` proves. Raises DecodeError."""
     size, at = int.from_bytes(response[:SIZE_BYTES], "little"), SIZE_BYTES

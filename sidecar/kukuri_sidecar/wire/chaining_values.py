@@ -23,6 +23,9 @@ _PERMUTATION = (2, 6, 3, 10, 7, 0, 4, 13, 1, 11, 12, 5, 9, 14, 15, 8)
 _COLUMNS = ((0, 4, 8, 12), (1, 5, 9, 13), (2, 6, 10, 14), (3, 7, 11, 15))
 _DIAGONALS = ((0, 5, 10, 15), (1, 6, 11, 12), (2, 7, 8, 13), (3, 4, 9, 14))
 _WORD = 0xFFFF_FFFF
+_VALUE, _BLOCK = struct.Struct("<8I"), struct.Struct("<16I")
+
+IV = _VALUE.pack(*_IV)
 
 
 def chunk_steps(data: bytes, first: int) -> Iterator[bytes]:
@@ -42,14 +45,21 @@ def chunk_values(data: bytes, first: int) -> bytes:
     return b"".join(chunk_steps(data, first))
 
 
+def block_value(chained: bytes, block: bytes, chunk: int, *, is_first: bool, is_last: bool) -> bytes:
+    """Return the value after one more block of chunk number ``chunk``. The first follows ``IV``."""
+    return _compress_one(chained, block, chunk, is_first * _CHUNK_START | is_last * _CHUNK_END)
+
+
 def parent_values(pairs: bytes, *, is_root: bool = False) -> bytes:
     """Return the value of each two neighbouring values. An odd last value moves up unchanged."""
     count = len(pairs) // PAIR_BYTES
     if not count:
         return pairs
     whole, ones = pairs[: count * PAIR_BYTES], _ones(count)
-    block = [_word(whole, at, PAIR_BYTES, count) for at in range(0, BLOCK_BYTES, 4)]
     flags = _PARENT | (_ROOT if is_root else 0)
+    if count == 1:
+        return _compress_one(IV, whole, 0, flags) + pairs[PAIR_BYTES:]
+    block = [_word(whole, at, PAIR_BYTES, count) for at in range(0, BLOCK_BYTES, 4)]
     state = _compress([word * ones for word in _IV], block, (0, 0, BLOCK_BYTES * ones, flags * ones), count)
     return _to_bytes(state, count) + pairs[len(whole) :]
 
@@ -66,6 +76,12 @@ def _chunks(data: bytes, first: int, count: int, size: int) -> Iterator[bytes]:
         state = _compress(state, block, (low, high, length * ones, flags * ones), count)
         yield b""
     yield _to_bytes(state, count)
+
+
+def _compress_one(chained: bytes, block: bytes, counter: int, flags: int) -> bytes:
+    words = list(_BLOCK.unpack(block.ljust(BLOCK_BYTES, b"\0")))
+    last_row = (counter & _WORD, counter >> 32, len(block), flags)
+    return _VALUE.pack(*_compress(list(_VALUE.unpack(chained)), words, last_row, 1))
 
 
 def _compress(chained: list[int], block: list[int], last_row: Sequence[int], count: int) -> list[int]:

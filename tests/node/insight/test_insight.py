@@ -448,6 +448,18 @@ async def test_more_to_pass_on_than_a_cap_allows(fields: tuple[str, ...]) -> Non
         await until_moved(fields, hub, meanwhile=talk)
 
 
+@moves("process.hashed_bytes", "process.hashed_fallback_bytes")
+async def test_a_file_is_added_by_the_fallback(
+    fields: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kukuri_sidecar.node.blobs.cv_stack._has_given_up", True)
+    async with running() as one:
+        before = values(one.node.insight.figures())
+        await one.node.blobs.transfers.add(bytes(20_000), None, None)
+        after = values(one.node.insight.figures())
+    assert [after[name] - before[name] for name in fields] == [20_000, 20_000]
+
+
 @moves(
     "rpc.requests",
     "rpc.errors",

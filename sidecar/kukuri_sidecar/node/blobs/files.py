@@ -13,6 +13,7 @@ from typing import BinaryIO
 from blake3 import blake3
 
 from kukuri_sidecar.errors import DiskFull, FileError, FileExists, SourceChanged
+from kukuri_sidecar.node.blobs.cv_stack import right_edge
 from kukuri_sidecar.node.storage.profile import with_retries
 from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, Node, pair_offset, tree_of
 from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES, PAIR_BYTES, VALUE_BYTES, chunk_values
@@ -103,11 +104,17 @@ class Source:
         data = memoryview(self.read(first * CHUNK_BYTES, groups * GROUP_BYTES))
         parts: list[bytes | memoryview] = []
         values, values_from = b"", 0
+        edge: dict[int, bytes] = {}
+        if any(cut < end and end * CHUNK_BYTES >= self.size for _, cut, end in inner):
+            last = (self.size - 1) // GROUP_BYTES * GROUP_BYTES
+            edge = right_edge(bytes(data[last - first * CHUNK_BYTES :]), last)
         for start, cut, end in nodes:
             if cut == end:
                 parts.append(data[(start - first) * CHUNK_BYTES : (end - first) * CHUNK_BYTES])
             elif end - start > GROUP_CHUNKS:
                 parts.append(self._pair(cut))
+            elif cut in edge:  # sendme asks for the last chunk of every file in a folder.
+                parts.append(edge[cut])
             else:  # The tree has no pairs inside a group.
                 if start >= values_from + len(values) // VALUE_BYTES:
                     chunks = data[(start - first) * CHUNK_BYTES : (end - first) * CHUNK_BYTES]

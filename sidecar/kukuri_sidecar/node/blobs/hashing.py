@@ -1,78 +1,150 @@
 """Computes the hash and the tree of a file, and finds the place at which a download is false.
 
-Chaining values hold the interpreter's lock, so a thread would delay every system call of the event loop.
-They are computed on the loop instead, in steps of a few milliseconds.
+The values of groups come from the blake3 package (``cv_stack.py``), in a thread. The lanes compute the pairs
+above them, and everything if that fails. Lanes hold the interpreter's lock, so a thread would delay every
+system call of the event loop: they run on the loop instead, in steps of a few milliseconds.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import islice
-from typing import BinaryIO
+from typing import BinaryIO, Protocol
 
 from anyio import to_thread
 from anyio.lowlevel import checkpoint
 from blake3 import blake3
 
-from kukuri_sidecar.node.blobs.files import Source
-from kukuri_sidecar.wire.bao import GROUP_BYTES, PairChecks, group_values, pair_offset, tree_of, walk
+from kukuri_sidecar.node.blobs.counters import HASHED
+from kukuri_sidecar.node.blobs.cv_stack import give_up, group_hasher
+from kukuri_sidecar.wire.bao import GROUP_BYTES, PairChecks, group_values, pair_offset, root_of, tree_of, walk
 from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES, PAIR_BYTES, VALUE_BYTES, chunk_steps
 from kukuri_sidecar.wire.ids import BlobHash
 
-BATCH_BYTES = 1 << 20
-BATCH_CHUNKS = BATCH_BYTES // CHUNK_BYTES
-READ_BYTES = 4 << 20
+READ_BYTES = 256 << 10  # This much stays in the processor's cache until it is hashed.
+LANES_BYTES = 1 << 20
+STEP_BYTES = 4 << 20  # One call of a thread, which a cancellation waits for.
+BATCH_BYTES = 16 << 20  # The pairs above this much take the lanes 3 ms.
 
 
-async def hash_up_to(source: Source, size: int) -> blake3:
+class Readable(Protocol):
+    """Bytes of a known size, such as a ``Source``."""
+
+    @property
+    def size(self) -> int:
+        """The number of bytes."""
+
+    def read(self, start: int, size: int) -> bytes:
+        """Return ``size`` bytes, or fewer at the end. It is called in a thread, one call at a time."""
+
+
+async def hash_up_to(source: Readable, size: int) -> blake3:
     """Return a hasher that has taken the first ``size`` bytes."""
     hasher = blake3()
 
     def take(start: int) -> None:
-        hasher.update(source.read(start, min(READ_BYTES, size - start)))
+        hasher.update(source.read(start, min(STEP_BYTES, size - start)))
 
-    for start in range(0, size, READ_BYTES):
+    for start in range(0, size, STEP_BYTES):
         await to_thread.run_sync(take, start)
     return hasher
 
 
-async def write_tree(source: Source, tree: BinaryIO, on_progress: Callable[[int], None]) -> None:
-    """Write the tree of a file that is larger than one group."""
-    tops = bytearray()
-    for start in range(0, source.size, BATCH_BYTES):
-        pairs, top = tree_of(await _group_values(source, start))
-        # The pair between two batches is known only at the end.
-        await to_thread.run_sync(tree.write, bytes(PAIR_BYTES if start else 0) + pairs)
-        tops += top
-        on_progress(min(source.size, start + BATCH_BYTES))
-    upper, _ = tree_of(bytes(tops))
+async def write_tree(
+    source: Readable, tree: BinaryIO, on_progress: Callable[[int], None] = lambda _: None
+) -> BlobHash:
+    """Return the hash, and write the tree into an empty file. Up to ``GROUP_BYTES`` the tree is empty.
 
-    def fill_in() -> None:
-        for number, at in enumerate(range(0, len(upper), PAIR_BYTES), 1):
-            tree.seek(pair_offset(number * BATCH_CHUNKS))
-            tree.write(upper[at : at + PAIR_BYTES])
-        tree.flush()
-
-    await to_thread.run_sync(fill_in)
+    It reads once, in order, from multiples of ``READ_BYTES``. ``on_progress`` gets the bytes read so far.
+    """
+    if source.size <= GROUP_BYTES:
+        return BlobHash((await hash_up_to(source, source.size)).digest())
+    groups = _Groups(source)
+    root = await _write_pairs(groups, source.size, tree, on_progress)
+    if root == groups.hasher.digest():  # This proves every value of the tree.
+        return BlobHash(root)
+    if not groups.fast:
+        raise RuntimeError("the tree does not give the hash")
+    give_up()
+    await to_thread.run_sync(tree.seek, 0)
+    return await write_tree(source, tree, on_progress)
 
 
 async def first_false(
-    blob_hash: BlobHash, source: Source, tree: BinaryIO, *, has_false_data: bool
+    blob_hash: BlobHash, source: Readable, tree: BinaryIO, *, has_false_data: bool
 ) -> int | None:
     """Return the offset of the first group whose pairs, or data, do not fit the hash."""
     if source.size <= GROUP_BYTES:
         return 0 if has_false_data else None
-    checks, nodes = PairChecks(blob_hash), walk(source.size, (0,))
-    groups = (checks.take(start, end) for start, cut, end in nodes if _is_data(start, cut, end, checks, tree))
-    for start in range(0, source.size, BATCH_BYTES):
-        expected = await to_thread.run_sync(list[bytes], islice(groups, BATCH_BYTES // GROUP_BYTES))
+    checks, nodes, groups = PairChecks(blob_hash), walk(source.size, (0,)), _Groups(source)
+    wanted = (checks.take(start, end) for start, cut, end in nodes if _is_data(start, cut, end, checks, tree))
+    for start in range(0, source.size, STEP_BYTES):
+        expected = await to_thread.run_sync(list[bytes], islice(wanted, STEP_BYTES // GROUP_BYTES))
         if (chunk := checks.first_false()) is not None:
             return chunk * CHUNK_BYTES
-        found = await _group_values(source, start) if has_false_data else b"".join(expected)
+        found = await groups.step(start) if has_false_data else b"".join(expected)
         for index, value in enumerate(expected):
             if not found.startswith(value, index * VALUE_BYTES):
-                return start + index * GROUP_BYTES
+                at = start + index * GROUP_BYTES
+                # A provider is dropped for this, so the lanes must agree.
+                if await _by_lanes(await to_thread.run_sync(source.read, at, GROUP_BYTES), at) != value:
+                    return at
+                give_up()
+                return await first_false(blob_hash, source, tree, has_false_data=True)
     return None
+
+
+class _Groups:
+    """Hashes a source of more than one group from its start."""
+
+    def __init__(self, source: Readable) -> None:
+        self.fast = group_hasher(source.size)
+        self.hasher = self.fast.hasher if self.fast else blake3()
+        self._source = source
+
+    async def step(self, start: int) -> bytes:
+        """Return the values of the groups in the next ``STEP_BYTES``."""
+        end, values = min(self._source.size, start + STEP_BYTES), b""
+        if fast := self.fast:
+            pieces = (fast.take(self._source.read(at, READ_BYTES)) for at in range(start, end, READ_BYTES))
+            values = await to_thread.run_sync(b"".join, pieces)
+        else:
+            for at in range(start, end, LANES_BYTES):
+                data = await to_thread.run_sync(self._source.read, at, LANES_BYTES)
+                self.hasher.update(data)
+                values += await _by_lanes(data, at)
+            HASHED.fallback_bytes += end - start
+        HASHED.all_bytes += end - start
+        return values
+
+
+async def _write_pairs(
+    groups: _Groups, size: int, tree: BinaryIO, on_progress: Callable[[int], None]
+) -> bytes:
+    """Write the tree, and return the hash that it gives."""
+
+    def write(pairs: bytes) -> None:
+        tree.write(pairs)
+        tree.flush()
+
+    def fill_in(upper: bytes) -> None:
+        for number, at in enumerate(range(0, len(upper), PAIR_BYTES), 1):
+            tree.seek(pair_offset(number * BATCH_BYTES // CHUNK_BYTES))
+            write(upper[at : at + PAIR_BYTES])
+
+    tops = pairs = b""
+    for batch in range(0, size, BATCH_BYTES):
+        values = b""
+        for start in range(batch, min(size, batch + BATCH_BYTES), STEP_BYTES):
+            values += await groups.step(start)
+            on_progress(min(size, start + STEP_BYTES))
+        pairs, top = tree_of(values)
+        # The pair between two batches is known only at the end.
+        await to_thread.run_sync(write, bytes(PAIR_BYTES if batch else 0) + pairs)
+        tops += top
+    if upper := tree_of(tops)[0]:
+        await to_thread.run_sync(fill_in, upper)
+    return root_of(upper or pairs)
 
 
 def _is_data(start: int, cut: int, end: int, checks: PairChecks, tree: BinaryIO) -> bool:
@@ -82,9 +154,9 @@ def _is_data(start: int, cut: int, end: int, checks: PairChecks, tree: BinaryIO)
     return cut == end
 
 
-async def _group_values(source: Source, start: int) -> bytes:
+async def _by_lanes(data: bytes, start: int) -> bytes:
     values = b""
-    for more in chunk_steps(await to_thread.run_sync(source.read, start, BATCH_BYTES), start // CHUNK_BYTES):
+    for more in chunk_steps(data, start // CHUNK_BYTES):
         values += more
         await checkpoint()
     return group_values(values)

@@ -9,6 +9,7 @@ from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.wire.ids import BlobHash
 
 INTERVAL_S = 0.2
+NO_HASH = BlobHash(bytes(32))  # A file that is being added has its hash only at the end.
 RequestId = str | int | float | None
 
 
@@ -25,6 +26,11 @@ class Progress:
     def begin(self, done: int) -> None:
         """Count the rate from here."""
         self._at, self._done = anyio.current_time(), done
+
+    def finish(self, blob_hash: BlobHash, size: int) -> None:
+        """Report the end of an add, with the hash that has come out."""
+        self._hash = blob_hash.hex()
+        self.note(size, size)
 
     def note(self, done: int, size: int, connection: Connection | None = None) -> None:
         """Report that ``done`` of ``size`` bytes are through."""

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing
 from functools import partial
+from io import BytesIO
 from pathlib import Path
 from typing import TypeVar
 
@@ -28,9 +29,9 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.node.blobs.download import Download, Windows
 from kukuri_sidecar.node.blobs.files import Source, hash_of, put_in_place, refuse_existing, typed_errors
-from kukuri_sidecar.node.blobs.hashing import hash_up_to, write_tree
+from kukuri_sidecar.node.blobs.hashing import write_tree
 from kukuri_sidecar.node.blobs.partial import Partial, partial_path
-from kukuri_sidecar.node.blobs.progress import Progress, RequestId
+from kukuri_sidecar.node.blobs.progress import NO_HASH, Progress, RequestId
 from kukuri_sidecar.node.blobs.store import EVERYBODY, Held, Store, Unfinished
 from kukuri_sidecar.node.blobs.uploads import Uploads
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -136,18 +137,26 @@ class Transfers:
                 source = stack.enter_context(closing(await to_thread.run_sync(Source, path or file)))
                 if (size := source.size) > MAX_BLOB_BYTES:
                     raise BlobTooLarge("the file is too large: split it", size=size, limit=MAX_BLOB_BYTES)
-                blob_hash = BlobHash((await hash_up_to(source, size)).digest())
-                progress = Progress(self._context.emit, "add", blob_hash, request_id)
+                blob_hash, tree = await self._hash(source, stack, request_id)
                 await self._require_room(blob_hash, size, has_data=not path)
-                tree = None
-                if size > GROUP_BYTES and not await self._in_store(store.has_tree, blob_hash):
-                    tree = await self._scratch(stack)
-                    with await to_thread.run_sync(tree.open, "wb") as opened:
-                        await write_tree(source, opened, lambda done: progress.note(done, size))
                 if isinstance(content, bytes):
                     await self._in_store(store.write, f"{blob_hash.hex()}.data", content)
                 await self._in_store(store.keep, blob_hash, source.stamp, path, audience, tree)
                 return blob_hash, size
+
+    async def _hash(
+        self, source: Source, stack: ExitStack, request_id: RequestId
+    ) -> tuple[BlobHash, Path | None]:
+        """Return the hash, and a scratch file with the tree if the store needs that."""
+        if (size := source.size) <= GROUP_BYTES:
+            return await write_tree(source, BytesIO()), None
+        tree, progress = await self._scratch(stack), Progress(self._context.emit, "add", NO_HASH, request_id)
+        with await to_thread.run_sync(tree.open, "wb") as opened:
+            blob_hash = await write_tree(
+                source, opened, lambda done: progress.note(min(done, size - 1), size)
+            )
+        progress.finish(blob_hash, size)
+        return blob_hash, None if await self._in_store(self.store.has_tree, blob_hash) else tree
 
     async def _get(self, wanted: Wanted, audience: str, keys: TopicKeys | None) -> Got:
         store = await self.loaded()

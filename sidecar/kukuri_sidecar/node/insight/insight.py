@@ -36,6 +36,7 @@ from kukuri_sidecar.figures import (
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
 from kukuri_sidecar.net.quic import QuicEndpoint
+from kukuri_sidecar.node.blobs.counters import HASHED
 from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.dht import Dht
@@ -259,6 +260,8 @@ class Insight(Service):
             process=ProcessFigures(
                 rss_bytes=rss_bytes(),
                 cpu_ms=cpu_ms(),
+                hashed_bytes=HASHED.all_bytes,
+                hashed_fallback_bytes=HASHED.fallback_bytes,
                 open_fds=open_fds(),
                 tasks=host.tasks,
                 loop_lag_p99_ms=host.loop_lag_p99_ms,

@@ -179,7 +179,7 @@ async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
     """Offer a file to other peers, and return its hash and a ticket.
 
     Nothing is sent until a peer asks: pass the ticket on, for instance in a message. Hashing takes about a
-    minute per GB, reports `blob.progress` and can be cancelled. A node with a profile serves the blob until
+    second per GB, reports `blob.progress` and can be cancelled. A node with a profile serves the blob until
     `blob.remove`, also after a restart.
     """
     content: Path | bytes
