@@ -14,11 +14,13 @@ from blake3 import blake3
 from blob_kit import content, response, tree
 from kukuri_sidecar.node.blobs import cv_stack, hashing
 from kukuri_sidecar.node.blobs.counters import HASHED
-from kukuri_sidecar.node.blobs.hashing import BATCH_BYTES, READ_BYTES, STEP_BYTES, first_false, write_tree
+from kukuri_sidecar.node.blobs.hashing import STEP_BYTES, first_false, write_tree
 from kukuri_sidecar.wire.bao import GROUP_BYTES, LAST_CHUNK, ResponseReader, proven_size, tree_bytes, walk
 from kukuri_sidecar.wire.chaining_values import VALUE_BYTES
 
 pytestmark = pytest.mark.anyio
+
+BATCH_BYTES = 2 * STEP_BYTES  # The real one would make the sources large.
 
 
 class InMemory:
@@ -64,11 +66,12 @@ async def test_every_kind_of_end_gives_the_tree_of_the_lanes(groups, hashed):
 
 
 @pytest.mark.parametrize("size", [STEP_BYTES, BATCH_BYTES, BATCH_BYTES + 1, 2 * BATCH_BYTES + 20_000])
-async def test_a_large_source_is_read_once_and_a_getter_accepts_its_tree(size, hashed):
+async def test_a_large_source_is_read_once_and_a_getter_accepts_its_tree(size, hashed, monkeypatch):
+    monkeypatch.setattr(hashing, "BATCH_BYTES", BATCH_BYTES)
     data, told, written = content(size), [], io.BytesIO()
     source = InMemory(data)
     assert await write_tree(source, written, told.append) == blake3(data).digest()
-    assert source.reads == list(range(0, size, READ_BYTES))
+    assert source.reads == list(range(0, size, STEP_BYTES))
     assert told == [*range(STEP_BYTES, size, STEP_BYTES), size]
     assert hashed() == (size, 0)
     pairs = written.getvalue()
@@ -83,7 +86,7 @@ async def test_a_large_source_is_read_once_and_a_getter_accepts_its_tree(size, h
 
 @pytest.mark.usefixtures("another_build")
 async def test_the_fallback_gives_the_same_tree(monkeypatch, hashed):
-    for name, groups in (("LANES_BYTES", 2), ("READ_BYTES", 2), ("STEP_BYTES", 4), ("BATCH_BYTES", 8)):
+    for name, groups in (("LANES_BYTES", 2), ("STEP_BYTES", 4), ("BATCH_BYTES", 8)):
         monkeypatch.setattr(hashing, name, groups * GROUP_BYTES)
     data = content(17 * GROUP_BYTES + 5)
     assert await hash_and_tree(InMemory(data)) == (blake3(data).digest(), tree(data))

@@ -1,8 +1,8 @@
 """Computes the hash and the tree of a file, and finds the place at which a download is false.
 
-The values of groups come from the blake3 package (``cv_stack.py``), in a thread. The lanes compute the pairs
-above them, and everything if that fails. Lanes hold the interpreter's lock, so a thread would delay every
-system call of the event loop: they run on the loop instead, in steps of a few milliseconds.
+The values of groups come from the blake3 package (``cv_stack.py``). The lanes compute the pairs above them,
+and everything if that fails. Both run on the event loop, in steps of a few milliseconds: in a thread, the
+lanes would keep the interpreter's lock from the loop, and the package would wait for it after every 32 KiB.
 """
 
 from __future__ import annotations
@@ -21,10 +21,9 @@ from kukuri_sidecar.wire.bao import GROUP_BYTES, PairChecks, group_values, pair_
 from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES, PAIR_BYTES, VALUE_BYTES, chunk_steps
 from kukuri_sidecar.wire.ids import BlobHash
 
-READ_BYTES = 256 << 10  # This much stays in the processor's cache until it is hashed.
 LANES_BYTES = 1 << 20
-STEP_BYTES = 4 << 20  # One call of a thread, which a cancellation waits for.
-BATCH_BYTES = 16 << 20  # The pairs above this much take the lanes 3 ms.
+STEP_BYTES = 4 << 20  # This much takes the package 1 to 2 ms.
+BATCH_BYTES = 64 << 20  # The pairs above this much take the lanes 8 ms; smaller batches cost more in all.
 
 
 class Readable(Protocol):
@@ -55,7 +54,7 @@ async def write_tree(
 ) -> BlobHash:
     """Return the hash, and write the tree into an empty file. Up to ``GROUP_BYTES`` the tree is empty.
 
-    It reads once, in order, from multiples of ``READ_BYTES``. ``on_progress`` gets the bytes read so far.
+    It reads once, in order and in steps of ``STEP_BYTES``. ``on_progress`` gets the bytes read so far.
     """
     if source.size <= GROUP_BYTES:
         return BlobHash((await hash_up_to(source, source.size)).digest())
@@ -87,7 +86,8 @@ async def first_false(
             if not found.startswith(value, index * VALUE_BYTES):
                 at = start + index * GROUP_BYTES
                 # A provider is dropped for this, so the lanes must agree.
-                if await _by_lanes(await to_thread.run_sync(source.read, at, GROUP_BYTES), at) != value:
+                group = await to_thread.run_sync(source.read, at, GROUP_BYTES)
+                if not groups.fast or await _by_lanes(group, at) != value:
                     return at
                 give_up()
                 return await first_false(blob_hash, source, tree, has_false_data=True)
@@ -104,17 +104,14 @@ class _Groups:
 
     async def step(self, start: int) -> bytes:
         """Return the values of the groups in the next ``STEP_BYTES``."""
-        end, values = min(self._source.size, start + STEP_BYTES), b""
-        if fast := self.fast:
-            pieces = (fast.take(self._source.read(at, READ_BYTES)) for at in range(start, end, READ_BYTES))
-            values = await to_thread.run_sync(b"".join, pieces)
-        else:
-            for at in range(start, end, LANES_BYTES):
-                data = await to_thread.run_sync(self._source.read, at, LANES_BYTES)
-                self.hasher.update(data)
-                values += await _by_lanes(data, at)
-            HASHED.fallback_bytes += end - start
-        HASHED.all_bytes += end - start
+        data, values = await to_thread.run_sync(self._source.read, start, STEP_BYTES), b""
+        HASHED.all_bytes += len(data)
+        if self.fast:
+            return self.fast.take(data)
+        HASHED.fallback_bytes += len(data)
+        self.hasher.update(data)
+        for at in range(0, len(data), LANES_BYTES):
+            values += await _by_lanes(data[at : at + LANES_BYTES], start + at)
         return values
 
 
