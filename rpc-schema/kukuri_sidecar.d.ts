@@ -40,8 +40,10 @@ export interface BandwidthFigures {
 
 /** Params of `blob.add`. Give either `path` or `data_b64`. */
 export interface BlobAddParams {
-  /** Absolute path of a file. It is not copied: it is served while it stays unchanged. Default: null. */
+  /** Absolute path of a file. Without `copy`, it is served while it has this content. Default: null. */
   path?: string | null;
+  /** Copy the file into the node's store, so that it may be changed or deleted. Default: false. */
+  copy?: boolean;
   /** Up to 750 KiB in standard base64, which the node stores. Default: null. */
   data_b64?: string | null;
   /** A joined topic. If it is private, only its members can fetch the blob. Default: null. */
@@ -56,6 +58,18 @@ export interface BlobAddResult {
   size: number;
   /** An iroh blob ticket: the hash, and this node with its addresses. */
   ticket: string;
+}
+
+/** Params of `blob.clear`. */
+export interface BlobClearParams {
+  /** A topic, which need not be joined. */
+  topic_id: string;
+}
+
+/** Result of `blob.clear`. */
+export interface BlobClearResult {
+  /** How many blobs and downloads the topic had. */
+  removed: number;
 }
 
 /** Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`. */
@@ -76,6 +90,8 @@ export interface BlobGetParams {
   max_bytes?: number;
   /** Give up after this many milliseconds without progress. Default: 30000. */
   timeout_ms?: number;
+  /** While nobody who has the blob is online, wait for one instead of failing, until the call is cancelled or its topic is left. Default: false. */
+  wait?: boolean;
 }
 
 /** Result of `blob.get`. */
@@ -90,6 +106,8 @@ export interface BlobGetResult {
   data_b64: string | null;
   /** How much of the blob this call has downloaded. */
   received_bytes: number;
+  /** false: the file is complete, but is not served on, as the store is full or fails. */
+  served: boolean;
 }
 
 /** A blob that this node has added, has fetched or has begun to fetch. */
@@ -106,12 +124,18 @@ export interface BlobInfo {
   public: boolean;
   /** The private topics whose members can fetch it. */
   topic_ids: Array<string>;
+  /** The topics, also public ones, in which it was added or fetched. */
+  held_for: Array<string>;
+  /** true: the node has fetched it by itself, and may evict it. */
+  cache: boolean;
   /** An iroh blob ticket: the hash, and this node with its addresses. */
   ticket: string;
 }
 
 /** Params of `blob.list`. */
 export interface BlobListParams {
+  /** Only the blobs of this topic, which need not be joined. Default: null. */
+  topic_id?: string | null;
   /** Maximum number of entries per page. Default: 64. */
   limit?: number;
   /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. Default: null. */
@@ -151,12 +175,25 @@ export interface BlobProgressEvent {
 export interface BlobRemoveParams {
   /** The BLAKE3 hash of a blob, as 64 hex digits or in base32. Pasted text is cleaned. */
   hash: string;
+  /** Remove it only from this topic. Its data goes when no other use is left. Default: null. */
+  topic_id?: string | null;
 }
 
 /** Result of `blob.remove`. */
 export interface BlobRemoveResult {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
+}
+
+/** A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list` and once an hour. Add it again, or remove it. */
+export interface BlobUnavailableEvent {
+  type: "blob.unavailable";
+  /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
+  hash: string;
+  /** The application's latest file; null for the store's own. */
+  path: string | null;
+  /** The topics in which it was added or fetched. */
+  topic_ids: Array<string>;
 }
 
 /** Metrics for the configured `bootstrap_peers`. */
@@ -1829,6 +1866,8 @@ export interface TopicLeaveParams {
   topic_id: string;
   /** true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings. Default: true. */
   forget?: boolean;
+  /** Also remove the topic's files, as `blob.clear` does. Default: false. */
+  remove_blobs?: boolean;
 }
 
 /** Result of `topic.leave`. */
@@ -2078,7 +2117,7 @@ export interface TopicUnfollowParams {
 export type TopicUnfollowResult = Record<string, never>;
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | BlobUnavailableEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {
@@ -2225,6 +2264,8 @@ export interface Methods {
   "blob.list": { params: BlobListParams; result: BlobListResult };
   /** Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays. */
   "blob.remove": { params: BlobRemoveParams; result: BlobRemoveResult };
+  /** Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use. */
+  "blob.clear": { params: BlobClearParams; result: BlobClearResult };
   /** Report the health of the node's components: network, discovery, peers, topics and messages. */
   "health.get": { params: NoParams; result: HealthGetResult };
   /** Return all counters and gauges, and the current usage of each resource limit. */

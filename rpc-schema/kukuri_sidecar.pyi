@@ -40,7 +40,9 @@ class BandwidthFigures(TypedDict, total=False):
 class BlobAddParams(TypedDict, total=False):
     """Params of `blob.add`. Give either `path` or `data_b64`."""
     path: str | None
-    """Absolute path of a file. It is not copied: it is served while it stays unchanged."""
+    """Absolute path of a file. Without `copy`, it is served while it has this content."""
+    copy: bool
+    """Copy the file into the node's store, so that it may be changed or deleted."""
     data_b64: str | None
     """Up to 750 KiB in standard base64, which the node stores."""
     topic_id: str | None
@@ -54,6 +56,16 @@ class BlobAddResult(TypedDict, total=False):
     """Size of the blob in bytes."""
     ticket: Required[str]
     """An iroh blob ticket: the hash, and this node with its addresses."""
+
+class BlobClearParams(TypedDict, total=False):
+    """Params of `blob.clear`."""
+    topic_id: Required[str]
+    """A topic, which need not be joined."""
+
+class BlobClearResult(TypedDict, total=False):
+    """Result of `blob.clear`."""
+    removed: Required[int]
+    """How many blobs and downloads the topic had."""
 
 class BlobGetParams(TypedDict, total=False):
     """Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`."""
@@ -73,6 +85,8 @@ class BlobGetParams(TypedDict, total=False):
     """Refuse a larger blob before it is downloaded."""
     timeout_ms: int
     """Give up after this many milliseconds without progress."""
+    wait: bool
+    """While nobody who has the blob is online, wait for one instead of failing, until the call is cancelled or its topic is left."""
 
 class BlobGetResult(TypedDict, total=False):
     """Result of `blob.get`."""
@@ -86,6 +100,8 @@ class BlobGetResult(TypedDict, total=False):
     """The content, if no `path` was given and it has at most 750 KiB."""
     received_bytes: Required[int]
     """How much of the blob this call has downloaded."""
+    served: Required[bool]
+    """false: the file is complete, but is not served on, as the store is full or fails."""
 
 class BlobInfo(TypedDict, total=False):
     """A blob that this node has added, has fetched or has begun to fetch."""
@@ -101,11 +117,17 @@ class BlobInfo(TypedDict, total=False):
     """true: whoever knows the hash can fetch it."""
     topic_ids: Required[list[str]]
     """The private topics whose members can fetch it."""
+    held_for: Required[list[str]]
+    """The topics, also public ones, in which it was added or fetched."""
+    cache: Required[bool]
+    """true: the node has fetched it by itself, and may evict it."""
     ticket: Required[str]
     """An iroh blob ticket: the hash, and this node with its addresses."""
 
 class BlobListParams(TypedDict, total=False):
     """Params of `blob.list`."""
+    topic_id: str | None
+    """Only the blobs of this topic, which need not be joined."""
     limit: int
     """Maximum number of entries per page."""
     cursor: str | None
@@ -142,11 +164,23 @@ class BlobRemoveParams(TypedDict, total=False):
     """Params of `blob.remove`."""
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 hex digits or in base32. Pasted text is cleaned."""
+    topic_id: str | None
+    """Remove it only from this topic. Its data goes when no other use is left."""
 
 class BlobRemoveResult(TypedDict, total=False):
     """Result of `blob.remove`."""
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+
+class BlobUnavailableEvent(EventHeader, total=False):
+    """A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list` and once an hour. Add it again, or remove it."""
+    type: Required[Literal["blob.unavailable"]]
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    path: Required[str | None]
+    """The application's latest file; null for the store's own."""
+    topic_ids: Required[list[str]]
+    """The topics in which it was added or fetched."""
 
 class BootstrapFigures(TypedDict, total=False):
     """Metrics for the configured `bootstrap_peers`."""
@@ -1691,6 +1725,8 @@ class TopicLeaveParams(TypedDict, total=False):
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     forget: bool
     """true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings."""
+    remove_blobs: bool
+    """Also remove the topic's files, as `blob.clear` does."""
 
 class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
@@ -1921,7 +1957,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     pass
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | BlobProgressEvent | BlobUnavailableEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload
@@ -2134,6 +2170,11 @@ class Call(Protocol):
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
     ) -> BlobRemoveResult:
         """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
+    @overload
+    def __call__(
+        self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
+    ) -> BlobClearResult:
+        """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
     @overload
     def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
@@ -2366,6 +2407,11 @@ class AsyncCall(Protocol):
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
     ) -> BlobRemoveResult:
         """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
+    ) -> BlobClearResult:
+        """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
     @overload
     async def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]

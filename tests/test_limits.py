@@ -27,9 +27,9 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
-    node.blobs.transfers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
+    node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
-    rpc.methods.blobs.max_bytes node.blobs.transfers.max_bytes
+    rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes
     node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES proto.direct.limits.MAX_QUEUED_PER_PEER
     node.topics.publisher.MAX_SENT_AT_ONCE proto.delivery.answers.MAX_OPEN_REQUESTS
     proto.delivery.clocks.MAX_ROUTES proto.delivery.cursor.MAX_STEPS proto.delivery.log.MAX_MARKS

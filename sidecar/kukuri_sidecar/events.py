@@ -693,6 +693,17 @@ class BlobProgressEvent(Event, tag="blob.progress"):
     path: Annotated[Path | None, Meta(description="Whether a relay carries the transfer; null for `add`.")]
 
 
+class BlobUnavailableEvent(Event, tag="blob.unavailable"):
+    """A blob can no longer be served: every file that had its content was changed, moved or deleted.
+
+    The node notices when a peer asks, at `blob.list` and once an hour. Add it again, or remove it.
+    """
+
+    hash: BlobHashHex
+    path: Annotated[str | None, Meta(description="The application's latest file; null for the store's own.")]
+    topic_ids: Annotated[list[TopicIdHex], Meta(description="The topics in which it was added or fetched.")]
+
+
 class LogEvent(Event, tag="log"):
     """A new log line. Sent only to subscriptions that name the type `log`."""
 
@@ -745,6 +756,7 @@ EVENTS: tuple[type[Event], ...] = (
     TopicInvalidEvent,
     TopicPublishedEvent,
     BlobProgressEvent,
+    BlobUnavailableEvent,
     LogEvent,
     LaggedEvent,
 )

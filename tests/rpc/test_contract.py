@@ -62,6 +62,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("blob.get", {"hash": HELLO}),
     ("blob.list", {}),
     ("blob.remove", {"hash": HELLO}),
+    ("blob.clear", {"topic_id": TOPIC}),
     ("discovery.publish", {}),
     ("discovery.resolve", {"endpoint_id": PEER}),
     ("peer.send", {"endpoint_id": PEER, "payload_b64": "aGVsbG8=", "timeout_ms": 1}),

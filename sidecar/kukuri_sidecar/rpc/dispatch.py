@@ -47,6 +47,9 @@ MAX_BATCH = 50
 # may have 32 + 256 calls of any kind and size outstanding.
 MAX_WAITING = 288
 MAX_EXECUTING = 288
+# A gallery asks for all its pictures at once, and each call may wait for days, so they have a third bound.
+MAX_FETCHING = 2_048
+_FETCH = "blob.get"
 # Publishes that wait for their turn may be many more. Once those beyond MAX_EXECUTING have this total size,
 # reading from stdin pauses.
 MAX_HELD_BYTES = 8 << 20
@@ -92,6 +95,7 @@ class Dispatcher:
         self._requests: dict[_Request, asyncio.Future[object]] = {}  # all pending requests, with their tasks
         self._not_begun: dict[_Request, None] = {}  # those whose method has not been called, oldest first
         self._waiting: set[_Request] = set()  # those that count towards MAX_WAITING
+        self._fetching: set[_Request] = set()  # those that count towards MAX_FETCHING
         self._executing: set[_Request] = set()  # those that count towards MAX_EXECUTING
         self._by_id: dict[tuple[type, Id], _Request] = {}
         self._held_bytes = 0
@@ -111,6 +115,7 @@ class Dispatcher:
         return {
             "requests_executing": (len(self._executing), MAX_EXECUTING),
             "requests_waiting": (len(self._waiting), MAX_WAITING),
+            "requests_fetching": (len(self._fetching), MAX_FETCHING),
             "request_bytes": (self._held_bytes, MAX_HELD_BYTES),
         }
 
@@ -194,7 +199,10 @@ class Dispatcher:
             return self._answer(request, InvalidRequest(reason, reason=reason))
         if error := self._refuse(handler):
             return self._answer(request, error)
-        if not handler.waits and len(self._requests) - len(self._waiting) >= MAX_EXECUTING:
+        if (
+            not handler.waits
+            and len(self._requests) - len(self._waiting) - len(self._fetching) >= MAX_EXECUTING
+        ):
             request.held_bytes = size
         if not (handler.early or (handler.is_plain and not self._not_begun and self._may_start())):
             return self._admit(request, handler)
@@ -204,7 +212,9 @@ class Dispatcher:
         self._answer(request, outcome)
 
     def _admit(self, request: _Request, handler: Handler) -> None:
-        if handler.waits:
+        if request.message.method == _FETCH:
+            group, limit, most = self._fetching, "requests_fetching", MAX_FETCHING
+        elif handler.waits:
             group, limit, most = self._waiting, "requests_waiting", MAX_WAITING
         else:
             group, limit, most = self._executing, "requests_executing", MAX_EXECUTING
@@ -255,6 +265,7 @@ class Dispatcher:
         del self._requests[request]
         self._not_begun.pop(request, None)
         self._waiting.discard(request)
+        self._fetching.discard(request)
         self._executing.discard(request)
         self._held_bytes -= request.held_bytes
         if request.key is not None:

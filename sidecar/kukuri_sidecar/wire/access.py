@@ -11,6 +11,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import NONCE_BYTES, SEALED_BYTES, TopicKeys, is_by_member
 
+MAX_WRITERS = 4_096  # A private topic remembers this many authors; the one seen first goes first.
+
 
 class TopicAccess:
     """The access to a public topic, and the base of the other kinds.
@@ -23,6 +25,7 @@ class TopicAccess:
 
     def __init__(self, topic_id: TopicId) -> None:
         self.topic_id = topic_id
+        self.writers: dict[EndpointId, None] = {}  # Who has shown a private topic's key in an envelope.
 
     def admit(self, envelope: Envelope, scope: TopicId | None = None) -> bool:
         """Return whether an envelope is authentic and its author may write."""
@@ -80,11 +83,17 @@ class SharedKeyAccess(TopicAccess):
 
     def admit(self, envelope: Envelope, scope: TopicId | None = None) -> bool:
         """Also require the certificate that only holders of the key can make."""
-        return is_by_member(envelope, self.topic_id) and super().admit(envelope, scope)
+        is_admitted = is_by_member(envelope, self.topic_id) and super().admit(envelope, scope)
+        if is_admitted and envelope.author not in self.writers:
+            self._note(envelope.author)
+        return is_admitted
 
     def open(self, envelope: Envelope) -> bytes | None:
         """Decrypt the payload."""
-        return self._keys.open(envelope)
+        plain = self._keys.open(envelope)
+        if plain is not None and envelope.author not in self.writers:  # It was admitted in an earlier run.
+            self._note(envelope.author)
+        return plain
 
     def tag(self, name: bytes) -> bytes:
         """Hash with a key that keepers lack."""
@@ -102,6 +111,11 @@ class SharedKeyAccess(TopicAccess):
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
     ) -> tuple[bytes, int]:
         return self._keys.seal(secret.endpoint_id, payload, _nonce(random_bits)), flags | FLAG_SEALED
+
+    def _note(self, author: EndpointId) -> None:
+        self.writers[author] = None
+        if len(self.writers) > MAX_WRITERS:
+            del self.writers[next(iter(self.writers))]
 
 
 def _nonce(random_bits: Callable[[int], int]) -> bytes:

@@ -10,9 +10,10 @@ from anyio.abc import TaskGroup, TaskStatus
 
 from kukuri_sidecar.node.blobs.constants import ALPN, MAX_BLOBS, MAX_DOWNLOADS, MAX_UPLOADS, MAX_WINDOW_BYTES
 from kukuri_sidecar.node.peers.pool import PeerPool
-from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.service import Fill, NodeContext, Service, Signal
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.net.quic import Connection
@@ -32,6 +33,8 @@ class Blobs(Service):
     def __init__(
         self, context: NodeContext, peers: PeerPool, topics: Topics, profile: Profile | None
     ) -> None:
+        # Fires after each add or get in a topic, also for a cache and for a blob that was there before.
+        self.on_available: Signal[[TopicId, BlobHash]] = Signal()
         self._context = context
         self._peers = peers
         self._topics = topics
@@ -47,7 +50,9 @@ class Blobs(Service):
         if self._transfers is None:
             from kukuri_sidecar.node.blobs.transfers import Transfers
 
-            self._transfers = Transfers(self._context, self._peers, self._topics, self._folder, self._tasks)
+            self._transfers = Transfers(
+                self._context, self._peers, self._topics, self._folder, self._tasks, self.on_available
+            )
         return self._transfers
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -66,7 +71,12 @@ class Blobs(Service):
         finally:
             self._early = []  # The endpoint also stops after this service.
             if self._transfers:
-                self._transfers.store.close()
+                self._transfers.store.directory.close()
+
+    def is_nearly_full(self) -> bool:
+        """Return whether the store has reached 90 % of a limit."""
+        fill = self.fill()
+        return any(used and used >= 0.9 * most for used, most in (fill["blobs"], fill["blob_store_bytes"]))
 
     def fill(self) -> Fill:
         """Return the usage of each limit, as name -> (used, maximum)."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -14,6 +15,7 @@ from blake3 import blake3
 
 from kukuri_sidecar.errors import DiskFull, FileError, FileExists, SourceChanged
 from kukuri_sidecar.node.blobs.cv_stack import right_edge
+from kukuri_sidecar.node.blobs.web_mark import mark_as_downloaded
 from kukuri_sidecar.node.storage.profile import with_retries
 from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, Node, pair_offset, tree_of
 from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES, PAIR_BYTES, VALUE_BYTES, chunk_values
@@ -50,8 +52,19 @@ def hash_of(path: Path) -> bytes:
     return hasher.digest()
 
 
+def require_space(folder: Path, size: int) -> None:
+    """Raise DiskFull if the folder's disk is known to lack ``size`` bytes."""
+    try:
+        free = shutil.disk_usage(folder).free
+    except OSError:
+        return
+    if 0 < free < size:  # Some network and FUSE file systems always report 0.
+        raise DiskFull(f"the disk lacks {size - free} bytes for this file: free some space, then call again")
+
+
 def put_in_place(finished: Path, target: Path, *, overwrite: bool) -> None:
-    """Rename a file. Raises FileExists, also if ``target`` has appeared a moment ago."""
+    """Give a download its mark and name. Raises FileExists, also if ``target`` has appeared a moment ago."""
+    mark_as_downloaded(finished)
     if not overwrite:
         try:
             os.link(finished, target)

@@ -10,9 +10,10 @@ from typing import BinaryIO
 from anyio import to_thread
 from blake3 import blake3
 
-from kukuri_sidecar.node.blobs.files import Source, Stamp, put_in_place, stamp_of
+from kukuri_sidecar.node.blobs.directory import TREE_SUFFIX
+from kukuri_sidecar.node.blobs.files import Source
 from kukuri_sidecar.node.blobs.hashing import first_false, hash_up_to
-from kukuri_sidecar.node.blobs.store import PARTIAL_SUFFIX, TREE_SUFFIX
+from kukuri_sidecar.node.blobs.store import PARTIAL_SUFFIX
 from kukuri_sidecar.node.storage.profile import FILE_MODE
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.chaining_values import PAIR_BYTES
@@ -90,12 +91,10 @@ class Partial:
             offset = await first_false(self._hash, source, tree, has_false_data=has_false_data)
         return (offset or 0) if has_false_data else offset
 
-    def finish(self, target: Path, *, overwrite: bool) -> Stamp:
-        """Give the verified file its name. This blocks."""
+    def flush(self) -> None:
+        """Write the verified file through to the disk, and close it. This blocks."""
         os.fsync(self._data.fileno())
         self.close()
-        put_in_place(self.path, target, overwrite=overwrite)
-        return stamp_of(target.stat())
 
 
 def _open(path: Path, mode: int) -> BinaryIO:

@@ -1,112 +1,69 @@
 """What the node holds: for each blob a record and its tree, and the data unless the host keeps the file.
 
-All methods that touch the disk block: call them in a thread, one at a time.
+All methods that touch the disk block: call them in a thread, and those that write one at a time.
 """
 
 from __future__ import annotations
 
-import logging
 import os
-import shutil
-import sys
-import tempfile
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
-from msgspec import Struct
 
-from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.errors import LimitReached, SourceChanged
 from kukuri_sidecar.node.blobs.constants import MAX_BLOBS
-from kukuri_sidecar.node.blobs.files import Source, Stamp, stamp_of
-from kukuri_sidecar.node.blobs.ownership import BLOB_NAME, PARTIAL_NAME, SCRATCH_NAME, fits_its_name, is_plain
-from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, FILE_MODE, backup_path, with_retries
-from kukuri_sidecar.wire.bao import GROUP_BYTES, tree_bytes
+from kukuri_sidecar.node.blobs.directory import DATA_SUFFIX, PARTIALS, TREE_SUFFIX, Directory
+from kukuri_sidecar.node.blobs.files import Source
+from kukuri_sidecar.node.blobs.host_files import HostFiles
+from kukuri_sidecar.node.blobs.records import Held, HostFile, Unfinished, Use
+from kukuri_sidecar.node.storage.profile import with_retries
+from kukuri_sidecar.wire.bao import tree_bytes
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
-EVERYBODY = "public"  # An audience is this, or the id of a private topic in hex.
 PARTIAL_KEPT_S = 86_400.0
 MAX_PARTIALS = 64  # Beyond this number of interrupted downloads, the oldest are removed early.
-PARTIAL_SUFFIX, TREE_SUFFIX = ".part", ".tree"
-_PARTIALS = "partials.json"
-
-_log = logging.getLogger(__name__)
-
-
-class Held(Struct, frozen=True):
-    """The record of a blob. ``path`` is the host's file, or None if the store has the data."""
-
-    size: int
-    modified_ns: int
-    path: str | None
-    audiences: tuple[str, ...]
-
-    @property
-    def stored_bytes(self) -> int:
-        """What the blob takes of the quota."""
-        return tree_bytes(self.size) + (0 if self.path else self.size)
-
-
-class Unfinished(Struct, frozen=True):
-    """The record of a partial file."""
-
-    hash: str
-    size: int
-    target: str | None
-    audience: str
+PARTIAL_SUFFIX = ".part"
 
 
 class Store:
-    """The folder of blobs in the profile. A node without a profile has a temporary folder."""
+    """The blobs of the profile. A node without a profile has a temporary folder.
 
-    def __init__(self, folder: Path | None) -> None:
+    ``on_lost`` is called once, in the thread that finds out, when no file has a blob's content any more.
+    """
+
+    def __init__(
+        self,
+        folder: Path | None,
+        quota: Callable[[], int],
+        on_lost: Callable[[BlobHash, Held], None] = lambda _hash, _held: None,
+    ) -> None:
         self.held: dict[BlobHash, Held] = {}
         self.unfinished: dict[str, Unfinished] = {}  # by the path of the partial file, oldest first
+        self.directory = Directory(folder, self.held)
         self.is_loaded = False
-        self._folder = folder
-        self._is_temporary = folder is None
+        self.count = 0  # without caches
+        self._held_bytes = 0
+        self._quota = quota
+        self._on_lost = on_lost
+        self._host_files = HostFiles()
+        self._lost: set[BlobHash] = set()
 
     @property
     def used_bytes(self) -> int:
         """The size of the stored data and trees, with that which partial files in the store will reach."""
-        coming = sum(one.size for one in list(self.unfinished.values()) if one.target is None)
-        return coming + sum(one.stored_bytes for one in list(self.held.values()))
+        partials = list(self.unfinished.values())
+        return self._held_bytes + sum(one.size for one in partials if not (one.target or one.is_cache))
 
     def load(self) -> None:
         """Read the records, and delete what a crash has left without one. A second call does nothing."""
-        if self.is_loaded:
-            return
-        files = sorted(self._folder.iterdir()) if self._folder and self._folder.exists() else []
-        for file in files:
-            try:
-                if file.name == _PARTIALS and file.is_file():
-                    self.unfinished = _read_partials(file)
-                elif file.suffix == ".json" and BLOB_NAME.fullmatch(file.name) and file.is_file():
-                    self.held[BlobHash.from_hex(file.stem)] = _read_held(file)
-            except (OSError, msgspec.DecodeError) as exc:
-                _log.warning("a file of the blob store is ignored: %s", type(exc).__name__)
-        names = {file.name for file in files}
-        for file in files:
-            with suppress(OSError):  # Some file systems have no modes, and the next load tries again.
-                if not (is_plain(file) and self._is_ours(file)):
-                    continue
-                has_record = file.suffix == ".json" or f"{file.stem}.json" in names
-                if has_record or PARTIAL_NAME.fullmatch(file.name):
-                    if file.stat().st_mode & 0o077:
-                        file.chmod(FILE_MODE)
-                else:
-                    file.unlink()
-        self.is_loaded = True
-
-    def close(self) -> None:
-        """Delete a temporary store, except for files that the host has put there."""
-        if self._is_temporary and self._folder:
-            with suppress(OSError):
-                for file in sorted(self._folder.iterdir()):
-                    with suppress(OSError):
-                        if self._is_ours(file):
-                            file.unlink()
-                self._folder.rmdir()
+        if not self.is_loaded:
+            held, self.unfinished = self.directory.read_records()
+            for blob_hash, record in held.items():
+                self._note(blob_hash, record)
+            self.directory.tidy()
+            self.is_loaded = True
 
     def is_private(self, topic_id: TopicId) -> bool:
         """Return whether a blob or a partial file belongs to a private topic with this id."""
@@ -114,107 +71,124 @@ class Store:
         is_held = any(audience in one.audiences for one in list(self.held.values()))
         return is_held or any(one.audience == audience for one in list(self.unfinished.values()))
 
-    def file(self, name: str) -> Path:
-        """Return a path in the store, whose folder then exists."""
-        if self._folder is None:
-            self._folder = Path(tempfile.mkdtemp(prefix="kukuri-blobs-"))
-        elif not self._folder.exists():
-            self._folder.mkdir(DIRECTORY_MODE)
-        return self._folder / name
+    def in_topic(self, topic_id: TopicId) -> dict[BlobHash, Held]:
+        """Return the complete blobs of a topic, with its caches. This does not block."""
+        topic, records = topic_id.hex(), self.held.copy().items()
+        return {one: held for one, held in records if topic in held.topics or topic in held.cached_in}
 
-    def scratch(self) -> Path:
-        """Return a new, empty file in the store, which is renamed or deleted later."""
-        path = self.file(f"{os.urandom(8).hex()}.new")
-        path.touch(FILE_MODE, exist_ok=False)
-        return path
+    def data_file(self, blob_hash: BlobHash) -> Path:
+        """Return where the store keeps a blob's data, if it does."""
+        return self.directory.file(blob_hash.hex() + DATA_SUFFIX)
 
-    def make_way(self, name: str) -> Path:
-        """Return a path in the store that may be replaced. A damaged or foreign file there is moved aside."""
-        file = self.file(name)
-        if os.path.lexists(file) and not self._is_ours(file):
-            backup = backup_path(file)
-            with_retries(lambda: file.rename(backup))
-            _log.warning("a damaged or foreign file in the blob store is kept as *%s", backup.suffix)
-        return file
+    def intact(self, blob_hash: BlobHash, *, to_serve: bool = False) -> Held | None:
+        """Return the record of a blob that can be served; its ``path`` is a file that has the content."""
+        if (held := self.held.get(blob_hash)) is None:
+            return None
+        if held.path is None:
+            found = held if self.has_data(blob_hash) else None
+        else:
+            file = self._host_files.find(blob_hash, held, to_serve=to_serve)
+            found = held.with_file(file) if file else None
+        if found:
+            self._lost.discard(blob_hash)
+        elif blob_hash not in self._lost and self.held.get(blob_hash) is held:
+            self._lost.add(blob_hash)
+            self._on_lost(blob_hash, held)
+        return found
 
     def path_of(self, blob_hash: BlobHash, held: Held) -> Path:
-        """Return the file that has the data."""
-        return Path(held.path) if held.path else self.file(f"{blob_hash.hex()}.data")
+        """Return the file that has the data, according to a record from ``intact``."""
+        return Path(held.path) if held.path else self.data_file(blob_hash)
 
-    def open(self, blob_hash: BlobHash, held: Held) -> Source:
-        """Open a blob for reading."""
+    def open(self, blob_hash: BlobHash) -> Source:
+        """Open a blob for reading. Raises SourceChanged."""
+        if (held := self.intact(blob_hash, to_serve=True)) is None:
+            raise SourceChanged("the file has changed: add it again")
         # A copy of the profile has new modification times, and nobody else writes to the store.
         stamp = (held.size, held.modified_ns) if held.path else None
-        return Source(self.path_of(blob_hash, held), stamp, self.file(blob_hash.hex() + TREE_SUFFIX))
+        return Source(
+            self.path_of(blob_hash, held), stamp, self.directory.file(blob_hash.hex() + TREE_SUFFIX)
+        )
 
-    def intact(self, blob_hash: BlobHash) -> Held | None:
-        """Return the record of a blob whose file is still there and unchanged."""
-        if held := self.held.get(blob_hash):
+    def has_data(self, blob_hash: BlobHash) -> bool:
+        """Return whether the blob's data is in the store."""
+        if (held := self.held.get(blob_hash)) and held.path is None:
             with suppress(OSError):
-                size, modified_ns = stamp_of(self.path_of(blob_hash, held).stat())
-                if size == held.size and (held.path is None or modified_ns == held.modified_ns):
-                    return held
-        return None
+                return self.data_file(blob_hash).stat().st_size == held.size
+        return False
 
     def has_tree(self, blob_hash: BlobHash) -> bool:
         """Return whether the blob's tree is already there."""
-        return blob_hash in self.held and self.file(blob_hash.hex() + TREE_SUFFIX).exists()
+        return blob_hash in self.held and self.directory.file(blob_hash.hex() + TREE_SUFFIX).exists()
 
-    def require_room(self, blob_hash: BlobHash, size: int, quota: int, *, has_data: bool) -> None:
-        """Raise LimitReached unless the store can take the blob."""
+    def require_room(self, blob_hash: BlobHash, size: int, *, has_data: bool) -> None:
+        """Raise LimitReached unless the store can take the blob for the host."""
         held = self.held.get(blob_hash)
         advice = "remove some with `blob.remove`"
-        if held is None and len(self.held) >= MAX_BLOBS:
+        if (held is None or held.is_cache) and self.count >= MAX_BLOBS:
             text = f"the store has {MAX_BLOBS} blobs: {advice}"
             raise LimitReached(text, limit="blobs", max=MAX_BLOBS, retry_at_ms=None)
         more = tree_bytes(size) + (size if has_data else 0) - (held.stored_bytes if held else 0)
-        if more > 0 and self.used_bytes + more > quota:
+        if more > 0 and self.used_bytes + more > self._quota():
             text = f"the store of blobs is full: {advice}, or raise `limits.blob_store_bytes`"
-            raise LimitReached(text, limit="blob_store_bytes", max=quota, retry_at_ms=None)
+            raise LimitReached(text, limit="blob_store_bytes", max=self._quota(), retry_at_ms=None)
 
     def keep(
-        self, blob_hash: BlobHash, stamp: Stamp, path: Path | None, audience: str, tree: Path | None
-    ) -> Held:
-        """Record a blob, and move its ``tree`` into the store. Data in the store stays there."""
+        self, blob_hash: BlobHash, size: int, use: Use, file: HostFile | None, tree: Path | None = None
+    ) -> None:
+        """Record a blob in the host's ``file`` or else in ``data_file``, and take its ``tree``.
+
+        Data in the store stays there, unless it was a cache and the quota has no room for it.
+        """
         before = self.held.get(blob_hash)
         if tree:
-            stored = self.scratch()
-            shutil.move(tree, stored)
-            with suppress(OSError):  # An older sidecar may have begun the download.
-                stored.chmod(FILE_MODE)
-            self._replace(stored, blob_hash.hex() + TREE_SUFFIX)
-        if before and before.path is None and self.intact(blob_hash):
-            path = None
-        elif before and before.path is None and path and path != self.path_of(blob_hash, before):
-            with suppress(OSError):  # The damaged copy would stay for good, as no record names it any more.
-                self.path_of(blob_hash, before).unlink()
-        audiences = tuple(dict.fromkeys((*(before.audiences if before else ()), audience)))
-        held = Held(*stamp, str(path) if path else None, audiences)
-        self.write(f"{blob_hash.hex()}.json", msgspec.json.encode(held))
-        self.held[blob_hash] = held
-        return held
+            self.directory.take(tree, blob_hash.hex() + TREE_SUFFIX)
+        if file and before and self.has_data(blob_hash):
+            fits = self.used_bytes + size + tree_bytes(size) <= self._quota()
+            file = None if fits or not before.is_cache else file
+        held = (before or Held(size, 0, None, (use.audience,))).with_use(use).with_file(file)
+        self._write(blob_hash, held)
+        if before and before.path is None and file and Path(file.path) != self.data_file(blob_hash):
+            with suppress(OSError):  # It would stay for good, as no record names it any more.
+                self.data_file(blob_hash).unlink()
+        self._lost.discard(blob_hash)
 
-    def remove(self, blob_hash: BlobHash) -> bool:
-        """Forget a blob and its partial files; return whether there was any. The host's file stays."""
-        partials = [path for path, one in self.unfinished.items() if one.hash == blob_hash.hex()]
+    def add_use(self, blob_hash: BlobHash, use: Use) -> None:
+        """Record one more use of a blob, if it is held."""
+        if held := self.held.get(blob_hash):
+            self._write(blob_hash, held.with_use(use))
+
+    def remove(self, blob_hash: BlobHash, topic: str | None = None, *, only_cache: bool = False) -> bool:
+        """Forget a blob and its partial files, or their uses in ``topic``; return whether there was any.
+
+        The data goes with the last use. The host's files stay.
+        """
+        partials = [
+            path
+            for path, one in self.unfinished.items()
+            if one.hash == blob_hash.hex()
+            and topic in (None, one.use.topic)
+            and (one.is_cache or not only_cache)
+        ]
         for path in partials:
             self.forget_partial(path)
-        if (held := self.held.pop(blob_hash, None)) is None:
+        held = self.held.get(blob_hash)
+        if held is None or topic not in (None, *(held.cached_in if only_cache else held.all_topics)):
             return bool(partials)
-        with_retries(lambda: self.file(f"{blob_hash.hex()}.json").unlink(missing_ok=True))
-        for suffix in _stored_suffixes(held):
-            with suppress(OSError):  # Windows keeps a file that is being served; the next load deletes it.
-                self.file(blob_hash.hex() + suffix).unlink()
-        with suppress(OSError):
-            if (tree := self.file(blob_hash.hex() + TREE_SUFFIX)).exists() and self._is_ours(tree):
-                tree.unlink()
+        if topic is not None and (rest := held.without(topic, only_cache=only_cache)):
+            self._write(blob_hash, rest)
+        else:
+            with_retries(lambda: self.directory.file(f"{blob_hash.hex()}.json").unlink(missing_ok=True))
+            self._note(blob_hash, None)
+            self._lost.discard(blob_hash)
+            self.directory.delete(blob_hash, held)
         return True
 
     def note_partial(self, path: Path, record: Unfinished) -> None:
         """Record a partial file, so that it can be listed and expires."""
         self.unfinished.pop(str(path), None)
         self.unfinished[str(path)] = record
-        self.write(_PARTIALS, msgspec.json.encode(self.unfinished))
+        self._write_partials()
         for old in list(self.unfinished)[:-MAX_PARTIALS]:
             self.forget_partial(old)
 
@@ -224,7 +198,7 @@ class Store:
             with suppress(OSError):
                 os.unlink(name)
         if self.unfinished.pop(path, None):
-            self.write(_PARTIALS, msgspec.json.encode(self.unfinished))
+            self._write_partials()
 
     def expire(self, now_s: float) -> None:
         """Delete the partial files that have not grown for ``PARTIAL_KEPT_S``."""
@@ -232,56 +206,24 @@ class Store:
             if not os.path.exists(path) or os.path.getmtime(path) + PARTIAL_KEPT_S <= now_s:
                 self.forget_partial(path)
 
-    def write(self, name: str, data: bytes) -> None:
-        """Replace a file of the store atomically."""
-        scratch = self.scratch()
-        try:
-            scratch.write_bytes(data)
-            self._replace(scratch, name)
-        finally:
-            scratch.unlink(missing_ok=True)
+    def _write_partials(self) -> None:
+        with suppress(OSError):  # A full profile must not stop a download to another disk.
+            self.directory.write(PARTIALS, msgspec.json.encode(self.unfinished))
 
-    def _replace(self, scratch: Path, name: str) -> None:
-        if not self._is_temporary:
-            with scratch.open("r+b") as file:
-                os.fsync(file.fileno())
-            if sys.platform == "win32":
-                from kukuri_sidecar.node.storage.windows import close_to_others
+    def _write(self, blob_hash: BlobHash, held: Held) -> None:
+        if held != self.held.get(blob_hash):
+            self.directory.write(f"{blob_hash.hex()}.json", msgspec.json.encode(held))
+            self._note(blob_hash, held)
 
-                with suppress(OSError):  # Some file systems have no access lists.
-                    close_to_others(scratch)
-        target = self.make_way(name)
-        with_retries(lambda: scratch.replace(target))
-
-    def _is_ours(self, file: Path) -> bool:
-        """Return whether the store has made a file. Its name is not enough: a record or its content tells."""
-        name = file.name
-        if SCRATCH_NAME.fullmatch(name) or PARTIAL_NAME.fullmatch(name):
-            return is_plain(file)
-        if name == _PARTIALS:
-            try:
-                return file.is_file() and _read_partials(file) is not None
-            except msgspec.DecodeError:
-                return False
-        if not BLOB_NAME.fullmatch(name):
-            return False
-        held = self.held.get(BlobHash.from_hex(file.stem))
-        if file.suffix == ".json":
-            return held is not None
-        if held and file.suffix in _stored_suffixes(held):
-            return True
-        is_the_hosts = held is not None and file.suffix == ".data"
-        return not is_the_hosts and is_plain(file) and fits_its_name(file)
-
-
-def _stored_suffixes(held: Held) -> list[str]:
-    """Return the files that a record proves to be ours. A blob of one group need not have a tree."""
-    return [*([] if held.path else [".data"]), *([TREE_SUFFIX] if held.size > GROUP_BYTES else [])]
-
-
-def _read_held(file: Path) -> Held:
-    return msgspec.json.decode(file.read_bytes(), type=Held)
-
-
-def _read_partials(file: Path) -> dict[str, Unfinished]:
-    return msgspec.json.decode(file.read_bytes(), type=dict[str, Unfinished])
+    def _note(self, blob_hash: BlobHash, held: Held | None) -> None:
+        before = self.held.get(blob_hash)
+        for sign, record in ((-1, before), (1, held)):
+            if record and not record.is_cache:
+                self.count += sign
+                self._held_bytes += sign * record.stored_bytes
+        if held:
+            self.held[blob_hash] = held
+        else:
+            del self.held[blob_hash]
+        if not (held and before and held.files == before.files):
+            self._host_files.forget(blob_hash)

@@ -1,239 +1,136 @@
-"""Adds, fetches, lists and removes blobs for the host."""
+"""Adds, fetches and removes blobs for the host, and for the node's caches."""
 
 from __future__ import annotations
 
-import logging
-import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import ExitStack, asynccontextmanager, closing
+from collections.abc import Awaitable, Callable
 from functools import partial
-from io import BytesIO
 from pathlib import Path
 from typing import TypeVar
 
 import anyio
-from anyio import to_thread
+from anyio import from_thread, to_thread
 from anyio.abc import TaskGroup
-from msgspec import Struct
 
-from kukuri_sidecar.common_types import MAX_BLOB_BYTES
-from kukuri_sidecar.errors import (
-    AccessMismatch,
-    BlobTooLarge,
-    ModeMismatch,
-    ShuttingDown,
-    SidecarError,
-    UnknownBlob,
-    UnknownTopic,
-)
-from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
-from kukuri_sidecar.node.blobs.download import Download, Windows
-from kukuri_sidecar.node.blobs.files import Source, hash_of, put_in_place, refuse_existing, typed_errors
-from kukuri_sidecar.node.blobs.hashing import write_tree
-from kukuri_sidecar.node.blobs.partial import Partial, partial_path
-from kukuri_sidecar.node.blobs.progress import NO_HASH, Progress, RequestId
-from kukuri_sidecar.node.blobs.store import EVERYBODY, Held, Store, Unfinished
+from kukuri_sidecar.errors import AccessMismatch, ModeMismatch, ShuttingDown, UnknownBlob, UnknownTopic
+from kukuri_sidecar.events import BlobUnavailableEvent
+from kukuri_sidecar.node.blobs.adding import Adding
+from kukuri_sidecar.node.blobs.getting import Getting
+from kukuri_sidecar.node.blobs.progress import RequestId
+from kukuri_sidecar.node.blobs.records import EVERYBODY, NO_TOPIC, Held, Use
+from kukuri_sidecar.node.blobs.store import Store
+from kukuri_sidecar.node.blobs.store_thread import StoreThread
 from kukuri_sidecar.node.blobs.uploads import Uploads
+from kukuri_sidecar.node.blobs.wanted import Got, Wanted
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.topics import Topics
-from kukuri_sidecar.wire.addr import PeerHint
-from kukuri_sidecar.wire.bao import GROUP_BYTES
-from kukuri_sidecar.wire.ids import BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.ids import BlobHash, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
-MAX_PROVIDERS = 64
-PARALLEL_ADDS = 2  # so that a picture need not wait for a film
-
 _T = TypeVar("_T")
-_log = logging.getLogger(__name__)
-
-
-class Wanted(Struct, frozen=True, kw_only=True):
-    """The params of ``blob.get``. Without a ``target``, the data goes into the store."""
-
-    hash: BlobHash
-    ticket_peer: PeerHint | None
-    peers: Sequence[PeerHint]
-    topic_id: TopicId | None
-    target: Path | None
-    overwrite: bool
-    max_bytes: int
-    timeout_s: float
-    request_id: RequestId
-
-
-class Got(Struct, frozen=True):
-    """A verified file, and how many bytes came over the network for it."""
-
-    path: Path
-    size: int
-    received_bytes: int
 
 
 class Transfers:
-    """Runs the host's calls in tasks of the node, one at a time for each blob."""
+    """Runs each call in a task of the node. ``on_available`` hears of each blob that a topic gains."""
 
     def __init__(
-        self, context: NodeContext, peers: PeerPool, topics: Topics, folder: Path | None, tasks: TaskGroup
+        self,
+        context: NodeContext,
+        peers: PeerPool,
+        topics: Topics,
+        folder: Path | None,
+        tasks: TaskGroup,
+        on_available: Callable[[TopicId, BlobHash], None],
     ) -> None:
-        self.store = Store(folder)
+        self.store = Store(
+            folder,
+            lambda: context.config.limits.blob_store_bytes,
+            lambda blob_hash, held: from_thread.run_sync(self._report_lost, blob_hash, held),
+        )
+        self.thread = StoreThread(self.store, context.wall_ms)
         self.uploads = Uploads(peers, topics, self.loaded, context.emit, tasks)
+        self._adding = Adding(self.thread, context.emit)
+        self._getting = Getting(self.thread, peers, topics, context.emit)
         self._context = context
-        self._peers = peers
         self._topics = topics
         self._tasks = tasks
-        self._windows = Windows()
-        self._downloads = anyio.Semaphore(MAX_DOWNLOADS)
-        self._adds = anyio.Semaphore(PARALLEL_ADDS)
-        self._store_thread = anyio.CapacityLimiter(1)
-        self._busy: dict[BlobHash, tuple[anyio.CancelScope, anyio.Event]] = {}
+        self._on_available = on_available
 
     def usage(self) -> tuple[int, int, int, int, int]:
         """Return the number of blobs, their stored bytes, downloads, their windows, and uploads."""
-        downloads, window = MAX_DOWNLOADS - self._downloads.value, sum(self._windows.values())
-        return len(self.store.held), self.store.used_bytes, downloads, window, self.uploads.running.total()
+        return self.store.count, self.store.used_bytes, *self._getting.usage(), self.uploads.running.total()
 
     async def loaded(self) -> Store:
         """Return the store, with its records read."""
-        if not self.store.is_loaded:
-            await self._in_store(self.store.load)
-            await self.sweep()
-        return self.store
+        return await self.thread.loaded()
 
     async def sweep(self) -> None:
-        """Remove the expired partial files."""
-        try:
-            await self._in_store((await self.loaded()).expire, self._context.wall_ms() / 1000)
-        except SidecarError as exc:
-            _log.warning("partial files cannot be removed: %s", exc.message)
+        """Remove the expired partial files, and report the blobs that can no longer be served."""
+        await self.thread.expire()
+        await to_thread.run_sync(self._check_files)
 
     async def add(
-        self, content: Path | bytes, topic_id: TopicId | None, request_id: RequestId
+        self, content: Path | bytes, topic_id: TopicId | None, request_id: RequestId, *, copy: bool = False
     ) -> tuple[BlobHash, int]:
-        """Serve a file where it lies, or bytes from the store; return hash and size."""
-        audience, _ = await self._audience(topic_id)
-        return await self._apart(partial(self._add, content, audience, request_id))
+        """Serve a file where it lies, or bytes or a ``copy`` from the store; return hash and size."""
+        use, _ = await self._use(topic_id)
+        blob_hash, size = await self._apart(partial(self._adding.add, content, use, request_id, copy=copy))
+        self._announce(topic_id, blob_hash, use)
+        return blob_hash, size
 
     async def get(self, wanted: Wanted) -> Got:
         """Fetch a blob, and serve it from then on."""
-        return await self._apart(partial(self._get, wanted, *await self._audience(wanted.topic_id)))
+        use, keys = await self._use(wanted.topic_id, is_cache=wanted.is_cache)
+        got = await self._apart(partial(self._getting.get, wanted, use, keys))
+        if got.is_served:
+            self._announce(wanted.topic_id, wanted.hash, use)
+        return got
 
-    async def remove(self, blob_hash: BlobHash) -> None:
-        """Stop serving or fetching a blob. Raises UnknownBlob."""
-        if running := self._busy.get(blob_hash):
-            running[0].cancel()
-        async with self._alone_with(blob_hash):
-            if not await self._in_store((await self.loaded()).remove, blob_hash) and not running:
-                raise UnknownBlob("this node does not have the blob", providers={})
+    async def remove(self, blob_hash: BlobHash, topic_id: TopicId | None = None) -> None:
+        """Stop serving or fetching a blob, everywhere or in one topic. Raises UnknownBlob."""
+        if not await self._apart(partial(self._remove, blob_hash, topic_id.hex() if topic_id else None)):
+            raise UnknownBlob("this node does not have the blob", providers={})
 
-    async def _add(self, content: Path | bytes, audience: str, request_id: RequestId) -> tuple[BlobHash, int]:
-        store, path = await self.loaded(), content if isinstance(content, Path) else None
-        async with self._adds:
-            with ExitStack() as stack, typed_errors("read" if path else "write"):
-                if isinstance(content, bytes):
-                    file = await self._scratch(stack)
-                    await to_thread.run_sync(file.write_bytes, content)
-                source = stack.enter_context(closing(await to_thread.run_sync(Source, path or file)))
-                if (size := source.size) > MAX_BLOB_BYTES:
-                    raise BlobTooLarge("the file is too large: split it", size=size, limit=MAX_BLOB_BYTES)
-                blob_hash, tree = await self._hash(source, stack, request_id)
-                await self._require_room(blob_hash, size, has_data=not path)
-                if isinstance(content, bytes):
-                    await self._in_store(store.write, f"{blob_hash.hex()}.data", content)
-                await self._in_store(store.keep, blob_hash, source.stamp, path, audience, tree)
-                return blob_hash, size
+    async def remove_cache(self, blob_hash: BlobHash, topic_id: TopicId) -> bool:
+        """Stop caching a blob in a topic; return whether it was cached. What the host holds stays."""
+        return await self._apart(partial(self._remove, blob_hash, topic_id.hex(), only_cache=True))
 
-    async def _hash(
-        self, source: Source, stack: ExitStack, request_id: RequestId
-    ) -> tuple[BlobHash, Path | None]:
-        """Return the hash, and a scratch file with the tree if the store needs that."""
-        if (size := source.size) <= GROUP_BYTES:
-            return await write_tree(source, BytesIO()), None
-        tree, progress = await self._scratch(stack), Progress(self._context.emit, "add", NO_HASH, request_id)
-        with await to_thread.run_sync(tree.open, "wb") as opened:
-            blob_hash = await write_tree(
-                source, opened, lambda done: progress.note(min(done, size - 1), size)
-            )
-        progress.finish(blob_hash, size)
-        return blob_hash, None if await self._in_store(self.store.has_tree, blob_hash) else tree
+    async def remove_topic(self, topic_id: TopicId) -> int:
+        """Stop serving and fetching in a topic; return the number of blobs that it had."""
+        store, topic = await self.loaded(), topic_id.hex()
+        hashes = dict.fromkeys([*self._getting.cancel(None, topic), *store.in_topic(topic_id)])
+        for one in list(store.unfinished.values()):
+            if one.use.topic == topic:
+                hashes[BlobHash.from_hex(one.hash)] = None
+        for blob_hash in hashes:
+            await self._apart(partial(self._remove, blob_hash, topic))
+        return len(hashes)
 
-    async def _get(self, wanted: Wanted, audience: str, keys: TopicKeys | None) -> Got:
+    async def _remove(self, blob_hash: BlobHash, topic: str | None, *, only_cache: bool = False) -> bool:
         store = await self.loaded()
-        async with self._alone_with(wanted.hash):
-            with typed_errors("write"):
-                held = await self._in_store(store.intact, wanted.hash)
-                # Our copy serves only its own audience, or naming its hash elsewhere would publish it there.
-                is_shared = held and {audience, EVERYBODY} & {*held.audiences}
-                if held and is_shared and (got := await to_thread.run_sync(self._copy, wanted, held)):
-                    return got
-                if wanted.target and not wanted.overwrite:
-                    await to_thread.run_sync(refuse_existing, wanted.target)
-                async with self._downloads:
-                    return await self._download(wanted, audience, keys)
-        raise UnknownBlob("the blob was removed meanwhile", providers={})
+        was_running = bool(self._getting.cancel(blob_hash, topic, only_cache=only_cache))
+        await self._getting.cancelled(blob_hash)
+        remove = partial(store.remove, blob_hash, topic, only_cache=only_cache)
+        return await self.thread.run(remove) or was_running
 
-    async def _download(self, wanted: Wanted, audience: str, keys: TopicKeys | None) -> Got:
-        store, blob_hash = self.store, wanted.hash
-        stored = await self._in_store(store.file, f"{blob_hash.hex()}.data")
-        target = wanted.target or stored
-        path = partial_path(target, blob_hash, audience)
+    def _announce(self, topic_id: TopicId | None, blob_hash: BlobHash, use: Use) -> None:
+        self._getting.wake(blob_hash, use)
+        if topic_id:
+            self._on_available(topic_id, blob_hash)
 
-        async def open_partial(size: int) -> Partial:
-            is_counted = str(path) in store.unfinished
-            await self._require_room(blob_hash, size, has_data=not (wanted.target or is_counted))
-            create = partial(Partial, path, blob_hash, size, is_in_store=not wanted.target)
-            opened = stack.enter_context(closing(await to_thread.run_sync(create)))
-            record = Unfinished(blob_hash.hex(), size, str(target) if wanted.target else None, audience)
-            await self._in_store(store.note_partial, path, record)
-            await opened.go_on_at(opened.written)
-            return opened
+    def _check_files(self) -> None:
+        for blob_hash in list(self.store.held):
+            from_thread.check_cancelled()
+            self.store.intact(blob_hash)
 
-        download = Download(
-            *(self._peers, self._windows, blob_hash, keys, self._providers(wanted)),
-            Progress(self._context.emit, "get", blob_hash, wanted.request_id),
-            timeout_s=wanted.timeout_s,
-            max_bytes=wanted.max_bytes,
-        )
-        with ExitStack() as stack:
-            done = await download.run(open_partial)
-            with anyio.CancelScope(shield=True):
-                overwrite = wanted.overwrite or not wanted.target
-                if not wanted.target:
-                    await self._in_store(store.make_way, stored.name)
-                stamp = await to_thread.run_sync(lambda: done.finish(target, overwrite=overwrite))
-                if audience == EVERYBODY and (before := store.held.get(blob_hash)):
-                    audience = before.audiences[0]  # Only `blob.add` makes a private blob public.
-                await self._in_store(store.keep, blob_hash, stamp, wanted.target, audience, done.tree_path)
-                await self._in_store(store.forget_partial, str(path))
-        return Got(target, done.size, download.received_bytes)
+    def _report_lost(self, blob_hash: BlobHash, held: Held) -> None:
+        if not held.is_cache:
+            topic_ids = [topic for topic in held.topics if topic != NO_TOPIC]
+            self._context.emit(BlobUnavailableEvent(blob_hash.hex(), held.path, topic_ids))
 
-    def _copy(self, wanted: Wanted, held: Held) -> Got | None:
-        """Answer from our own copy; return None if that is not what it should be. This blocks."""
-        if held.size > wanted.max_bytes:
-            text = f"the blob has {held.size} bytes: raise `max_bytes` to fetch it"
-            raise BlobTooLarge(text, size=held.size, limit=wanted.max_bytes)
-        ours = self.store.path_of(wanted.hash, held)
-        target = wanted.target or ours
-        if target == ours:
-            return Got(target, held.size, 0) if hash_of(ours) == wanted.hash else None
-        if not wanted.overwrite:
-            refuse_existing(target)
-        copy = partial_path(target, wanted.hash, "copy")
-        try:
-            copy.unlink(missing_ok=True)
-            with ours.open("rb") as source, copy.open("xb") as file:
-                shutil.copyfileobj(source, file)
-            if hash_of(copy) != wanted.hash:
-                return None
-            put_in_place(copy, target, overwrite=wanted.overwrite)
-        finally:
-            copy.unlink(missing_ok=True)
-        return Got(target, held.size, 0)
-
-    async def _audience(self, topic_id: TopicId | None) -> tuple[str, TopicKeys | None]:
+    async def _use(self, topic_id: TopicId | None, *, is_cache: bool = False) -> tuple[Use, TopicKeys | None]:
         if topic_id is None:
-            return EVERYBODY, None
+            return Use(NO_TOPIC, EVERYBODY, is_cache), None
         store = await self.loaded()
         topic = self._topics.find(topic_id)
         if topic is None:
@@ -246,44 +143,7 @@ class Transfers:
                 "leave it, and join with its password, key or invitation",
                 access="private",
             )
-        return topic_id.hex() if topic.keys else EVERYBODY, topic.keys
-
-    def _providers(self, wanted: Wanted) -> list[EndpointId]:
-        for hint in wanted.peers:
-            self._peers.learn(hint, "ticket")
-        named = [hint.endpoint_id for hint in wanted.peers]
-        if wanted.ticket_peer:
-            # In a topic any member may have written the ticket, so its addresses are hearsay.
-            self._peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket")
-            named.insert(0, wanted.ticket_peer.endpoint_id)
-        members = self._topics.known_members(wanted.topic_id) if wanted.topic_id else ()
-        known = dict.fromkeys([*named, *members])
-        return [peer for peer in known if peer != self._peers.own_id][:MAX_PROVIDERS]
-
-    async def _require_room(self, blob_hash: BlobHash, size: int, *, has_data: bool) -> None:
-        quota = self._context.config.limits.blob_store_bytes
-        await self._in_store(lambda: self.store.require_room(blob_hash, size, quota, has_data=has_data))
-
-    async def _scratch(self, stack: ExitStack) -> Path:
-        path = await self._in_store(self.store.scratch)
-        stack.callback(path.unlink, missing_ok=True)
-        return path
-
-    async def _in_store(self, action: Callable[..., _T], *arguments: object) -> _T:
-        with typed_errors("store"):
-            return await to_thread.run_sync(action, *arguments, limiter=self._store_thread)
-
-    @asynccontextmanager
-    async def _alone_with(self, blob_hash: BlobHash) -> AsyncIterator[None]:
-        while running := self._busy.get(blob_hash):
-            await running[1].wait()
-        scope, done = self._busy[blob_hash] = anyio.CancelScope(), anyio.Event()
-        try:
-            with scope:
-                yield
-        finally:
-            del self._busy[blob_hash]
-            done.set()
+        return Use(topic_id.hex(), topic_id.hex() if topic.keys else EVERYBODY, is_cache), topic.keys
 
     async def _apart(self, work: Callable[[], Awaitable[_T]]) -> _T:
         """Run ``work`` in a task of the node: asyncio's cancellation would leave its threads writing."""

@@ -18,7 +18,8 @@ from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.blobs.constants import ALPN, MAX_UPLOADS
 from kukuri_sidecar.node.blobs.files import Source
 from kukuri_sidecar.node.blobs.progress import Progress
-from kukuri_sidecar.node.blobs.store import EVERYBODY, Held, Store
+from kukuri_sidecar.node.blobs.records import EVERYBODY, Held
+from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.topics.topics import Topics
@@ -112,7 +113,7 @@ class Uploads:
             self._peers.refund_handshake(connection)
         self.running[peer] += 1
         try:
-            with closing(await to_thread.run_sync(store.open, get.hash, held)) as source:
+            with closing(await to_thread.run_sync(store.open, get.hash)) as source:
                 return await self._send(stream, get, source, store)
         finally:
             self.running -= Counter([peer])

@@ -76,6 +76,7 @@ class Facts(Struct, frozen=True):
     trouble: Trouble | None = None  # Why a file of the profile is not up to date.
     is_history_full: bool = False
     is_state_full: bool = False
+    is_blob_store_full: bool = False
     backups: int = 0  # Counts the damaged files that were moved aside.
 
 
@@ -355,6 +356,9 @@ def _storage(facts: Facts) -> HealthVerdict:
         return HealthVerdict("degraded", detail, "limit_reached")
     if facts.is_history_full and not facts.trouble:
         detail = "a history is 90 % full, so it keeps only the latest of new messages: raise its max_bytes"
+        return HealthVerdict("degraded", detail, "limit_reached")
+    if facts.is_blob_store_full and not facts.trouble:
+        detail = "the store of files is at least 90 % full: remove some, or raise limits.blob_store_bytes"
         return HealthVerdict("degraded", detail, "limit_reached")
     if not facts.has_profile:
         return HealthVerdict("disabled", "an ephemeral profile keeps nothing")

@@ -36,6 +36,7 @@ from kukuri_sidecar.figures import (
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
 from kukuri_sidecar.net.quic import QuicEndpoint
+from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.counters import HASHED
 from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.config.settings import Settings
@@ -94,6 +95,7 @@ class NodeView(Protocol):
     topics: Topics
     history: History
     shared_states: SharedStates
+    blobs: Blobs
 
 
 class Insight(Service):
@@ -216,6 +218,7 @@ class Insight(Service):
             writes=profile.writes if profile else 0,
             trouble=(profile.worst_trouble() or profile.last_trouble) if profile else None,
             is_history_full=services.history.is_nearly_full,
+            is_blob_store_full=services.blobs.is_nearly_full(),
             is_state_full=services.shared_states.is_nearly_full,
             backups=profile.backups if profile else 0,
         )

@@ -173,6 +173,10 @@ class PeerPool(Service):
         self._require_dialable(endpoint_id)  # The host may have blocked the peer meanwhile.
         return connection
 
+    def has_open(self, endpoint_id: EndpointId, alpn: str) -> bool:
+        """Return whether ``open`` needs no dial."""
+        return self._side_dials.find(endpoint_id, alpn) is not None
+
     def refund_handshake(self, connection: Connection) -> None:
         """Do not count an inbound connection against its network's rate of handshakes."""
         if connection.address:

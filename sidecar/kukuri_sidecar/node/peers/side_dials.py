@@ -43,14 +43,20 @@ class SideDials:
         """Store the new configuration for future dials."""
         self._config = config
 
+    def find(self, endpoint_id: EndpointId, alpn: str) -> Connection | None:
+        """Return the connection, if there is one."""
+        for one in self._endpoint.connections:
+            if (one.peer, one.alpn) == (endpoint_id, alpn) and not (one.inbound or one.is_closed):
+                return one
+        return None
+
     async def open(self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler) -> Connection:
         """Return the connection, dialling if there is none. Raises the errors of ``Dial.run``."""
         peer = record_of(self._records, endpoint_id)
         while running := peer.side_dials.get(alpn):
             await running.done.wait()
-        for one in self._endpoint.connections:
-            if (one.peer, one.alpn) == (endpoint_id, alpn) and not (one.inbound or one.is_closed):
-                return one
+        if existing := self.find(endpoint_id, alpn):
+            return existing
         book, mode = self._book, self._config.relay.mode
         # The path of a gossip connection is known to work, even through a router that drops other packets.
         places = [(HostPort(*one.address), True) for one in peer.connections if one.address]

@@ -113,6 +113,7 @@ class Joining(Part):
         topic.join.neighbor_up(peer)
         topic.last_error = None
         self._context.emit(NeighborUpEvent(topic.topic_id.hex(), peer.hex(), role=topic.role_of(peer)))
+        topic.on_member(peer)
         self._show(anyio.current_time(), None)
         self._context.timer_queue.cancel(self)
 
@@ -134,6 +135,13 @@ class Joining(Part):
         if not self.topic.join.neighbors:
             self._consider([peer], anyio.current_time())
             self._book_attempt()
+
+    def ask_for_proof(self, peer: EndpointId) -> bool:
+        """Ask a connected peer for its role in a private topic; return False if it may not learn the id."""
+        topic = self.topic
+        listed = topic.topic_id, topic.settings.rendezvous_secret
+        may_know = peer in topic.join.candidates or self._finders.common.has_shown(peer, listed)
+        return may_know and self._swarm.streams.ask_for_proof(topic.topic_id, peer)
 
     def network_changed(self, now: float) -> None:
         """Try again at once if we have no neighbour: the new network may reach more peers."""

@@ -32,11 +32,16 @@ class Presence(Part):
         self._context = topic.context
         self._streams = streams
         self._roll: Roll | None = None
+        self._announced: set[EndpointId] = set()
 
     @property
     def is_full(self) -> bool:
         """Whether further members may have found no room."""
         return len(self._roll or ()) >= MAX_MEMBERS
+
+    def present(self) -> Iterable[EndpointId]:
+        """Return the other members, also if the application does not see them."""
+        return self._roll.members() if self._roll else ()
 
     def fill(self) -> Fill:
         """Return the number of records."""
@@ -58,6 +63,7 @@ class Presence(Part):
     def close(self) -> None:
         """Say that we leave."""
         roll, self._roll, self.members = self._roll, None, {}
+        self._announced.clear()
         if roll is not None:
             self._context.timer_queue.cancel(self)
             self._send(roll.leave(anyio.current_time()))
@@ -100,6 +106,11 @@ class Presence(Part):
         """Emit the changes, and set the roll's timer."""
         try:
             for change in changes:
+                if change.state is not None and change.member not in self._announced:
+                    self._announced.add(change.member)
+                    self.topic.on_member(change.member)
+                elif change.state is None:
+                    self._announced.discard(change.member)
                 if self.topic.settings.presence is not None:
                     self._emit(change)
         finally:

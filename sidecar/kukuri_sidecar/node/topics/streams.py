@@ -78,6 +78,13 @@ class TopicStreams:
 
     # --- topics ----------------------------------------------------------------------------------------
 
+    def ask_for_proof(self, topic_id: TopicId, peer: EndpointId) -> bool:
+        """Send our proof for a private topic, which a member answers; return False without a link."""
+        gate, link = self._gates.get(topic_id), self._peers.links.get(peer)
+        if gate and link:
+            gate.prove(link)
+        return bool(gate and link)
+
     def open(self, topic_id: TopicId, max_message_bytes: int, gate: Gate | None) -> None:
         """Exchange a topic's frames; with a ``gate``, only with the peers that it admits."""
         self._max_bytes[topic_id] = max_message_bytes

@@ -10,7 +10,7 @@ from typing import TypeVar, cast
 from msgspec import Struct
 
 from kukuri_sidecar.common_types import NeighborDownReason, Role
-from kukuri_sidecar.node.service import Fill, NodeContext
+from kukuri_sidecar.node.service import Fill, NodeContext, Signal
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.join import JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import Queue
@@ -118,6 +118,8 @@ class Topic:
         self.queue = Queue(self.topic_id, context.timer_queue, context.emit)
         self.bootstrap: dict[EndpointId, None] = {}
         self.roles: dict[EndpointId, Role] = {}  # Who has proved to know a private topic's secret.
+        # Fires when a peer becomes a neighbour or is listed as present, and with None when we have left.
+        self.on_member: Signal[[EndpointId | None]] = Signal()
         self.unsaved: str | None = None  # Why the disk lacks the latest settings, and the remedy.
         self.last_error: str | None = None
         self.last_received_ms: int | None = None
@@ -142,6 +144,11 @@ class Topic:
     def role_of(self, neighbor: EndpointId) -> Role:
         """Return what a neighbour has proved to be."""
         return self.roles.get(neighbor, "unknown") if self.keys else "member"
+
+    def is_member(self, peer: EndpointId) -> bool:
+        """Return whether a peer has proved that it can read. A released sidecar does so only by writing."""
+        role = self.role_of(peer)
+        return role == "member" or (role == "unknown" and peer in self.access.writers)
 
     def part(self, type_: type[_PartT]) -> _PartT:
         """Return the part of this class."""

@@ -218,6 +218,7 @@ class Topics(Service):
                 del self._paused[topic_id]
                 self._context.emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
             if forget:
+                topic.on_member(None)
                 self.traces.forget(topic_id, is_private=topic.keys is not None)
                 await topic.erase()
             else:

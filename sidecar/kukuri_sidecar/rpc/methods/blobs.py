@@ -67,8 +67,11 @@ class BlobAddParams(Params):
 
     path: Annotated[
         PathText | None,
-        Meta(description="Absolute path of a file. It is not copied: it is served while it stays unchanged."),
+        Meta(description="Absolute path of a file. Without `copy`, it is served while it has this content."),
     ] = None
+    copy: Annotated[
+        bool, Meta(description="Copy the file into the node's store, so that it may be changed or deleted.")
+    ] = False
     data_b64: Annotated[
         bytes | None, Meta(description="Up to 750 KiB in standard base64, which the node stores.")
     ] = None
@@ -116,6 +119,13 @@ class BlobGetParams(Params):
         int,
         Meta(ge=1, le=MAX_TIMEOUT_MS, description="Give up after this many milliseconds without progress."),
     ] = 30_000
+    wait: Annotated[
+        bool,
+        Meta(
+            description="While nobody who has the blob is online, wait for one instead of failing, until the "
+            "call is cancelled or its topic is left."
+        ),
+    ] = False
 
 
 class BlobGetResult(Result):
@@ -128,11 +138,18 @@ class BlobGetResult(Result):
         bytes | None, Meta(description="The content, if no `path` was given and it has at most 750 KiB.")
     ]
     received_bytes: Annotated[int, Meta(description="How much of the blob this call has downloaded.")]
+    served: Annotated[
+        bool,
+        Meta(description="false: the file is complete, but is not served on, as the store is full or fails."),
+    ]
 
 
 class BlobListParams(Params):
     """Params of `blob.list`."""
 
+    topic_id: Annotated[
+        TopicIdText | None, Meta(description="Only the blobs of this topic, which need not be joined.")
+    ] = None
     limit: Limit = PAGE_LIMIT
     cursor: Cursor = None
 
@@ -152,6 +169,10 @@ class BlobInfo(Result):
     path: Annotated[str | None, Meta(description="The application's file; null if the node stores the data.")]
     public: Annotated[bool, Meta(description="true: whoever knows the hash can fetch it.")]
     topic_ids: Annotated[list[TopicIdHex], Meta(description="The private topics whose members can fetch it.")]
+    held_for: Annotated[
+        list[TopicIdHex], Meta(description="The topics, also public ones, in which it was added or fetched.")
+    ]
+    cache: Annotated[bool, Meta(description="true: the node has fetched it by itself, and may evict it.")]
     ticket: Ticket
 
 
@@ -166,6 +187,22 @@ class BlobRemoveParams(Params):
     """Params of `blob.remove`."""
 
     hash: HashText
+    topic_id: Annotated[
+        TopicIdText | None,
+        Meta(description="Remove it only from this topic. Its data goes when no other use is left."),
+    ] = None
+
+
+class BlobClearParams(Params):
+    """Params of `blob.clear`."""
+
+    topic_id: Annotated[TopicIdText, Meta(description="A topic, which need not be joined.")]
+
+
+class BlobClearResult(Result):
+    """Result of `blob.clear`."""
+
+    removed: Annotated[int, Meta(description="How many blobs and downloads the topic had.")]
 
 
 class BlobRemoveResult(Result):
@@ -194,7 +231,7 @@ async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
         raise invalid("path", "give either `path` or `data_b64`")
     node = call.server.node
     topic_id = read_topic_id(params.topic_id, "topic_id") if params.topic_id else None
-    blob_hash, size = await node.blobs.transfers.add(content, topic_id, call.request_id)
+    blob_hash, size = await node.blobs.transfers.add(content, topic_id, call.request_id, copy=params.copy)
     return BlobAddResult(hash=blob_hash.hex(), size=size, ticket=_ticket(node, blob_hash))
 
 
@@ -214,7 +251,7 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
     import anyio
 
     from kukuri_sidecar.node.blobs.files import typed_errors
-    from kukuri_sidecar.node.blobs.transfers import Wanted
+    from kukuri_sidecar.node.blobs.wanted import Wanted
     from kukuri_sidecar.wire.addr import HostPort, PeerHint
     from kukuri_sidecar.wire.blob_request import decode_blob_ticket
     from kukuri_sidecar.wire.pasted import clean_id
@@ -241,6 +278,7 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         max_bytes=params.max_bytes,
         timeout_s=params.timeout_ms / MS_PER_S,
         request_id=call.request_id,
+        wait=params.wait,
     )
     got = await call.server.node.blobs.transfers.get(wanted)
     is_inline = wanted.target is None and got.size <= MAX_INLINE_BYTES
@@ -252,6 +290,7 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         path=str(got.path),
         data_b64=data,
         received_bytes=got.received_bytes,
+        served=got.is_served,
     )
 
 
@@ -260,28 +299,32 @@ async def blob_list(call: Call, params: BlobListParams) -> BlobListResult:
     """List the blobs that this node serves, and unfinished downloads."""
     import anyio
 
-    from kukuri_sidecar.node.blobs.store import EVERYBODY, Held
+    from kukuri_sidecar.node.blobs.records import EVERYBODY, NO_TOPIC, Held
     from kukuri_sidecar.wire.ids import BlobHash
 
     node = call.server.node
     store = await node.blobs.transfers.loaded()
     unfinished = {
-        BlobHash.from_hex(one.hash): Held(one.size, 0, one.target, (one.audience,))
+        BlobHash.from_hex(one.hash): Held(one.size, 0, one.target, (one.audience,)).with_use(one.use)
         for one in list(store.unfinished.values())
     }
     complete = store.held.copy()
-    page, cursor = page_of(
-        list((unfinished | complete).items()), lambda row: row[0], params.limit, params.cursor
-    )
-    intact = await anyio.to_thread.run_sync(lambda: {one for one, _ in page if store.intact(one)})
+    rows = list((unfinished | complete).items())
+    if params.topic_id:
+        topic = read_topic_id(params.topic_id, "topic_id").hex()
+        rows = [row for row in rows if topic in row[1].all_topics]
+    page, cursor = page_of(rows, lambda row: row[0], params.limit, params.cursor)
+    intact = await anyio.to_thread.run_sync(lambda: {one: store.intact(one) for one, _ in page})
     blobs = [
         BlobInfo(
             hash=one.hex(),
             size=held.size,
-            state="complete" if one in intact else "changed" if one in complete else "partial",
-            path=held.path,
+            state="complete" if intact[one] else "changed" if one in complete else "partial",
+            path=(intact[one] or held).path,
             public=EVERYBODY in held.audiences,
             topic_ids=[audience for audience in held.audiences if audience != EVERYBODY],
+            held_for=[topic for topic in held.all_topics if topic != NO_TOPIC],
+            cache=held.is_cache,
             ticket=_ticket(node, one),
         )
         for one, held in page
@@ -293,8 +336,16 @@ async def blob_list(call: Call, params: BlobListParams) -> BlobListResult:
 async def blob_remove(call: Call, params: BlobRemoveParams) -> BlobRemoveResult:
     """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
     blob_hash = _read_hash(params.hash)
-    await call.server.node.blobs.transfers.remove(blob_hash)
+    topic_id = read_topic_id(params.topic_id, "topic_id") if params.topic_id else None
+    await call.server.node.blobs.transfers.remove(blob_hash, topic_id)
     return BlobRemoveResult(hash=blob_hash.hex())
+
+
+@rpc("blob.clear", errors=(FileError, DiskFull))
+async def blob_clear(call: Call, params: BlobClearParams) -> BlobClearResult:
+    """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
+    topic_id = read_topic_id(params.topic_id, "topic_id")
+    return BlobClearResult(removed=await call.server.node.blobs.transfers.remove_topic(topic_id))
 
 
 def _read_path(text: str) -> Path:

@@ -18,7 +18,9 @@ from kukuri_sidecar.common_types import (
     TopicState,
 )
 from kukuri_sidecar.errors import (
+    DiskFull,
     DuplicateMessage,
+    FileError,
     MessageTooLarge,
     ModeMismatch,
     NoNeighbors,
@@ -51,6 +53,9 @@ class TopicLeaveParams(Params):
             "`topic.join` can resume it with the same settings."
         ),
     ] = True
+    remove_blobs: Annotated[
+        bool, Meta(description="Also remove the topic's files, as `blob.clear` does.")
+    ] = False
 
 
 class TopicLeaveResult(Result):
@@ -128,7 +133,7 @@ class TopicPublishResult(Result):
     author_time_ms: Annotated[int | None, Meta(description="Likewise, the signed Unix time in milliseconds.")]
 
 
-@rpc("topic.leave", errors=(UnknownTopic, StorageError))
+@rpc("topic.leave", errors=(UnknownTopic, StorageError, FileError, DiskFull))
 async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     """Leave a topic, or pause it with `forget: false`.
 
@@ -140,6 +145,8 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     """
     topic_id = read_topic_id(params.topic_id, "topic_id")
     state = await call.server.node.topics.leave(topic_id, forget=params.forget)
+    if params.remove_blobs:
+        await call.server.node.blobs.transfers.remove_topic(topic_id)
     return TopicLeaveResult(state=literal(state))
 
 

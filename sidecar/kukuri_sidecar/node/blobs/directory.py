@@ -1,0 +1,175 @@
+"""The folder of the store, in which an application may keep files of its own. Everything here blocks."""
+
+from __future__ import annotations
+
+import logging
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from kukuri_sidecar.node.blobs.ownership import BLOB_NAME, PARTIAL_NAME, SCRATCH_NAME, fits_its_name, is_plain
+from kukuri_sidecar.node.blobs.records import Held, Unfinished
+from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, FILE_MODE, backup_path, with_retries
+from kukuri_sidecar.wire.bao import GROUP_BYTES
+from kukuri_sidecar.wire.ids import BlobHash
+
+DATA_SUFFIX, TREE_SUFFIX = ".data", ".tree"
+PARTIALS = "partials.json"
+
+_log = logging.getLogger(__name__)
+
+
+class Directory:
+    """Replaces and deletes only files that the store has made. Without a ``folder`` it is temporary."""
+
+    def __init__(self, folder: Path | None, held: Mapping[BlobHash, Held]) -> None:
+        self._folder = folder
+        self._is_temporary = folder is None
+        self._held = held
+
+    def read_records(self) -> tuple[dict[BlobHash, Held], dict[str, Unfinished]]:
+        """Return the records of blobs, and those of partial files by their path."""
+        held, unfinished = {}, {}
+        for file in self._files():
+            try:
+                if file.name == PARTIALS and file.is_file():
+                    unfinished = _read_partials(file)
+                elif file.suffix == ".json" and BLOB_NAME.fullmatch(file.name) and file.is_file():
+                    held[BlobHash.from_hex(file.stem)] = _read_held(file).upgraded()
+            except (OSError, msgspec.DecodeError) as exc:
+                _log.warning("a file of the blob store is ignored: %s", type(exc).__name__)
+        return held, unfinished
+
+    def tidy(self) -> None:
+        """Delete what a crash has left without a record, and close the rest to others."""
+        files = self._files()
+        names = {file.name for file in files}
+        for file in files:
+            with suppress(OSError):  # Some file systems have no modes, and the next load tries again.
+                if not (is_plain(file) and self._is_ours(file)):
+                    continue
+                has_record = file.suffix == ".json" or f"{file.stem}.json" in names
+                if has_record or PARTIAL_NAME.fullmatch(file.name):
+                    if file.stat().st_mode & 0o077:
+                        file.chmod(FILE_MODE)
+                else:
+                    file.unlink()
+
+    def close(self) -> None:
+        """Delete a temporary store, except for files that the host has put there."""
+        if self._is_temporary and self._folder:
+            with suppress(OSError):
+                for file in sorted(self._folder.iterdir()):
+                    with suppress(OSError):
+                        if self._is_ours(file):
+                            file.unlink()
+                self._folder.rmdir()
+
+    def file(self, name: str) -> Path:
+        """Return a path in the store, whose folder then exists."""
+        if self._folder is None:
+            self._folder = Path(tempfile.mkdtemp(prefix="kukuri-blobs-"))
+        elif not self._folder.exists():
+            self._folder.mkdir(DIRECTORY_MODE)
+        return self._folder / name
+
+    def scratch(self) -> Path:
+        """Return a new, empty file in the store, which is renamed or deleted later."""
+        path = self.file(f"{os.urandom(8).hex()}.new")
+        path.touch(FILE_MODE, exist_ok=False)
+        return path
+
+    def make_way(self, name: str) -> Path:
+        """Return a path in the store that may be replaced. A damaged or foreign file there is moved aside."""
+        file = self.file(name)
+        if os.path.lexists(file) and not self._is_ours(file):
+            backup = backup_path(file)
+            with_retries(lambda: file.rename(backup))
+            _log.warning("a damaged or foreign file in the blob store is kept as *%s", backup.suffix)
+        return file
+
+    def take(self, source: Path, name: str) -> None:
+        """Move a file into the store, also from another disk."""
+        scratch = self.scratch()
+        try:
+            try:
+                source.replace(scratch)
+            except OSError:  # `shutil.move` would also copy the mode, which exFAT refuses.
+                shutil.copyfile(source, scratch)
+            with suppress(OSError):  # An older sidecar may have begun the download.
+                scratch.chmod(FILE_MODE)
+            self._replace(scratch, name)
+        finally:
+            scratch.unlink(missing_ok=True)
+
+    def delete(self, blob_hash: BlobHash, held: Held) -> None:
+        """Delete the files of a blob whose record is gone."""
+        for suffix in _stored_suffixes(held):
+            with suppress(OSError):  # Windows keeps a file that is being served; the next load deletes it.
+                self.file(blob_hash.hex() + suffix).unlink()
+        with suppress(OSError):
+            if (tree := self.file(blob_hash.hex() + TREE_SUFFIX)).exists() and self._is_ours(tree):
+                tree.unlink()
+
+    def write(self, name: str, data: bytes) -> None:
+        """Replace a file of the store atomically."""
+        scratch = self.scratch()
+        try:
+            scratch.write_bytes(data)
+            self._replace(scratch, name)
+        finally:
+            scratch.unlink(missing_ok=True)
+
+    def _files(self) -> list[Path]:
+        return sorted(self._folder.iterdir()) if self._folder and self._folder.exists() else []
+
+    def _replace(self, scratch: Path, name: str) -> None:
+        if not self._is_temporary:
+            with scratch.open("r+b") as file:
+                os.fsync(file.fileno())
+            if sys.platform == "win32":
+                from kukuri_sidecar.node.storage.windows import close_to_others
+
+                with suppress(OSError):  # Some file systems have no access lists.
+                    close_to_others(scratch)
+        target = self.make_way(name)
+        with_retries(lambda: scratch.replace(target))
+
+    def _is_ours(self, file: Path) -> bool:
+        """Return whether the store has made a file. Its name is not enough: a record or its content tells."""
+        name = file.name
+        if SCRATCH_NAME.fullmatch(name) or PARTIAL_NAME.fullmatch(name):
+            return is_plain(file)
+        if name == PARTIALS:
+            try:
+                return file.is_file() and _read_partials(file) is not None
+            except msgspec.DecodeError:
+                return False
+        if not BLOB_NAME.fullmatch(name):
+            return False
+        held = self._held.get(BlobHash.from_hex(file.stem))
+        if file.suffix == ".json":
+            return held is not None
+        if held and file.suffix in _stored_suffixes(held):
+            return True
+        is_the_hosts = held is not None and file.suffix == ".data"
+        return not is_the_hosts and is_plain(file) and fits_its_name(file)
+
+
+def _stored_suffixes(held: Held) -> list[str]:
+    """Return the files that a record proves to be ours. A blob of one group need not have a tree."""
+    return [*([] if held.path else [".data"]), *([TREE_SUFFIX] if held.size > GROUP_BYTES else [])]
+
+
+def _read_held(file: Path) -> Held:
+    return msgspec.json.decode(file.read_bytes(), type=Held)
+
+
+def _read_partials(file: Path) -> dict[str, Unfinished]:
+    return msgspec.json.decode(file.read_bytes(), type=dict[str, Unfinished])

@@ -1,0 +1,276 @@
+"""Answers ``blob.get`` from the node's own copy or by a download, and records the blob in the store."""
+
+from __future__ import annotations
+
+import logging
+import shutil
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from functools import partial
+from pathlib import Path
+from weakref import WeakSet, WeakValueDictionary
+
+import anyio
+from anyio import to_thread
+
+from kukuri_sidecar.errors import BlobTooLarge, DiskFull, FileError, LimitReached, UnknownBlob
+from kukuri_sidecar.events import Emit
+from kukuri_sidecar.node.blobs.channels import Channels
+from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
+from kukuri_sidecar.node.blobs.download import Download, Windows
+from kukuri_sidecar.node.blobs.files import (
+    hash_of,
+    put_in_place,
+    refuse_existing,
+    require_space,
+    typed_errors,
+)
+from kukuri_sidecar.node.blobs.host_files import host_file
+from kukuri_sidecar.node.blobs.partial import Partial, partial_path
+from kukuri_sidecar.node.blobs.progress import Progress
+from kukuri_sidecar.node.blobs.providers import Providers
+from kukuri_sidecar.node.blobs.records import EVERYBODY, Held, Unfinished, Use
+from kukuri_sidecar.node.blobs.search import Found, Search
+from kukuri_sidecar.node.blobs.store_thread import StoreThread
+from kukuri_sidecar.node.blobs.wanted import Got, Wanted
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.bao import tree_bytes
+from kukuri_sidecar.wire.ids import BlobHash, EndpointId
+from kukuri_sidecar.wire.private_topic import TopicKeys
+
+CACHE_DOWNLOADS = MAX_DOWNLOADS // 2  # The other places stay free for the host.
+
+_log = logging.getLogger(__name__)
+
+
+class _Call:
+    def __init__(self, wanted: Wanted, use: Use) -> None:
+        self.wanted = wanted
+        self.use = use
+        self.scope = anyio.CancelScope()
+        self.searching = anyio.CancelScope()
+        self.search: Search | None = None
+        self.done = anyio.Event()
+
+
+class Getting:
+    """The running calls. One takes its blob's lock and a place among the downloads only with a provider."""
+
+    def __init__(self, thread: StoreThread, peers: PeerPool, topics: Topics, emit: Emit) -> None:
+        self._thread = thread
+        self._store = thread.store
+        self._channels = Channels(peers)
+        self._topics = topics
+        self._emit = emit
+        self._windows = Windows()
+        self._slots = anyio.Semaphore(MAX_DOWNLOADS)
+        self._cache_slots = anyio.Semaphore(CACHE_DOWNLOADS)
+        self._locks: WeakValueDictionary[BlobHash, anyio.Lock] = WeakValueDictionary()
+        self._calls: dict[BlobHash, list[_Call]] = {}
+        self._watched: WeakSet[Topic] = WeakSet()
+        self._growing: dict[Partial, int] = {}  # with the device of each
+
+    def usage(self) -> tuple[int, int]:
+        """Return the number of downloads, and the sum of their windows."""
+        return MAX_DOWNLOADS - self._slots.value, sum(self._windows.values())
+
+    async def get(self, wanted: Wanted, use: Use, keys: TopicKeys | None) -> Got:
+        """Return the verified file."""
+        await self._thread.loaded()
+        call, calls = _Call(wanted, use), self._calls.setdefault(wanted.hash, [])
+        calls.append(call)
+        try:
+            with call.scope, typed_errors("write"):
+                return await self._get(call, keys)
+        finally:
+            calls.remove(call)
+            if not calls:
+                del self._calls[wanted.hash]
+            call.done.set()
+        raise UnknownBlob("the blob was removed meanwhile", providers={})
+
+    def wake(self, blob_hash: BlobHash, use: Use) -> None:
+        """Let the calls that search for a blob see that the node has it now."""
+        for call in self._calls.get(blob_hash, ()):
+            if use.audience in (call.use.audience, EVERYBODY):
+                call.searching.cancel()
+
+    def cancel(
+        self, blob_hash: BlobHash | None, topic: str | None, *, only_cache: bool = False
+    ) -> Sequence[BlobHash]:
+        """End the calls for a blob in a topic, where None stands for any; return their blobs."""
+        calls = [
+            call
+            for one in ([blob_hash] if blob_hash else self._calls)
+            for call in self._calls.get(one, ())
+            if topic in (None, call.use.topic) and (call.use.is_cache or not only_cache)
+        ]
+        for call in calls:
+            call.scope.cancel()
+        return [call.wanted.hash for call in calls]
+
+    async def cancelled(self, blob_hash: BlobHash) -> None:
+        """Wait until the cancelled calls for a blob have ended."""
+        for call in [call for call in self._calls.get(blob_hash, ()) if call.scope.cancel_called]:
+            await call.done.wait()
+
+    async def _get(self, call: _Call, keys: TopicKeys | None) -> Got:
+        wanted, use = call.wanted, call.use
+        lock = self._locks.setdefault(wanted.hash, anyio.Lock(fast_acquire=True))
+        progress = Progress(
+            (lambda _: None) if use.is_cache else self._emit, "get", wanted.hash, wanted.request_id
+        )
+        download, found, is_spent = None, None, False
+        while True:
+            call.searching = anyio.CancelScope()
+            async with lock:
+                if got := await self._own_copy(wanted, use):
+                    return got
+                if wanted.target and not wanted.overwrite:
+                    await to_thread.run_sync(refuse_existing, wanted.target)
+                search = call.search = call.search or self._search(wanted, keys)
+                download = download or Download(self._channels, self._windows, search, wanted, progress)
+                if found:
+                    if got := await self._download(download, found, wanted, use):
+                        return got
+                    found, is_spent = None, True
+            with call.searching:
+                while not found:
+                    if is_spent:
+                        if not wanted.wait:
+                            raise search.failure()
+                        await search.next_round()
+                        is_spent = False
+                    found = await search.find()
+                    is_spent = not found
+
+    def _search(self, wanted: Wanted, keys: TopicKeys | None) -> Search:
+        providers = Providers(self._channels, self._topics, wanted)
+        if (topic := providers.topic) and topic not in self._watched:
+            self._watched.add(topic)
+            topic.on_member.connect(partial(self._member_came, topic.topic_id.hex()))
+        return Search(self._channels, providers, wanted, keys)
+
+    def _member_came(self, topic: str, peer: EndpointId | None) -> None:
+        for calls in self._calls.values():
+            for call in calls:
+                if call.search and call.use.topic == topic:
+                    call.search.member_came(peer)
+
+    async def _own_copy(self, wanted: Wanted, use: Use) -> Got | None:
+        known = self._store.held.get(wanted.hash)
+        # Our copy serves only its own audience, or naming its hash elsewhere would publish it there.
+        if not (known and {use.audience, EVERYBODY} & {*known.audiences}):
+            return None
+        if (held := await to_thread.run_sync(self._store.intact, wanted.hash)) is None:
+            return None
+        if held.size > wanted.max_bytes:
+            text = f"the blob has {held.size} bytes: raise `max_bytes` to fetch it"
+            raise BlobTooLarge(text, size=held.size, limit=wanted.max_bytes)
+        if held.is_cache and not (use.is_cache or wanted.target):
+            await self._thread.require_room(wanted.hash, held.size, has_data=not held.path)
+        if (path := await to_thread.run_sync(self._copy, wanted, held)) is None:
+            return None
+        return Got(path, held.size, 0, await self._record(wanted, use, held.size, None))
+
+    def _copy(self, wanted: Wanted, held: Held) -> Path | None:
+        """Return the file to answer with; None if our copy is not what it should be. This blocks."""
+        ours = self._store.path_of(wanted.hash, held)
+        target = wanted.target or ours
+        if target == ours or any(target == Path(file.path) for file in held.files):
+            if target.is_file() and hash_of(target) == wanted.hash:
+                return target
+            if target == ours:
+                return None
+        if not wanted.overwrite:
+            refuse_existing(target)
+        require_space(target.parent, held.size)
+        copy = partial_path(target, wanted.hash, "copy")
+        try:
+            copy.unlink(missing_ok=True)
+            with ours.open("rb") as source, copy.open("xb") as file:
+                shutil.copyfileobj(source, file)
+            if hash_of(copy) != wanted.hash:
+                return None
+            put_in_place(copy, target, overwrite=wanted.overwrite)
+        finally:
+            copy.unlink(missing_ok=True)
+        return target
+
+    async def _download(self, download: Download, found: Found, wanted: Wanted, use: Use) -> Got | None:
+        thread, store, (peer, size) = self._thread, self._store, found
+        if size > wanted.max_bytes:
+            text = f"the blob has {size} bytes: raise `max_bytes` to fetch it"
+            raise BlobTooLarge(text, size=size, limit=wanted.max_bytes)
+        stored = await thread.run(store.data_file, wanted.hash)
+        target = wanted.target or stored
+        path = partial_path(target, wanted.hash, use.audience)
+        with ExitStack() as stack:
+            with self._channels.using(peer):
+                for slots in (self._cache_slots, self._slots) if use.is_cache else (self._slots,):
+                    await slots.acquire()
+                    stack.callback(slots.release)
+            opened = stack.enter_context(closing(await thread.run(self._open, path, size, wanted, use)))
+            stack.callback(self._growing.pop, opened)
+            await opened.go_on_at(opened.written)
+            if not await download.run(peer, opened):
+                return None
+            with anyio.CancelScope(shield=True):
+                await to_thread.run_sync(opened.flush)
+                if wanted.target:
+                    await to_thread.run_sync(partial(put_in_place, path, target, overwrite=wanted.overwrite))
+                is_served = await self._record(wanted, use, size, opened)
+                await thread.run(store.forget_partial, str(path))
+        return Got(target, size, download.received_bytes, is_served)
+
+    def _open(self, path: Path, size: int, wanted: Wanted, use: Use) -> Partial:
+        """Open the partial file, if the store and the disk have room for it. This blocks."""
+        store, begun = self._store, self._store.unfinished.get(str(path))
+        if not (wanted.target or use.is_cache):
+            store.require_room(wanted.hash, size, has_data=begun is None or begun.is_cache)
+        with typed_errors("write"):
+            device = path.parent.stat().st_dev
+            promised = sum(one.size - one.written for one, at in self._growing.copy().items() if at == device)
+            present = path.stat().st_size if path.exists() else 0
+            require_space(path.parent, size + tree_bytes(size) - present + promised)
+            opened = Partial(path, wanted.hash, size, is_in_store=not wanted.target)
+        target = str(wanted.target) if wanted.target else None
+        store.note_partial(
+            path, Unfinished(wanted.hash.hex(), size, target, use.audience, use.topic, use.is_cache)
+        )
+        self._growing[opened] = device
+        return opened
+
+    async def _record(self, wanted: Wanted, use: Use, size: int, download: Partial | None) -> bool:
+        """Return whether the blob is served from now on. A file that the host can use is never an error."""
+        try:
+            return await self._thread.run(self._keep, wanted, use, size, download)
+        except (DiskFull, FileError, LimitReached) as exc:
+            if download and not wanted.target:
+                raise
+            _log.warning("a fetched file is not served on: %s", exc.message)
+            return False
+
+    def _keep(self, wanted: Wanted, use: Use, size: int, download: Partial | None) -> bool:
+        store, blob_hash = self._store, wanted.hash
+        before = store.held.get(blob_hash)
+        if not (before or download):
+            return False  # It was removed meanwhile.
+        if before and use.audience == EVERYBODY and EVERYBODY not in before.audiences:
+            use = Use(
+                use.topic, before.audiences[0], use.is_cache
+            )  # Only `blob.add` makes a private blob public.
+        tree = download.tree_path if download else None
+        if wanted.target:
+            store.require_room(blob_hash, size, has_data=False)
+            store.keep(blob_hash, size, use, host_file(wanted.target), tree)
+        elif download:
+            put_in_place(
+                download.path, store.directory.make_way(store.data_file(blob_hash).name), overwrite=True
+            )
+            store.keep(blob_hash, size, use, None, tree)
+        else:
+            store.add_use(blob_hash, use)
+        return True

@@ -1,0 +1,80 @@
+"""Who may be asked for a blob. In a private topic that is only who has proved to be a member."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+import anyio
+
+from kukuri_sidecar.errors import UnknownBlob, UnknownTopic
+from kukuri_sidecar.node.blobs.channels import Channels
+from kukuri_sidecar.node.blobs.wanted import Wanted
+from kukuri_sidecar.node.topics.joining import Joining
+from kukuri_sidecar.node.topics.presence import Presence
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.ids import EndpointId
+
+MAX_PROVIDERS = 64
+PROOF_S = 5.0  # A connected peer has this long to prove that it is a member.
+PROOF_POLL_S = 0.02
+
+
+class Providers:
+    """The peers that a call names, and the members of its topic."""
+
+    def __init__(self, channels: Channels, topics: Topics, wanted: Wanted) -> None:
+        self.topic = topics.require(wanted.topic_id) if wanted.topic_id else None
+        self._channels = channels
+        self._peers = peers = channels.peers
+        self._topics = topics
+        self._passed = 0
+        for hint in wanted.peers:
+            peers.learn(hint, "ticket")
+        self._named = [hint.endpoint_id for hint in wanted.peers]
+        if wanted.ticket_peer:
+            # In a topic any member may have written the ticket, so its addresses are hearsay.
+            peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket")
+            self._named.insert(0, wanted.ticket_peer.endpoint_id)
+
+    def next_round(self) -> Sequence[EndpointId]:
+        """Return whom to ask, the likeliest first. In a large topic each round has other distant members."""
+        near, far = self._named, []
+        if topic := self.topic:
+            near = [*near, *topic.join.neighbors]
+            far = [*topic.part(Presence).present(), *self._topics.known_members(topic.topic_id)]
+        first = dict.fromkeys(filter(self.is_possible, near))
+        rest = [peer for peer in dict.fromkeys(far) if peer not in first and self.is_possible(peer)]
+        room = max(0, MAX_PROVIDERS - len(first))
+        start = self._passed % len(rest) if len(rest) > room else 0
+        self._passed += room
+        return [*first, *rest[start:], *rest[:start]][:MAX_PROVIDERS]
+
+    def is_possible(self, peer: EndpointId) -> bool:
+        """Return whether a peer may be asked, at least after ``vet``."""
+        return peer != self._peers.own_id and not (self.topic and self.topic.role_of(peer) == "keeper")
+
+    async def vet(self, peer: EndpointId) -> None:
+        """Return once the peer may learn the hash. Raises UnknownBlob and the errors of a dial."""
+        if (topic := self.topic) and not topic.is_member(peer):
+            await self._channels.share(peer, topic.topic_id, partial(self._await_proof, topic, peer))
+            if not topic.is_member(peer):
+                raise UnknownBlob("the provider has not proved to be a member of the private topic")
+
+    def require_topic(self) -> None:
+        """Raise UnknownTopic if the topic has been left."""
+        if self.topic and self._topics.find(self.topic.topic_id) is not self.topic:
+            raise UnknownTopic("the topic was left meanwhile")
+
+    async def _await_proof(self, topic: Topic, peer: EndpointId) -> None:
+        peers, is_asked = self._peers, False
+        peers.leases.hold(peer, self)
+        try:
+            await peers.dial(peer, topic.context.config.connect.timeout_ms / 1000)
+            with anyio.move_on_after(PROOF_S):
+                while topic.is_open and self.is_possible(peer) and not topic.is_member(peer):
+                    is_asked = is_asked or topic.part(Joining).ask_for_proof(peer)
+                    await anyio.sleep(PROOF_POLL_S)
+        finally:
+            peers.leases.release(peer, self)

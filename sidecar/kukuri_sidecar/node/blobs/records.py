@@ -1,0 +1,130 @@
+"""What the store writes down about a blob and about a partial file (docs/wire/blobs.md).
+
+Released sidecars ignore the fields with a default, and drop them when they rewrite a record.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from kukuri_sidecar.wire.bao import tree_bytes
+
+EVERYBODY = "public"  # An audience is this, or the id of a private topic in hex.
+NO_TOPIC = ""
+MAX_PATHS = 8  # A blob remembers this many files of the host; the oldest goes first.
+
+
+class Use(Struct, frozen=True):
+    """Why a blob is held. ``topic`` is an id in hex, or ``NO_TOPIC``."""
+
+    topic: str
+    audience: str
+    is_cache: bool = False
+
+
+class HostFile(Struct, frozen=True, array_like=True):
+    """A file of the host, with its times when it had the blob's content. ``changed_ns`` is 0 if unknown."""
+
+    path: str
+    modified_ns: int
+    changed_ns: int
+
+
+class Held(Struct, frozen=True, omit_defaults=True):
+    """The record of a blob. ``path`` is the host's latest file, or None if the store has the data."""
+
+    size: int
+    modified_ns: int
+    path: str | None
+    audiences: tuple[str, ...]
+    topics: tuple[str, ...] = ()  # where the host has added or fetched it
+    cached_in: tuple[str, ...] = ()  # where the node has fetched it by itself
+    changed_ns: int = 0
+    earlier_files: tuple[HostFile, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not self.audiences:
+            raise ValueError("a blob has an audience")
+
+    @property
+    def is_cache(self) -> bool:
+        """Whether the host has never asked for the blob."""
+        return not self.topics
+
+    @property
+    def stored_bytes(self) -> int:
+        """What the blob takes of the quota."""
+        return 0 if self.is_cache else tree_bytes(self.size) + (0 if self.path else self.size)
+
+    @property
+    def files(self) -> tuple[HostFile, ...]:
+        """The host's files, the latest first."""
+        return (
+            (HostFile(self.path, self.modified_ns, self.changed_ns), *self.earlier_files) if self.path else ()
+        )
+
+    @property
+    def all_topics(self) -> tuple[str, ...]:
+        """The topics for which the blob is held, with ``NO_TOPIC``."""
+        return tuple(dict.fromkeys((*self.topics, *self.cached_in)))
+
+    def upgraded(self) -> Held:
+        """Return the record with the topics that a released sidecar's audiences imply."""
+        implied = tuple(NO_TOPIC if audience == EVERYBODY else audience for audience in self.audiences)
+        return self if self.all_topics else replace(self, topics=implied)
+
+    def with_use(self, use: Use) -> Held:
+        """Return the record with one more use."""
+        held = replace(self, audiences=_with(self.audiences, use.audience))
+        if use.is_cache:
+            return replace(held, cached_in=_with(self.cached_in, use.topic))
+        return replace(held, topics=_with(self.topics, use.topic))
+
+    def with_file(self, file: HostFile | None) -> Held:
+        """Return the record with ``file`` as its latest file; None: with its data in the store."""
+        if file is None:
+            return replace(self, path=None, changed_ns=0, earlier_files=())
+        earlier = tuple(one for one in self.files if one.path != file.path)[: MAX_PATHS - 1]
+        return replace(
+            self,
+            path=file.path,
+            modified_ns=file.modified_ns,
+            changed_ns=file.changed_ns,
+            earlier_files=earlier,
+        )
+
+    def without(self, topic: str, *, only_cache: bool) -> Held | None:
+        """Return the record without its uses in a topic, or None if it has no other."""
+        held = replace(
+            self,
+            topics=tuple(one for one in self.topics if only_cache or one != topic),
+            cached_in=tuple(one for one in self.cached_in if one != topic),
+        )
+        if not held.all_topics:
+            return None
+        needed = {one if one in self.audiences else EVERYBODY for one in held.all_topics}
+        # A private blob that was also fetched in public stays private.
+        return replace(
+            held, audiences=tuple(one for one in self.audiences if one in needed) or self.audiences
+        )
+
+
+class Unfinished(Struct, frozen=True, omit_defaults=True):
+    """The record of a partial file."""
+
+    hash: str
+    size: int
+    target: str | None
+    audience: str
+    topic: str = NO_TOPIC
+    is_cache: bool = False
+
+    @property
+    def use(self) -> Use:
+        """What the blob is fetched for."""
+        return Use(self.topic if self.audience == EVERYBODY else self.audience, self.audience, self.is_cache)
+
+
+def _with(items: tuple[str, ...], item: str) -> tuple[str, ...]:
+    return items if item in items else (*items, item)

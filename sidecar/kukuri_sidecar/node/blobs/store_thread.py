@@ -1,0 +1,60 @@
+"""Lets tasks use the store, whose methods block."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import anyio
+from anyio import to_thread
+
+from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.blobs.files import typed_errors
+from kukuri_sidecar.node.blobs.store import Store
+from kukuri_sidecar.wire.ids import BlobHash
+
+_T = TypeVar("_T")
+_log = logging.getLogger(__name__)
+
+
+class StoreThread:
+    """Runs the store's methods in a thread, one at a time."""
+
+    def __init__(self, store: Store, wall_ms: WallMs) -> None:
+        self.store = store
+        self._wall_ms = wall_ms
+        self._limiter = anyio.CapacityLimiter(1)
+
+    async def run(self, action: Callable[..., _T], *arguments: object) -> _T:
+        """Return the result of ``action``. An OSError becomes DiskFull or FileError."""
+        with typed_errors("store"):
+            return await to_thread.run_sync(action, *arguments, limiter=self._limiter)
+
+    async def loaded(self) -> Store:
+        """Return the store, with its records read."""
+        if not self.store.is_loaded:
+            await self.run(self.store.load)
+            await self.expire()
+        return self.store
+
+    async def expire(self) -> None:
+        """Remove the expired partial files."""
+        try:
+            await self.run((await self.loaded()).expire, self._wall_ms() / 1000)
+        except SidecarError as exc:
+            _log.warning("partial files cannot be removed: %s", exc.message)
+
+    async def require_room(self, blob_hash: BlobHash, size: int, *, has_data: bool) -> None:
+        """Raise LimitReached unless the store can take the blob for the host."""
+        await self.run(partial(self.store.require_room, blob_hash, size, has_data=has_data))
+
+    async def scratch(self, stack: ExitStack) -> Path:
+        """Return an empty file in the store, which is deleted with ``stack``."""
+        path = await self.run(self.store.directory.scratch)
+        stack.callback(path.unlink, missing_ok=True)
+        return path

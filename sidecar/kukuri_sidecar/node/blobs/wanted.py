@@ -1,0 +1,37 @@
+"""What a caller wants to fetch, and what it gets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from msgspec import Struct
+
+from kukuri_sidecar.node.blobs.progress import RequestId
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.ids import BlobHash, TopicId
+
+
+class Wanted(Struct, frozen=True, kw_only=True):
+    """The params of ``blob.get``. Without a ``target``, the data goes into the store."""
+
+    hash: BlobHash
+    ticket_peer: PeerHint | None
+    peers: Sequence[PeerHint]
+    topic_id: TopicId | None
+    target: Path | None
+    overwrite: bool
+    max_bytes: int
+    timeout_s: float
+    request_id: RequestId
+    wait: bool = False
+    is_cache: bool = False  # The node's own wish: outside the store's limits, and without progress events.
+
+
+class Got(Struct, frozen=True):
+    """A verified file, and how many bytes came over the network for it."""
+
+    path: Path
+    size: int
+    received_bytes: int
+    is_served: bool = True  # False if the file is at its target, but the store could not record it.
