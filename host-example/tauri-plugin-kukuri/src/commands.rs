@@ -50,6 +50,9 @@ pub(crate) async fn call<R: Runtime>(
         let message = "this path is not granted to the page: name its folder under `paths` in the capability";
         return Err(Error::new("not_allowed", message));
     }
+    if !params["path"].is_null() && !granted.has_all_of(&params["path"]) {
+        return Err(Error::new("not_allowed", "this folder holds the profile or a path that is denied to the page"));
+    }
     let answer = kukuri.call_within(limit, &method, params).await?;
     let invalid = |error: serde_json::Error| Error::new("invalid_result", format!("{method}: {error}"));
     let mut result: Value = serde_json::from_str(answer.get()).map_err(invalid)?;

@@ -21,14 +21,22 @@ impl PathScope {
     pub(crate) fn new(mut allowed: Vec<PathBuf>, mut denied: Vec<PathBuf>, grants: &Grants) -> Self {
         allowed.extend(grants.paths.lock().unwrap().iter().cloned());
         denied.push(grants.profile.clone());
-        let real = |paths: Vec<PathBuf>| paths.iter().filter_map(|path| resolve(path)).collect();
-        Self { allowed: real(allowed), denied: real(denied) }
+        Self {
+            allowed: allowed.iter().filter_map(|path| resolve(path)).collect(),
+            denied: denied.iter().filter_map(|path| resolve_ahead(path)).collect(),
+        }
     }
 
     pub(crate) fn has(&self, path: &Value) -> bool {
         let Some(real) = path.as_str().and_then(|path| resolve(Path::new(path))) else { return false };
         let is_below = |folders: &[PathBuf]| folders.iter().any(|folder| real.starts_with(folder));
         is_below(&self.allowed) && !is_below(&self.denied)
+    }
+
+    /// Whether all that is or could be below `path` is in scope too, as a folder is read and written whole.
+    pub(crate) fn has_all_of(&self, path: &Value) -> bool {
+        let Some(real) = path.as_str().and_then(|path| resolve(Path::new(path))) else { return false };
+        self.has(path) && !self.denied.iter().any(|denied| denied.starts_with(&real))
     }
 
     /// Replace each `path` of a result that is outside the scope with null.
@@ -53,6 +61,11 @@ fn resolve(path: &Path) -> Option<PathBuf> {
     }
 }
 
+/// The same for a path of which several parts do not exist yet, as the download of a folder may make them.
+fn resolve_ahead(path: &Path) -> Option<PathBuf> {
+    resolve(path).or_else(|| Some(resolve_ahead(path.parent()?)?.join(path.file_name()?)))
+}
+
 #[cfg(all(test, unix))]
 mod tests {
     use serde_json::json;
@@ -75,6 +88,9 @@ mod tests {
         let outside = "other granted-too/a granted/../a granted/out/a granted/dangling granted/denied/a granted/profile/a";
         assert_eq!(outside.split(' ').filter(|path| has(path)).collect::<Vec<_>>(), [""; 0]);
         assert!(!scope.has(&json!("granted/a")) && !scope.has(&json!(5)));
+        assert!(has("granted") && !scope.has_all_of(&json!(granted)) && scope.has_all_of(&json!(granted.join("a"))));
+        let deep = PathScope::new(vec![granted.clone()], vec![granted.join("not/yet/there")], &grants);
+        assert!(!deep.has_all_of(&json!(granted.join("not"))));
         let mut result = json!({ "blobs": [{ "path": granted.join("a") }, { "path": root.join("a") }] });
         scope.hide(&mut result);
         assert_eq!(result, json!({ "blobs": [{ "path": granted.join("a") }, { "path": null }] }));
