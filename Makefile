@@ -119,6 +119,14 @@ interop: setup $(BINARY) .cache/debian/.ready ## real Rust iroh-gossip peers (ne
 	tests/peers/build_rust_peers.sh
 	$(PY) -m pytest -m interop $(ARGS)
 
+SENDME = $(HOME)/.cache/kukuri-sidecar/sendme/bin/sendme
+$(SENDME):
+	@build/need.sh cargo
+	cargo install sendme --version 0.37.1 --locked --root $(SENDME:/bin/sendme=)
+
+sendme: setup $(SENDME) ## a file and a folder to and from the real sendme, in network namespaces (root; cargo builds it outside the clone)
+	$(PY) -m pytest -m slow tests/interop/test_sendme.py $(ARGS)
+
 binary: $(BINARY) ##* the frozen one-dir build
 
 $(BINARY): $(VENV)/.ready $(SOURCES)
@@ -175,6 +183,9 @@ bench: $(if $(NAME),bench-$(NAME),$(BINARY)) ## [NAME=rpc]: a benchmark below; w
 bench-signed: $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--seconds 10 --only unsigned signed"]: 1,000 signed messages a second, with history and beside native Rust nodes; the highest rate (6 minutes)
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
+
+bench-sendme: $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
 
 bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs, over distance, and beside messages (root; 4 minutes)
 	@build/need.sh cargo

@@ -40,10 +40,12 @@ export interface BandwidthFigures {
 
 /** Params of `blob.add`. Give either `path` or `data_b64`. */
 export interface BlobAddParams {
-  /** Absolute path of a file. Without `copy`, it is served while it has this content. Default: null. */
+  /** Absolute path of a file or folder. Without `copy`, it must stay as it is. Default: null. */
   path?: string | null;
   /** Copy the file into the node's store, so that it may be changed or deleted. Default: false. */
   copy?: boolean;
+  /** Make a collection of a file and its name, as sendme expects. A folder always is one. Default: false. */
+  collection?: boolean;
   /** Up to 750 KiB in standard base64, which the node stores. Default: null. */
   data_b64?: string | null;
   /** A joined topic. If it is private, only its members can fetch the blob. Default: null. */
@@ -54,10 +56,14 @@ export interface BlobAddParams {
 export interface BlobAddResult {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
-  /** Size of the blob in bytes. */
+  /** Size in bytes: of the blob, or of all files of a collection. */
   size: number;
   /** An iroh blob ticket: the hash, and this node with its addresses. */
   ticket: string;
+  /** How many files a collection has; null for a single blob. */
+  files: number | null;
+  /** How much of a folder was left out: links, devices, empty folders, the profile. */
+  skipped: number;
 }
 
 /** Params of `blob.clear`. */
@@ -78,15 +84,19 @@ export interface BlobGetParams {
   ticket?: string | null;
   /** The blob, if there is no ticket. Default: null. */
   hash?: string | null;
+  /** `hash` names a collection. A ticket says so itself. Default: false. */
+  collection?: boolean;
   /** Further peers that may have it. Default: []. */
   peers?: Array<string>;
   /** A joined topic whose members are asked too. The blob of a private topic needs this, and is then served only to that topic. Default: null. */
   topic_id?: string | null;
-  /** Absolute path of the file to write, in a folder that exists. null: the node's store. Default: null. */
+  /** Absolute path of the file or folder to write; its parent exists. null: the store. Default: null. */
   path?: string | null;
-  /** Replace a file at `path`. Default: false. */
+  /** Write a collection into the folder `path`, under its own name. If it has none, or one that begins with a dot, it is named by its hash. Default: false. */
+  keep_name?: boolean;
+  /** Replace a file at `path`. In a folder there, files with other names stay. Default: false. */
   overwrite?: boolean;
-  /** Refuse a larger blob before it is downloaded. Default: 4294967296. */
+  /** Refuse a larger blob or folder before it is downloaded. Default: 4294967296. */
   max_bytes?: number;
   /** Give up after this many milliseconds without progress. Default: 30000. */
   timeout_ms?: number;
@@ -98,12 +108,16 @@ export interface BlobGetParams {
 export interface BlobGetResult {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
-  /** Size of the blob in bytes. */
+  /** Size in bytes: of the blob, or of all files of a collection. */
   size: number;
-  /** The verified file. One in the node's store must not be changed. */
+  /** The verified file or folder. One in the node's store must not be changed. */
   path: string;
   /** The content, if no `path` was given and it has at most 750 KiB. */
   data_b64: string | null;
+  /** How many files a collection has; null for a single blob. */
+  files: number | null;
+  /** What the author of a collection has called the folder, or its only file. */
+  name: string | null;
   /** How much of the blob this call has downloaded. */
   received_bytes: number;
   /** false: the file is complete, but is not served on, as the store is full or fails. */
@@ -114,8 +128,10 @@ export interface BlobGetResult {
 export interface BlobInfo {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
-  /** Size of the blob in bytes. */
+  /** Size in bytes: of the blob, or of all files of a collection. */
   size: number;
+  /** How many files a collection has; null for a single blob. */
+  files: number | null;
   /** `complete`: it is served. `changed`: its file was changed, moved or deleted. `partial`: its download is under way or was interrupted. */
   state: "changed" | "complete" | "partial";
   /** The application's file; null if the node stores the data. */
@@ -2169,8 +2185,8 @@ export interface ErrorDetails {
   source_changed: { providers?: Record<string, string>; [other: string]: unknown };
   transfer_stalled: { providers?: Record<string, string>; [other: string]: unknown };
   disk_full: { [other: string]: unknown };
-  file_error: { operation: string; reason: string; [other: string]: unknown };
-  file_exists: { [other: string]: unknown };
+  file_error: { operation: string; reason: string; name?: string; [other: string]: unknown };
+  file_exists: { name?: string; [other: string]: unknown };
 }
 
 /** The events of a subscription to the types `T`, such as "topic.message" or "topic.*". */
@@ -2256,9 +2272,9 @@ export interface Methods {
   "state.delete": { params: StateKeyParams; result: StateSetResult };
   /** Read a page of this node's copy of a topic's shared state. */
   "state.list": { params: StateListParams; result: StateListResult };
-  /** Offer a file to other peers, and return its hash and a ticket. */
+  /** Offer a file or a folder to other peers, and return its hash and a ticket. */
   "blob.add": { params: BlobAddParams; result: BlobAddResult };
-  /** Download a blob, verify it, and from then on serve it too. */
+  /** Download a blob or a collection, verify it, and from then on serve it too. */
   "blob.get": { params: BlobGetParams; result: BlobGetResult };
   /** List the blobs that this node serves, and unfinished downloads. */
   "blob.list": { params: BlobListParams; result: BlobListResult };

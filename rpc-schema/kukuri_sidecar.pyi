@@ -40,9 +40,11 @@ class BandwidthFigures(TypedDict, total=False):
 class BlobAddParams(TypedDict, total=False):
     """Params of `blob.add`. Give either `path` or `data_b64`."""
     path: str | None
-    """Absolute path of a file. Without `copy`, it is served while it has this content."""
+    """Absolute path of a file or folder. Without `copy`, it must stay as it is."""
     copy: bool
     """Copy the file into the node's store, so that it may be changed or deleted."""
+    collection: bool
+    """Make a collection of a file and its name, as sendme expects. A folder always is one."""
     data_b64: str | None
     """Up to 750 KiB in standard base64, which the node stores."""
     topic_id: str | None
@@ -53,9 +55,13 @@ class BlobAddResult(TypedDict, total=False):
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
     size: Required[int]
-    """Size of the blob in bytes."""
+    """Size in bytes: of the blob, or of all files of a collection."""
     ticket: Required[str]
     """An iroh blob ticket: the hash, and this node with its addresses."""
+    files: Required[int | None]
+    """How many files a collection has; null for a single blob."""
+    skipped: Required[int]
+    """How much of a folder was left out: links, devices, empty folders, the profile."""
 
 class BlobClearParams(TypedDict, total=False):
     """Params of `blob.clear`."""
@@ -73,16 +79,20 @@ class BlobGetParams(TypedDict, total=False):
     """An iroh blob ticket (`blob…`). Pasted text is cleaned."""
     hash: str | None
     """The blob, if there is no ticket."""
+    collection: bool
+    """`hash` names a collection. A ticket says so itself."""
     peers: list[str]
     """Further peers that may have it."""
     topic_id: str | None
     """A joined topic whose members are asked too. The blob of a private topic needs this, and is then served only to that topic."""
     path: str | None
-    """Absolute path of the file to write, in a folder that exists. null: the node's store."""
+    """Absolute path of the file or folder to write; its parent exists. null: the store."""
+    keep_name: bool
+    """Write a collection into the folder `path`, under its own name. If it has none, or one that begins with a dot, it is named by its hash."""
     overwrite: bool
-    """Replace a file at `path`."""
+    """Replace a file at `path`. In a folder there, files with other names stay."""
     max_bytes: int
-    """Refuse a larger blob before it is downloaded."""
+    """Refuse a larger blob or folder before it is downloaded."""
     timeout_ms: int
     """Give up after this many milliseconds without progress."""
     wait: bool
@@ -93,11 +103,15 @@ class BlobGetResult(TypedDict, total=False):
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
     size: Required[int]
-    """Size of the blob in bytes."""
+    """Size in bytes: of the blob, or of all files of a collection."""
     path: Required[str]
-    """The verified file. One in the node's store must not be changed."""
+    """The verified file or folder. One in the node's store must not be changed."""
     data_b64: Required[str | None]
     """The content, if no `path` was given and it has at most 750 KiB."""
+    files: Required[int | None]
+    """How many files a collection has; null for a single blob."""
+    name: Required[str | None]
+    """What the author of a collection has called the folder, or its only file."""
     received_bytes: Required[int]
     """How much of the blob this call has downloaded."""
     served: Required[bool]
@@ -108,7 +122,9 @@ class BlobInfo(TypedDict, total=False):
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
     size: Required[int]
-    """Size of the blob in bytes."""
+    """Size in bytes: of the blob, or of all files of a collection."""
+    files: Required[int | None]
+    """How many files a collection has; null for a single blob."""
     state: Required[Literal["changed", "complete", "partial"]]
     """`complete`: it is served. `changed`: its file was changed, moved or deleted. `partial`: its download is under way or was interrupted."""
     path: Required[str | None]
@@ -2154,12 +2170,12 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
     ) -> BlobAddResult:
-        """Offer a file to other peers, and return its hash and a ticket."""
+        """Offer a file or a folder to other peers, and return its hash and a ticket."""
     @overload
     def __call__(
         self, method: Literal["blob.get"], /, *, timeout_s: float = ..., **params: Unpack[BlobGetParams]
     ) -> BlobGetResult:
-        """Download a blob, verify it, and from then on serve it too."""
+        """Download a blob or a collection, verify it, and from then on serve it too."""
     @overload
     def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
@@ -2391,12 +2407,12 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
     ) -> BlobAddResult:
-        """Offer a file to other peers, and return its hash and a ticket."""
+        """Offer a file or a folder to other peers, and return its hash and a ticket."""
     @overload
     async def __call__(
         self, method: Literal["blob.get"], /, *, timeout_s: float = ..., **params: Unpack[BlobGetParams]
     ) -> BlobGetResult:
-        """Download a blob, verify it, and from then on serve it too."""
+        """Download a blob or a collection, verify it, and from then on serve it too."""
     @overload
     async def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]

@@ -5,8 +5,11 @@ Each accepts any input and returns a value or raises DecodeError.
 
 from __future__ import annotations
 
+import ntpath
+import posixpath
 from collections.abc import Callable
 from functools import cache
+from itertools import product
 
 from kukuri_sidecar.wire import bencode, krpc_decode, local_record, nat_pmp, pcp, relay_frames, upnp
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
@@ -14,6 +17,7 @@ from kukuri_sidecar.wire.bao import ResponseReader, proven_size, walk
 from kukuri_sidecar.wire.base_n import decode_base32, decode_zbase32
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket, decode_get
 from kukuri_sidecar.wire.capabilities import decode_capabilities
+from kukuri_sidecar.wire.collection import decode_names, refusal, top_name
 from kukuri_sidecar.wire.compact import NODE6_BYTES, NODE_BYTES, decode_nodes, decode_peer
 from kukuri_sidecar.wire.dns_message import bound_message, decode_message
 from kukuri_sidecar.wire.endpoint_info import parse_packet
@@ -72,7 +76,16 @@ BLOB_HASH = bytes.fromhex("08e01882d7fa9bcf71114ace9485da07aca9fb402679eac91aea3
 
 
 def _blob_request(data: bytes) -> object:
-    return list(walk(40_000, decode_get(data).edges))
+    return [list(walk(40_000, edges)) for _, edges in decode_get(data).selected(3)]
+
+
+def _collection(data: bytes) -> object:
+    """Whatever passes as names must stay below a folder, on Windows too."""
+    names = decode_names(data[1:], data[0] if data else 0)
+    if refusal(names) is None:
+        for name, paths in product(names, (ntpath, posixpath)):
+            assert paths.normpath(paths.join("top", name)).split(paths.sep) == ["top", *name.split("/")]
+    return top_name(names)
 
 
 def _reader(read: Callable[[bytes, int], object]) -> Callable[[bytes], object]:
@@ -84,6 +97,7 @@ BYTES: dict[str, Callable[[bytes], object]] = {
     "gossip_with_trailer": decode_with_trailer,
     "frames": lambda data: FrameReader(512).feed(data),
     "blob_request": _blob_request,
+    "collection": _collection,
     "blob_size": lambda data: proven_size(BLOB_HASH, data),
     "blob_response": lambda data: ResponseReader(BLOB_HASH, BLOB_BYTES, 1).feed([data[:9], data[9:]]),
     "peer_data": decode_peer_data,

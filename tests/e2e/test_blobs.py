@@ -90,8 +90,7 @@ async def test_each_failure_has_its_own_error(tmp_path):
         assert details == {"providers": {author.endpoint_id: "unknown_blob"}}
         await refused(reader, "file_error", "blob.get", **get | {"path": str(tmp_path / "no" / "b")})
         await refused(reader, "unknown_topic", "blob.get", **get, topic_id=new_topic())
-        for path in (tmp_path, tmp_path / "none"):
-            await refused(author, "file_error", "blob.add", path=str(path))
+        await refused(author, "file_error", "blob.add", path=str(tmp_path / "none"))
         for path in ("a", "~/a", f'"{tmp_path / "a"}"', (tmp_path / "a").as_uri(), f"{tmp_path}/", "/a\0"):
             assert (await refused(author, "invalid_params", "blob.add", path=path))["path"] == "path"
         endpoint_ticket = (await author.call("node.ticket"))["ticket"]
@@ -310,7 +309,7 @@ async def test_many_downloads_at_once_all_arrive():
 
 
 async def test_other_requests_are_refused_and_the_connection_stays():
-    data = content(40_000)
+    data = content(40_001)  # no sequence of hashes
     async with node() as host, bare_endpoint() as (endpoint, _):
         blob_hash = BlobHash.from_hex((await host.call("blob.add", data_b64=b64(data)))["hash"])
         ip, _, port = host.info["bound"][0].rpartition(":")

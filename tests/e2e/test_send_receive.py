@@ -4,9 +4,13 @@ import json
 import os
 import pty
 import subprocess
+import sys
 from contextlib import contextmanager
 
+import pytest
+
 from blob_kit import hash_of, random_file
+from folder_kit import read_folder, small_files, write_folder
 from peers.sidecar import DEADLINE_S, command
 from terminal.test_commands import ENV, Terminal
 
@@ -65,3 +69,27 @@ def test_a_terminal_shows_a_bar(tmp_path):
             Terminal(process, ours).until(r"(?s)receiving \[#{20}\] 100% of 1.0 MB .* direct.*verified")
     os.close(ours)
     os.close(theirs)
+
+
+def test_a_folder_arrives_under_its_name(tmp_path):
+    files, downloads = small_files(20), tmp_path / "受信"
+    write_folder(tmp_path / "思い出", files)
+    downloads.mkdir()
+    with sending(tmp_path, "思い出/", "--once") as (sender, ticket):
+        done = receive(downloads, ticket)
+        assert (done.returncode, "20 files" in done.stderr) == (0, True), done.stderr
+        assert sender.wait(DEADLINE_S) == 0
+    assert read_folder(downloads) == {f"思い出/{name}": data for name, data in files.items()}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems have no such names")
+def test_latin_1_names_are_transferred(tmp_path):
+    latin = os.fsdecode(b"caf\xe9")
+    home = write_folder(tmp_path / latin, {f"{latin}/{latin}.txt": b"au lait"})
+    with sending(home, latin) as (_, ticket):
+        assert json.loads(receive(home, ticket, "--json").stdout)["path"].endswith("/café/café")
+        assert "café/café exists" in receive(home, ticket).stderr
+    with sending(home / latin, f"{latin}.txt") as (_, ticket):
+        assert receive(home, ticket, f"{latin}.copy").returncode == 0
+    names = (f"{latin}/{latin}.txt", "café/café.txt", f"{latin}.copy")
+    assert read_folder(home) == dict.fromkeys(names, b"au lait")

@@ -23,6 +23,7 @@ from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.bao import LAST_CHUNK
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.blob_request import Get, encode_blob_ticket, encode_get
+from kukuri_sidecar.wire.collection import encode_names
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.hello_message import DuplicateIdStatus, HelloAnswer, encode_hello
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_at
@@ -88,7 +89,12 @@ _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 _PROVIDER = EndpointAddr(SECRET.endpoint_id, (SocketAddr("192.0.2.1", 1),), ("https://r.example/",))
 SEEDS = {
-    "blob_request": [encode_get(Get(BLOB_HASH, edges)) for edges in ((0,), (1, 2, 16, 33), LAST_CHUNK)],
+    "blob_request": [
+        encode_get(Get(BLOB_HASH, edges, b"", children))
+        for edges in ((0,), (1, 2, 16, 33), LAST_CHUNK)
+        for children in ((), ((1, LAST_CHUNK), (3, (16,))))
+    ],
+    "collection": [b"\x03" + encode_names(["d/a.txt", "d/写真/.b", name]) for name in ("d/c", "d/../nul")],
     "blob_size": [response(bytes(BLOB_BYTES), LAST_CHUNK)],
     "blob_response": [response(bytes(BLOB_BYTES), (16,))],
     "text_blob_ticket": [encode_blob_ticket(_PROVIDER, BLOB_HASH).encode()],

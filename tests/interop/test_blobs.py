@@ -104,12 +104,9 @@ async def test_refusals_reach_the_other_side(tmp_path):
     async with rust_peer(blobs=tmp_path / "store") as rust, rust_peer() as gossip_only, node() as ours:
         for peer in (rust, gossip_only):
             await refused(ours, "unknown_blob", "blob.get", hash="ab" * 32, peers=[peer.address])
-        ticket = (await ours.call("blob.add", path=str(random_file(tmp_path / "a", 64))))["ticket"]
+        ticket = (await ours.call("blob.add", path=str(random_file(tmp_path / "a", 65))))["ticket"]
         raw = decode_base32(ticket[4:])
         collection = "blob" + encode_base32(raw[:-33] + b"\x01" + raw[-32:])
-        assert (
-            "collection" in (await refused(ours, "invalid_params", "blob.get", ticket=collection))["reason"]
-        )
         unknown = encode_blob_ticket(decode_blob_ticket(ticket)[0], BlobHash(bytes(32)))
         for false, code in ((collection, 1), (unknown, 3)):
             with pytest.raises(PeerError, match=f"reset by peer: error {code}"):

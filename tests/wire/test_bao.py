@@ -105,15 +105,12 @@ def test_requests_are_those_of_rust(edges, spec):
 @pytest.mark.parametrize(
     "request_hex",
     [
-        "00H01000100",
-        "00H020301000100",
-        "00H020001000101ffffffffffffffffff01",
         "01H0100",
         "0902HH020001000200",
         "",
     ],
 )
-def test_collections_and_other_requests_are_refused(request_hex):
+def test_other_requests_are_refused(request_hex):
     with pytest.raises(DecodeError):
         decode_get(bytes.fromhex(request_hex.replace("H", HELLO.hex())))
 

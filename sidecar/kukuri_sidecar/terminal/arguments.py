@@ -82,16 +82,19 @@ def make_parser() -> argparse.ArgumentParser:
             "--exact", action="store_true", help="use the topic name as typed; default: trimmed and in NFC"
         )
 
-    send = _add(commands, "send", "serve a file, and print the ticket that fetches it")
+    send = _add(commands, "send", "serve a file or a folder, and print the ticket that fetches it")
     send.add_argument("file", metavar="FILE")
-    send.add_argument("--once", action="store_true", help="end when one peer has the file")
+    send.add_argument("--once", action="store_true", help="end when one peer has all of it")
+    send.add_argument(
+        "--sendme", action="store_true", help="send a file with its name, as `sendme receive` expects it"
+    )
 
-    receive = _add(commands, "receive", "fetch the file of a ticket; run it again to resume")
+    receive = _add(commands, "receive", "fetch the file or folder of a ticket; run it again to resume")
     receive.add_argument("ticket", metavar="TICKET")
     receive.add_argument(
-        "path", metavar="PATH", nargs="?", default=".", help="in a folder, the file is named by its hash"
+        "path", metavar="PATH", nargs="?", default=".", help="in a folder, it gets its own name, or its hash"
     )
-    receive.add_argument("--overwrite", action="store_true", help="replace a file at PATH")
+    receive.add_argument("--overwrite", action="store_true", help="replace files at PATH")
 
     resolve = _add(commands, "resolve", "find the addresses of an endpoint")
     resolve.add_argument("id", metavar="ID", help="an endpoint id, ID@HOST:PORT or a ticket")

@@ -31,7 +31,8 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
         warn(f"{prefix}: {exc}")
         return EXIT_REFUSED
     except RpcError as exc:
-        warn(f"{prefix}: {exc}")
+        is_named = exc.kind == "file_error" and "name" in exc.details
+        warn(f"{prefix}: {exc}" + (f" ({exc.details['name']})" if is_named else ""))
         return EXIT_CODES.get(exc.kind, EXIT_REFUSED)
     except SidecarGone as exc:
         for line in (*exc.stderr, f"{prefix}: {exc}"):

@@ -1,24 +1,13 @@
-"""Shows the progress of a file on stderr, and reads the paths of ``send`` and ``receive``."""
+"""Shows the progress of a file on stderr."""
 
 from __future__ import annotations
 
-import os
 import sys
-from pathlib import Path
 
-from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput
 from kukuri_sidecar.terminal.host import Json
 
 BAR_CHARS = 20
 _VERBS = {"add": "hashing", "get": "receiving", "serve": "sending"}
-
-
-def absolute(path: str) -> Path:
-    """Return the path for the sidecar. Raises UnusableInput if JSON cannot carry it."""
-    whole = Path(os.path.abspath(os.path.expanduser(path)))
-    if UNDECODED.search(str(whole)):
-        raise UnusableInput(f"the path {os.fsencode(whole)!r} is not UTF-8; rename it")
-    return whole
 
 
 def amount(size: float) -> str:
@@ -27,6 +16,12 @@ def amount(size: float) -> str:
         if size >= scale:
             return f"{size / scale:.1f} {unit}"
     return f"{size:.0f} B"
+
+
+def extent(result: Json) -> str:
+    """Return the size in a result of ``blob.add`` or ``blob.get``, with the number of files in a folder."""
+    files = result["files"]
+    return ("" if files in (None, 1) else f"{files} files, ") + amount(result["size"])
 
 
 class ProgressBar:

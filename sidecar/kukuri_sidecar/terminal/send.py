@@ -1,4 +1,4 @@
-"""The ``send`` command, which serves one file and prints its ticket."""
+"""The ``send`` command, which serves a file or a folder and prints its ticket."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 
 from kukuri_sidecar.terminal.host import Host, Json
-from kukuri_sidecar.terminal.progress_bar import ProgressBar, absolute, amount
+from kukuri_sidecar.terminal.paths import absolute, reachable
+from kukuri_sidecar.terminal.progress_bar import ProgressBar, extent
 from kukuri_sidecar.terminal.screen import print_json, warn
 from kukuri_sidecar.terminal.session import initialize, options_of, own_options
 
@@ -19,7 +20,7 @@ ALIVE_S = 1.0
 
 def run(arguments: argparse.Namespace) -> int:
     """Serve the file until Ctrl-C, or with ``--once`` until one peer has it."""
-    path, bar = absolute(arguments.file), ProgressBar()
+    bar = ProgressBar()
     sent: SimpleQueue[Json] = SimpleQueue()
 
     def on_event(event: Json) -> None:
@@ -31,20 +32,23 @@ def run(arguments: argparse.Namespace) -> int:
                 sent.put(event)
 
     added: Json = {}
-    with Host(own_options(arguments), on_event) as host:
+    with reachable(absolute(arguments.file)) as path, Host(own_options(arguments), on_event) as host:
         initialize(host, options_of(arguments))
         host.call("events.subscribe", types=["blob.progress"])
         deadline = time.monotonic() + RELAY_WAIT_S
         while time.monotonic() < deadline and _relay_state(host) == "starting":
             time.sleep(POLL_S)
-        added |= host.call("blob.add", path=str(path))
+        added |= host.call("blob.add", path=str(path), collection=arguments.sendme)
         bar.clear()
         if arguments.json:
             print_json(added)
         else:
-            warn(f"{path.name}, {amount(added['size'])}. Whoever has this ticket can fetch it:")
+            if added["skipped"]:
+                warn(f"left out: {added['skipped']} (links, empty folders, devices or this node's profile)")
+            warn(f"{path.name}, {extent(added)}. Whoever has this ticket can fetch it:")
             print(added["ticket"], flush=True)  # noqa: T201 - the result of the command
-            warn("They run: kukuri-sidecar receive TICKET [PATH]. Ctrl-C stops sending.")
+            other = ", or sendme receive TICKET" if added["files"] else ""
+            warn(f"They run: kukuri-sidecar receive TICKET [PATH]{other}. Ctrl-C stops sending.")
         while True:
             host.call("ping")
             with suppress(Empty):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 
 from blake3 import blake3
 
@@ -49,6 +50,30 @@ def walk(size: int, edges: Edges) -> Iterator[Node]:
             cut = start + (1 << (end - start - 1).bit_length() - 1)
             yield start, cut, end
             spans += ((cut, end), (start, cut))
+
+
+def response_bytes(size: int, edges: Edges) -> int:
+    """Return the length of the response for all from one edge on: the start of a group, or beyond the end."""
+    if size <= (CHUNK_BYTES if edges[0] else GROUP_BYTES):
+        return SIZE_BYTES + size
+    above = takewhile(lambda node: node[1] < node[2], walk(size, edges))
+    passed = [cut for _, cut, _ in above if cut <= edges[0]]  # Their left parts are not selected.
+    rest = size - max(passed, default=0) * CHUNK_BYTES
+    return SIZE_BYTES + len(passed) * PAIR_BYTES + tree_bytes(rest) + rest
+
+
+def data_of(response: bytes, size: int) -> bytes:
+    """Return the data in the response for a whole blob, unchecked. Raises DecodeError for another size."""
+    if int.from_bytes(response[:SIZE_BYTES], "little") != size:
+        raise DecodeError("bao", 0, "not the size that was claimed")
+    if size <= GROUP_BYTES:
+        return response[SIZE_BYTES:]
+    groups, at = [], SIZE_BYTES
+    for _, cut, end in walk(size, (0,)):
+        if cut == end:
+            groups.append(response[at : at + GROUP_BYTES])
+        at += GROUP_BYTES if cut == end else PAIR_BYTES
+    return b"".join(groups)
 
 
 def tree_bytes(size: int) -> int:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from itertools import accumulate, pairwise
-from typing import NamedTuple
+from collections.abc import Iterator
+from itertools import accumulate, dropwhile, pairwise
+from typing import NamedTuple, cast
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.addr import EndpointAddr, is_relay_url
@@ -28,9 +29,14 @@ MAX_REQUEST_BYTES = 16_384  # Enough for thousands of ranges.
 TICKET_PREFIX = "blob"
 # The codes with which a provider resets a stream. The last is ours, and only sidecars get it.
 FORBIDDEN, BUSY, UNAVAILABLE, CHANGED = 1, 2, 3, 0x4B01
+# Ours: a sidecar answers this selection of a child with the size alone. Rust takes it for the last chunk.
+SIZE_ONLY = ((1 << 64) - 2,)
 
-_GET = _VERSION = _RAW = b"\x00"
+_GET = _VERSION = b"\x00"
 _SOCKET_ADDR_BYTES = 6  # at least
+
+Run = tuple[int, tuple[int, ...]]
+"""An index and the edges that hold from there to the next run. Index i is the blob's i-th hash, from 1."""
 
 
 class Get(NamedTuple):
@@ -39,43 +45,57 @@ class Get(NamedTuple):
     hash: BlobHash
     edges: tuple[int, ...]
     proof: bytes = b""
+    children: tuple[Run, ...] = ()
+
+    def selected(self, count: int) -> Iterator[Run]:
+        """Yield index and edges of what is selected of the blob and its ``count`` children."""
+        runs = ((0, self.edges), (1, ()), *self.children, (count + 1, ()))
+        for (start, edges), (end, _) in pairwise(runs):
+            for index in range(start, min(end, count + 1)) if edges else ():
+                yield index, edges
 
 
 def encode_get(get: Get) -> bytes:
-    """Return the request, which must select something."""
-    widths = [encode_varint(end - start) for start, end in pairwise((0, *get.edges))]
-    spec = encode_varint(len(widths)) + b"".join(widths)
-    return _GET + get.hash + b"\x02\x00" + spec + b"\x01\x00" + get.proof
+    """Return the request. Rust refuses one that repeats a selection or begins with an empty one."""
+    specs, at, last = [], 0, cast("tuple[int, ...]", ())
+    for index, edges in ({0: get.edges, 1: ()} | dict(get.children)).items():
+        if edges != last:
+            widths = [encode_varint(end - start) for start, end in pairwise((0, *edges))]
+            specs.append(encode_varint(index - at) + encode_varint(len(widths)) + b"".join(widths))
+            at, last = index, edges
+    return _GET + get.hash + encode_varint(len(specs)) + b"".join(specs) + get.proof
 
 
 def decode_get(data: bytes) -> Get:
-    """Parse a request. Raises DecodeError unless it is a Get of a single blob."""
+    """Parse a request. Raises DecodeError unless it is a Get."""
     try:
         _, offset = read_tag(data, 0, 1)
         raw_hash, offset = read_exact(data, offset, ID_BYTES)
         specs, offset = read_seq(data, offset, _read_spec, 2)
     except DecodeError as error:
         raise error.named("blob_request") from None
-    # A selection holds for all children up to the next selection, and the last one for ever.
-    indices = list(accumulate(distance for distance, _ in specs))
-    edges: tuple[int, ...] = ()
-    for (_, selected), until in zip(specs, [*indices[1:], None], strict=False):
-        if selected and until != 1:
-            raise DecodeError("blob_request", offset, "collections are not served")
-        edges = edges or selected
-    return Get(BlobHash(raw_hash), edges, data[offset:])
+    runs = dict(zip(accumulate(distance for distance, _ in specs), (one for _, one in specs), strict=True))
+    edges = runs.pop(0, ())
+    children = tuple(dropwhile(lambda run: not run[1], ({1: edges} | runs).items()))
+    return Get(BlobHash(raw_hash), edges, data[offset:], children)
 
 
-def encode_blob_ticket(addr: EndpointAddr, blob_hash: BlobHash) -> str:
-    """Return the ticket of a single blob. It has room for one relay."""
+def encode_blob_ticket(addr: EndpointAddr, blob_hash: BlobHash, *, is_collection: bool = False) -> str:
+    """Return the ticket of a blob. It has room for one relay."""
     relay = encode_option_bytes(addr.relay_urls[0].encode() if addr.relay_urls else None)
     direct = sorted(set(addr.direct), key=lambda one: one.wire_order)
     addresses = encode_varint(len(direct)) + b"".join(map(encode_socket_addr, direct))
-    return TICKET_PREFIX + encode_base32(_VERSION + addr.endpoint_id + relay + addresses + _RAW + blob_hash)
+    content = bytes([is_collection]) + blob_hash
+    return TICKET_PREFIX + encode_base32(_VERSION + addr.endpoint_id + relay + addresses + content)
+
+
+def names_collection(ticket: str) -> bool:
+    """Return whether a ticket that ``decode_blob_ticket`` has accepted is that of a collection."""
+    return bool(decode_base32(ticket.removeprefix(TICKET_PREFIX))[-ID_BYTES - 1])
 
 
 def decode_blob_ticket(text: str) -> tuple[EndpointAddr, BlobHash]:
-    """Parse a ticket. Raises DecodeError, also for that of a collection."""
+    """Parse a ticket. Raises DecodeError."""
     if len(text) > MAX_TICKET_CHARS:
         raise DecodeError("blob_ticket", MAX_TICKET_CHARS, f"more than {MAX_TICKET_CHARS} characters")
     if not text.startswith(TICKET_PREFIX):
@@ -86,17 +106,13 @@ def decode_blob_ticket(text: str) -> tuple[EndpointAddr, BlobHash]:
         raw_id, offset = read_exact(raw, offset, ID_BYTES)
         relay, offset = read_option(raw, offset, read_str)
         direct, offset = read_seq(raw, offset, read_socket_addr, _SOCKET_ADDR_BYTES)
-        is_collection, offset = read_tag(raw, offset, 2)
+        _, offset = read_tag(raw, offset, 2)
         raw_hash, offset = read_exact(raw, offset, ID_BYTES)
     except DecodeError as error:
         reason = f"cut short or altered ({error.reason}): copy all of it"
         raise DecodeError("blob_ticket", error.offset, reason) from None
     if offset < len(raw):
         raise DecodeError("blob_ticket", offset, "more text follows the ticket: give it alone")
-    if is_collection:
-        raise DecodeError(
-            "blob_ticket", offset, "it names a collection, as sendme makes: ask for a single blob"
-        )
     relays = (relay,) if relay and is_relay_url(relay) else ()
     return EndpointAddr(EndpointId(raw_id), direct, relays), BlobHash(raw_hash)
 

@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
-from kukuri_sidecar.node.blobs.constants import ALPN, MAX_BLOBS, MAX_DOWNLOADS, MAX_UPLOADS, MAX_WINDOW_BYTES
+from kukuri_sidecar.node.blobs.constants import (
+    ALPN,
+    MAX_BLOBS,
+    MAX_DOWNLOADS,
+    MAX_FOLDERS,
+    MAX_LISTED_BYTES,
+    MAX_UPLOADS,
+    MAX_WINDOW_BYTES,
+)
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service, Signal
 from kukuri_sidecar.node.storage.profile import Profile
@@ -71,18 +79,22 @@ class Blobs(Service):
         finally:
             self._early = []  # The endpoint also stops after this service.
             if self._transfers:
-                self._transfers.store.directory.close()
+                self._transfers.store.close()
 
     def is_nearly_full(self) -> bool:
         """Return whether the store has reached 90 % of a limit."""
         fill = self.fill()
-        return any(used and used >= 0.9 * most for used, most in (fill["blobs"], fill["blob_store_bytes"]))
+        limits = (fill[name] for name in ("blobs", "blob_store_bytes", "folders", "folder_listed_bytes"))
+        return any(used and used >= 0.9 * most for used, most in limits)
 
     def fill(self) -> Fill:
         """Return the usage of each limit, as name -> (used, maximum)."""
         blobs, size, downloads, window, uploads = self._transfers.usage() if self._transfers else [0] * 5
+        folders = self._transfers.store.folders if self._transfers else None
         return {
             "blobs": (blobs, MAX_BLOBS),
+            "folders": (len(folders.held) if folders else 0, MAX_FOLDERS),
+            "folder_listed_bytes": (folders.listed_bytes if folders else 0, MAX_LISTED_BYTES),
             "blob_store_bytes": (size, self._context.config.limits.blob_store_bytes),
             "blob_downloads": (downloads, MAX_DOWNLOADS),
             "blob_window_bytes": (window, MAX_WINDOW_BYTES),

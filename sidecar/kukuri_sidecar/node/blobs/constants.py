@@ -5,3 +5,5 @@ MAX_BLOBS = 10_000
 MAX_DOWNLOADS = 8  # Further ones wait.
 MAX_UPLOADS = 64
 MAX_WINDOW_BYTES = 12 << 20  # What all downloads together may have under way, beyond QUIC's usual windows.
+MAX_FOLDERS = 1_000
+MAX_LISTED_BYTES = 12 << 20  # The records of folders stay in memory. This is about 150,000 files.

@@ -30,13 +30,13 @@ class Directory:
 
     def __init__(self, folder: Path | None, held: Mapping[BlobHash, Held]) -> None:
         self._folder = folder
-        self._is_temporary = folder is None
+        self.is_temporary = folder is None
         self._held = held
 
     def read_records(self) -> tuple[dict[BlobHash, Held], dict[str, Unfinished]]:
         """Return the records of blobs, and those of partial files by their path."""
         held, unfinished = {}, {}
-        for file in self._files():
+        for file in self.files():
             try:
                 if file.name == PARTIALS and file.is_file():
                     unfinished = _read_partials(file)
@@ -48,7 +48,7 @@ class Directory:
 
     def tidy(self) -> None:
         """Delete what a crash has left without a record, and close the rest to others."""
-        files = self._files()
+        files = self.files()
         names = {file.name for file in files}
         for file in files:
             with suppress(OSError):  # Some file systems have no modes, and the next load tries again.
@@ -63,7 +63,7 @@ class Directory:
 
     def close(self) -> None:
         """Delete a temporary store, except for files that the host has put there."""
-        if self._is_temporary and self._folder:
+        if self.is_temporary and self._folder:
             with suppress(OSError):
                 for file in sorted(self._folder.iterdir()):
                     with suppress(OSError):
@@ -94,7 +94,7 @@ class Directory:
             _log.warning("a damaged or foreign file in the blob store is kept as *%s", backup.suffix)
         return file
 
-    def take(self, source: Path, name: str) -> None:
+    def take(self, source: Path, name: str, *, is_ours: bool = False) -> None:
         """Move a file into the store, also from another disk."""
         scratch = self.scratch()
         try:
@@ -104,7 +104,7 @@ class Directory:
                 shutil.copyfile(source, scratch)
             with suppress(OSError):  # An older sidecar may have begun the download.
                 scratch.chmod(FILE_MODE)
-            self._replace(scratch, name)
+            self._replace(scratch, name, is_ours)
         finally:
             scratch.unlink(missing_ok=True)
 
@@ -117,20 +117,21 @@ class Directory:
             if (tree := self.file(blob_hash.hex() + TREE_SUFFIX)).exists() and self._is_ours(tree):
                 tree.unlink()
 
-    def write(self, name: str, data: bytes) -> None:
-        """Replace a file of the store atomically."""
+    def write(self, name: str, data: bytes, *, is_ours: bool = False) -> None:
+        """Replace a file of the store atomically. ``is_ours`` if the caller knows that of the old one."""
         scratch = self.scratch()
         try:
             scratch.write_bytes(data)
-            self._replace(scratch, name)
+            self._replace(scratch, name, is_ours)
         finally:
             scratch.unlink(missing_ok=True)
 
-    def _files(self) -> list[Path]:
+    def files(self) -> list[Path]:
+        """Return all that the folder holds."""
         return sorted(self._folder.iterdir()) if self._folder and self._folder.exists() else []
 
-    def _replace(self, scratch: Path, name: str) -> None:
-        if not self._is_temporary:
+    def _replace(self, scratch: Path, name: str, is_ours: bool) -> None:
+        if not self.is_temporary:
             with scratch.open("r+b") as file:
                 os.fsync(file.fileno())
             if sys.platform == "win32":
@@ -138,7 +139,7 @@ class Directory:
 
                 with suppress(OSError):  # Some file systems have no access lists.
                     close_to_others(scratch)
-        target = self.make_way(name)
+        target = self.file(name) if is_ours else self.make_way(name)
         with_retries(lambda: scratch.replace(target))
 
     def _is_ours(self, file: Path) -> bool:

@@ -87,7 +87,7 @@ class Source:
 
     def __init__(self, path: Path, stamp: Stamp | None = None, tree: Path | None = None) -> None:
         if not stat.S_ISREG(path.stat().st_mode):
-            raise OSError(errno.EINVAL, "it is a folder or a device, and only single files can be sent")
+            raise OSError(errno.EINVAL, "it is not a regular file")
         self._file = open(path, "rb", opener=lambda name, flags: os.open(name, flags | _NONBLOCK))  # noqa: SIM115
         self.stamp = stamp or stamp_of(os.fstat(self._file.fileno()))
         self.size = self.stamp[0]

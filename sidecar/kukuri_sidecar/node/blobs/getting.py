@@ -25,6 +25,7 @@ from kukuri_sidecar.node.blobs.files import (
     require_space,
     typed_errors,
 )
+from kukuri_sidecar.node.blobs.folders import Folders
 from kukuri_sidecar.node.blobs.host_files import host_file
 from kukuri_sidecar.node.blobs.partial import Partial, partial_path
 from kukuri_sidecar.node.blobs.progress import Progress
@@ -58,7 +59,10 @@ class _Call:
 class Getting:
     """The running calls. One takes its blob's lock and a place among the downloads only with a provider."""
 
-    def __init__(self, thread: StoreThread, peers: PeerPool, topics: Topics, emit: Emit) -> None:
+    def __init__(
+        self, thread: StoreThread, peers: PeerPool, topics: Topics, emit: Emit, folders: Folders
+    ) -> None:
+        self._folders = folders
         self._thread = thread
         self._store = thread.store
         self._channels = Channels(peers)
@@ -118,6 +122,11 @@ class Getting:
 
     async def _get(self, call: _Call, keys: TopicKeys | None) -> Got:
         wanted, use = call.wanted, call.use
+        if wanted.is_collection:
+            call.search = self._search(wanted, keys)
+            return await self._folders.get(
+                wanted, use, call.search, self._channels, self._windows, self._slots
+            )
         lock = self._locks.setdefault(wanted.hash, anyio.Lock(fast_acquire=True))
         progress = Progress(
             (lambda _: None) if use.is_cache else self._emit, "get", wanted.hash, wanted.request_id

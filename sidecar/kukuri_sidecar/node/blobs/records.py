@@ -119,6 +119,7 @@ class Unfinished(Struct, frozen=True, omit_defaults=True):
     audience: str
     topic: str = NO_TOPIC
     is_cache: bool = False
+    files: int | None = None  # A collection has this many, and its partial file is a directory.
 
     @property
     def use(self) -> Use:

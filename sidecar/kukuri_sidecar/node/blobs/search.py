@@ -26,7 +26,7 @@ from kukuri_sidecar.node.blobs.providers import MAX_PROVIDERS, Providers
 from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken
 from kukuri_sidecar.node.blobs.wanted import Wanted
 from kukuri_sidecar.wire.bao import LAST_CHUNK, MAX_PROOF_BYTES, proven_size
-from kukuri_sidecar.wire.blob_request import BUSY, CHANGED, Get, encode_get
+from kukuri_sidecar.wire.blob_request import BUSY, CHANGED, Get, Run, encode_get
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
@@ -109,13 +109,15 @@ class Search:
         return failure_of(self._failures, is_late=bool(self.rates), has_topic=bool(self._wanted.topic_id))
 
     @contextmanager
-    def request(self, channel: Channel, edges: tuple[int, ...]) -> Iterator[Stream]:
+    def request(
+        self, channel: Channel, edges: tuple[int, ...], children: tuple[Run, ...] = ()
+    ) -> Iterator[Stream]:
         """Send a request to a provider that was vetted, while ``using`` it."""
         connection, blob_hash = channel.connection, self._wanted.hash
         proof = self._keys and self._keys.blob_proof(
             blob_hash, connection.binding, self._channels.peers.own_id
         )
-        stream = channel.request(encode_get(Get(blob_hash, edges, proof or b"")))
+        stream = channel.request(encode_get(Get(blob_hash, edges, proof or b"", children)))
         try:
             yield stream
         except (TimeoutError, DecodeError, StreamBroken) as exc:

@@ -6,7 +6,7 @@ All methods that touch the disk block: call them in a thread, and those that wri
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,6 +16,8 @@ from kukuri_sidecar.errors import LimitReached, SourceChanged
 from kukuri_sidecar.node.blobs.constants import MAX_BLOBS
 from kukuri_sidecar.node.blobs.directory import DATA_SUFFIX, PARTIALS, TREE_SUFFIX, Directory
 from kukuri_sidecar.node.blobs.files import Source
+from kukuri_sidecar.node.blobs.folder import Folder, Listing, Place, stored_bytes
+from kukuri_sidecar.node.blobs.folder_store import FolderStore, delete_tree
 from kukuri_sidecar.node.blobs.host_files import HostFiles
 from kukuri_sidecar.node.blobs.records import Held, HostFile, Unfinished, Use
 from kukuri_sidecar.node.storage.profile import with_retries
@@ -42,6 +44,7 @@ class Store:
         self.held: dict[BlobHash, Held] = {}
         self.unfinished: dict[str, Unfinished] = {}  # by the path of the partial file, oldest first
         self.directory = Directory(folder, self.held)
+        self.folders = FolderStore(self.directory)
         self.is_loaded = False
         self.count = 0  # without caches
         self._held_bytes = 0
@@ -54,7 +57,8 @@ class Store:
     def used_bytes(self) -> int:
         """The size of the stored data and trees, with that which partial files in the store will reach."""
         partials = list(self.unfinished.values())
-        return self._held_bytes + sum(one.size for one in partials if not (one.target or one.is_cache))
+        coming = sum(one.size for one in partials if not (one.target or one.is_cache))
+        return self._held_bytes + self.folders.stored_bytes + coming
 
     def load(self) -> None:
         """Read the records, and delete what a crash has left without one. A second call does nothing."""
@@ -62,13 +66,39 @@ class Store:
             held, self.unfinished = self.directory.read_records()
             for blob_hash, record in held.items():
                 self._note(blob_hash, record)
+            self.folders.load()
             self.directory.tidy()
             self.is_loaded = True
+
+    def close(self) -> None:
+        """Delete a temporary store."""
+        if self.directory.is_temporary:
+            for blob_hash in list(self.folders.held):
+                with suppress(OSError):
+                    self.folders.remove(blob_hash)
+            for path, one in list(self.unfinished.items()):
+                if one.files is not None and one.target is None:
+                    delete_tree(path)
+        self.directory.close()
+
+    def audiences_of(self, blob_hash: BlobHash) -> list[str]:
+        """Return who may have a blob, which is held alone or as part of folders. This does not block."""
+        records = [self.held.get(blob_hash), *(folder.uses for folder, _ in self.folders.find(blob_hash))]
+        return list(dict.fromkeys(audience for held in records if held for audience in held.audiences))
+
+    def blobs_of(self, blob_hash: BlobHash) -> list[tuple[BlobHash, int]]:
+        """Return hash and size of a held folder's blobs, each once, or else nothing. This does not block.
+
+        They are its sequence of hashes, its names and its files; ``open`` takes each.
+        """
+        folder = self.folders.held.get(blob_hash)
+        return list(dict.fromkeys(folder.blobs())) if folder else []
 
     def is_private(self, topic_id: TopicId) -> bool:
         """Return whether a blob or a partial file belongs to a private topic with this id."""
         audience = topic_id.hex()
-        is_held = any(audience in one.audiences for one in list(self.held.values()))
+        records = [*self.held.copy().values(), *(one.uses for one in self.folders.held.copy().values())]
+        is_held = any(audience in one.audiences for one in records)
         return is_held or any(one.audience == audience for one in list(self.unfinished.values()))
 
     def in_topic(self, topic_id: TopicId) -> dict[BlobHash, Held]:
@@ -96,13 +126,28 @@ class Store:
             self._on_lost(blob_hash, held)
         return found
 
+    def intact_folder(self, folder: Folder) -> Place | None:
+        """Return a place that has all files of a folder."""
+        if place := folder.intact():
+            self._lost.discard(folder.listing.hash)
+        else:
+            self._lose_folder(folder)
+        return place
+
     def path_of(self, blob_hash: BlobHash, held: Held) -> Path:
         """Return the file that has the data, according to a record from ``intact``."""
         return Path(held.path) if held.path else self.data_file(blob_hash)
 
     def open(self, blob_hash: BlobHash) -> Source:
-        """Open a blob for reading. Raises SourceChanged."""
+        """Open a blob for reading, also one of a folder. Raises SourceChanged."""
         if (held := self.intact(blob_hash, to_serve=True)) is None:
+            for folder, first in self.folders.find(blob_hash):
+                index: int | None = first
+                while index is not None:
+                    with suppress(SourceChanged):
+                        return folder.open(index)
+                    index = folder.listing.index_of(blob_hash, index + 1)
+                self._lose_folder(folder)
             raise SourceChanged("the file has changed: add it again")
         # A copy of the profile has new modification times, and nobody else writes to the store.
         stamp = (held.size, held.modified_ns) if held.path else None
@@ -128,10 +173,22 @@ class Store:
         if (held is None or held.is_cache) and self.count >= MAX_BLOBS:
             text = f"the store has {MAX_BLOBS} blobs: {advice}"
             raise LimitReached(text, limit="blobs", max=MAX_BLOBS, retry_at_ms=None)
-        more = tree_bytes(size) + (size if has_data else 0) - (held.stored_bytes if held else 0)
-        if more > 0 and self.used_bytes + more > self._quota():
-            text = f"the store of blobs is full: {advice}, or raise `limits.blob_store_bytes`"
-            raise LimitReached(text, limit="blob_store_bytes", max=self._quota(), retry_at_ms=None)
+        self._require_quota(tree_bytes(size) + (size if has_data else 0) - (held.stored_bytes if held else 0))
+
+    def require_folder_room(self, listing: Listing, sizes: Sequence[int], partial: Path | None) -> None:
+        """Raise LimitReached unless the store can take a folder: with its files, if it has a ``partial``."""
+        self.folders.require_room(listing)
+        held, begun = self.folders.held.get(listing.hash), self.unfinished.get(str(partial))
+        counted = (held.stored_bytes if held else 0) + (begun.size if begun else 0)
+        self._require_quota(stored_bytes(listing, sizes, has_data=partial is not None) - counted)
+
+    def keep_folder(
+        self, listing: Listing, sizes: Sequence[int], use: Use, place: Place, trees: Path, files: Path | None
+    ) -> None:
+        """Record a folder if there is room. Any ``files`` lie in their partial directory."""
+        self.require_folder_room(listing, sizes, files and files.parent)
+        self.folders.keep(listing, sizes, use, place, trees, files)
+        self._lost.discard(listing.hash)
 
     def keep(
         self, blob_hash: BlobHash, size: int, use: Use, file: HostFile | None, tree: Path | None = None
@@ -172,9 +229,10 @@ class Store:
         ]
         for path in partials:
             self.forget_partial(path)
+        was_folder = not only_cache and self.folders.remove(blob_hash, topic)
         held = self.held.get(blob_hash)
         if held is None or topic not in (None, *(held.cached_in if only_cache else held.all_topics)):
-            return bool(partials)
+            return bool(partials) or was_folder
         if topic is not None and (rest := held.without(topic, only_cache=only_cache)):
             self._write(blob_hash, rest)
         else:
@@ -197,7 +255,9 @@ class Store:
         for name in (path, path + TREE_SUFFIX) if path.endswith(PARTIAL_SUFFIX) else ():
             with suppress(OSError):
                 os.unlink(name)
-        if self.unfinished.pop(path, None):
+        if record := self.unfinished.pop(path, None):
+            if record.files is not None and path.endswith(PARTIAL_SUFFIX):
+                delete_tree(path)
             self._write_partials()
 
     def expire(self, now_s: float) -> None:
@@ -205,6 +265,19 @@ class Store:
         for path in list(self.unfinished):
             if not os.path.exists(path) or os.path.getmtime(path) + PARTIAL_KEPT_S <= now_s:
                 self.forget_partial(path)
+
+    def _require_quota(self, more: int) -> None:
+        if more > 0 and self.used_bytes + more > self._quota():
+            advice = "remove some with `blob.remove`, or raise `limits.blob_store_bytes`"
+            text = f"the store of blobs is full: {advice}"
+            raise LimitReached(text, limit="blob_store_bytes", max=self._quota(), retry_at_ms=None)
+
+    def _lose_folder(self, folder: Folder) -> None:
+        if (blob_hash := folder.listing.hash) not in self._lost and self.folders.held.get(
+            blob_hash
+        ) is folder:
+            self._lost.add(blob_hash)
+            self._on_lost(blob_hash, folder.as_held())
 
     def _write_partials(self) -> None:
         with suppress(OSError):  # A full profile must not stop a download to another disk.

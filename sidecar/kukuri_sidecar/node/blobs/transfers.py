@@ -14,6 +14,7 @@ from anyio.abc import TaskGroup
 from kukuri_sidecar.errors import AccessMismatch, ModeMismatch, ShuttingDown, UnknownBlob, UnknownTopic
 from kukuri_sidecar.events import BlobUnavailableEvent
 from kukuri_sidecar.node.blobs.adding import Adding
+from kukuri_sidecar.node.blobs.folders import Added, Folders
 from kukuri_sidecar.node.blobs.getting import Getting
 from kukuri_sidecar.node.blobs.progress import RequestId
 from kukuri_sidecar.node.blobs.records import EVERYBODY, NO_TOPIC, Held, Use
@@ -50,7 +51,8 @@ class Transfers:
         self.thread = StoreThread(self.store, context.wall_ms)
         self.uploads = Uploads(peers, topics, self.loaded, context.emit, tasks)
         self._adding = Adding(self.thread, context.emit)
-        self._getting = Getting(self.thread, peers, topics, context.emit)
+        self._folders = Folders(self.thread, context.emit, folder and folder.parent)
+        self._getting = Getting(self.thread, peers, topics, context.emit, self._folders)
         self._context = context
         self._topics = topics
         self._tasks = tasks
@@ -78,6 +80,15 @@ class Transfers:
         self._announce(topic_id, blob_hash, use)
         return blob_hash, size
 
+    async def add_folder(
+        self, path: Path, topic_id: TopicId | None, request_id: RequestId, *, copy: bool = False
+    ) -> Added:
+        """Serve a folder, or a single file with its name, as a collection."""
+        use, _ = await self._use(topic_id)
+        added = await self._apart(partial(self._folders.add, path, use, request_id, copy=copy))
+        self._announce(topic_id, added.hash, use)
+        return added
+
     async def get(self, wanted: Wanted) -> Got:
         """Fetch a blob, and serve it from then on."""
         use, keys = await self._use(wanted.topic_id, is_cache=wanted.is_cache)
@@ -99,6 +110,7 @@ class Transfers:
         """Stop serving and fetching in a topic; return the number of blobs that it had."""
         store, topic = await self.loaded(), topic_id.hex()
         hashes = dict.fromkeys([*self._getting.cancel(None, topic), *store.in_topic(topic_id)])
+        hashes |= {one: None for one, held in store.folders.held.copy().items() if topic in held.uses.topics}
         for one in list(store.unfinished.values()):
             if one.use.topic == topic:
                 hashes[BlobHash.from_hex(one.hash)] = None
@@ -122,6 +134,9 @@ class Transfers:
         for blob_hash in list(self.store.held):
             from_thread.check_cancelled()
             self.store.intact(blob_hash)
+        for folder in list(self.store.folders.held.values()):
+            from_thread.check_cancelled()
+            self.store.intact_folder(folder)
 
     def _report_lost(self, blob_hash: BlobHash, held: Held) -> None:
         if not held.is_cache:

@@ -12,13 +12,14 @@ import anyio
 from anyio import to_thread
 from anyio.abc import TaskGroup
 
-from kukuri_sidecar.errors import DecodeError, FileError, SourceChanged
+from kukuri_sidecar.errors import DecodeError, FileError, SourceChanged, UnknownBlob
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.blobs.constants import ALPN, MAX_UPLOADS
 from kukuri_sidecar.node.blobs.files import Source
+from kukuri_sidecar.node.blobs.folder_response import FolderResponse
 from kukuri_sidecar.node.blobs.progress import Progress
-from kukuri_sidecar.node.blobs.records import EVERYBODY, Held
+from kukuri_sidecar.node.blobs.records import EVERYBODY
 from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -35,7 +36,7 @@ from kukuri_sidecar.wire.blob_request import (
     decode_get,
 )
 from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 
 MAX_UPLOADS_PER_PEER = 16
 PATIENCE_S = 30.0  # for a request to arrive, and for the next acknowledgement
@@ -103,8 +104,8 @@ class Uploads:
         if len(request) > MAX_REQUEST_BYTES:
             return FORBIDDEN
         store = await self._store()
-        held = store.held.get(get.hash)
-        if held is None or not self._may_have(connection, get, held):
+        audiences = [one for one in store.audiences_of(get.hash) if self._is_in(one, connection, get)]
+        if not audiences:
             return UNAVAILABLE  # An outsider must not learn whether we have it.
         if self.running.total() >= MAX_UPLOADS or self.running[peer] >= MAX_UPLOADS_PER_PEER:
             return BUSY
@@ -114,19 +115,18 @@ class Uploads:
         self.running[peer] += 1
         try:
             with closing(await to_thread.run_sync(store.open, get.hash)) as source:
+                if get.children:
+                    return await self._send_children(stream, get, source, store, {*audiences, EVERYBODY})
                 return await self._send(stream, get, source, store)
         finally:
             self.running -= Counter([peer])
 
-    def _may_have(self, connection: Connection, get: Get, held: Held) -> bool:
-        if EVERYBODY in held.audiences:
+    def _is_in(self, audience: str, connection: Connection, get: Get) -> bool:
+        if audience == EVERYBODY:
             return True
-        for audience in held.audiences:
-            keys = self._topics.keys_of(TopicId.from_hex(audience))
-            proof = keys and keys.blob_proof(get.hash, connection.binding, connection.peer)
-            if proof and hmac.compare_digest(proof, get.proof):
-                return True
-        return False
+        keys = self._topics.keys_of(TopicId.from_hex(audience))
+        proof = keys and keys.blob_proof(get.hash, connection.binding, connection.peer)
+        return bool(proof and hmac.compare_digest(proof, get.proof))
 
     async def _send(self, stream: Stream, get: Get, source: Source, store: Store) -> int | None:
         connection, size = stream.connection, source.size
@@ -137,7 +137,7 @@ class Uploads:
         sent = 0
         for nodes in _batches(walk(size, get.edges), lambda: self._backlog_bytes() // 4 // CHUNK_BYTES):
             data = await to_thread.run_sync(source.respond, nodes, limiter=self._readers)
-            if get.hash not in store.held:
+            if not _is_held(store, get.hash):
                 return UNAVAILABLE
             await self._write(stream, head + data)
             head, sent = b"", sent + len(head) + len(data)
@@ -148,6 +148,43 @@ class Uploads:
         with suppress(StreamBroken):  # The getter may close together with its last acknowledgement.
             await stream.drain(0, PATIENCE_S)
         if progress and len(get.edges) & 1 and connection.acked(stream.id) >= sent:
+            progress.note(size, size, connection)
+        return None
+
+    async def _send_children(
+        self, stream: Stream, get: Get, root: Source, store: Store, audiences: set[str]
+    ) -> int | None:
+        connection, sent = stream.connection, 0
+        if root.size % ID_BYTES:
+            return FORBIDDEN
+        response = FolderResponse(
+            store, get, root, audiences, _batches, knows_size_only=not connection.is_iroh
+        )
+        span = await to_thread.run_sync(response.span)
+        before, size = span or (0, 0)
+        progress = Progress(self._emit, "serve", get.hash)
+        progress.begin(before)
+        try:
+            while part := await to_thread.run_sync(
+                response.next_part, self._backlog_bytes() // 4, limiter=self._readers
+            ):
+                if not _is_held(store, get.hash):
+                    return UNAVAILABLE
+                await self._write(stream, part)
+                sent += len(part)
+                if size:
+                    progress.note(min(size - 1, before + connection.acked(stream.id)), size, connection)
+        except (UnknownBlob, SourceChanged, OSError) as exc:
+            await stream.drain(0, PATIENCE_S)  # A reset would drop the blobs before this one.
+            if isinstance(exc, UnknownBlob):
+                return UNAVAILABLE
+            raise
+        finally:
+            response.close()
+        connection.send(stream.id, b"", end=True)
+        with suppress(StreamBroken):
+            await stream.drain(0, PATIENCE_S)
+        if span and connection.acked(stream.id) >= sent:
             progress.note(size, size, connection)
         return None
 
@@ -168,6 +205,10 @@ class Uploads:
 
     def _backlog_bytes(self) -> int:
         return min(ONE_BACKLOG_BYTES, SHARED_BACKLOG_BYTES // max(1, self.running.total()))
+
+
+def _is_held(store: Store, blob_hash: BlobHash) -> bool:
+    return blob_hash in store.held or any(store.folders.find(blob_hash))
 
 
 def _batches(nodes: Iterator[Node], chunks: Callable[[], int]) -> Iterator[list[Node]]:

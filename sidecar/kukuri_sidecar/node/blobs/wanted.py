@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from msgspec import Struct
@@ -10,6 +10,9 @@ from msgspec import Struct
 from kukuri_sidecar.node.blobs.progress import RequestId
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
+
+Fallback = Callable[[BlobHash, int], Awaitable[Path | None]]
+"""Returns a file with one blob of at most so many bytes, or None. The file is copied before the next call."""
 
 
 class Wanted(Struct, frozen=True, kw_only=True):
@@ -26,6 +29,9 @@ class Wanted(Struct, frozen=True, kw_only=True):
     request_id: RequestId
     wait: bool = False
     is_cache: bool = False  # The node's own wish: outside the store's limits, and without progress events.
+    is_collection: bool = False
+    keep_name: bool = False  # A collection goes into the folder ``target``, under its own name.
+    fallback: Fallback | None = None  # for the blobs of a collection that no provider has
 
 
 class Got(Struct, frozen=True):
@@ -35,3 +41,5 @@ class Got(Struct, frozen=True):
     size: int
     received_bytes: int
     is_served: bool = True  # False if the file is at its target, but the store could not record it.
+    files: int | None = None  # of a collection
+    name: str | None = None  # the first part of all its names

@@ -58,7 +58,8 @@ HashText = Annotated[
     ),
 ]
 PathText = Annotated[str, Meta(min_length=1, max_length=MAX_PATH_CHARS)]
-Size = Annotated[int, Meta(description="Size of the blob in bytes.")]
+Size = Annotated[int, Meta(description="Size in bytes: of the blob, or of all files of a collection.")]
+Files = Annotated[int | None, Meta(description="How many files a collection has; null for a single blob.")]
 Ticket = Annotated[str, Meta(description="An iroh blob ticket: the hash, and this node with its addresses.")]
 
 
@@ -67,10 +68,16 @@ class BlobAddParams(Params):
 
     path: Annotated[
         PathText | None,
-        Meta(description="Absolute path of a file. Without `copy`, it is served while it has this content."),
+        Meta(description="Absolute path of a file or folder. Without `copy`, it must stay as it is."),
     ] = None
     copy: Annotated[
         bool, Meta(description="Copy the file into the node's store, so that it may be changed or deleted.")
+    ] = False
+    collection: Annotated[
+        bool,
+        Meta(
+            description="Make a collection of a file and its name, as sendme expects. A folder always is one."
+        ),
     ] = False
     data_b64: Annotated[
         bytes | None, Meta(description="Up to 750 KiB in standard base64, which the node stores.")
@@ -87,6 +94,11 @@ class BlobAddResult(Result):
     hash: BlobHashHex
     size: Size
     ticket: Ticket
+    files: Files
+    skipped: Annotated[
+        int,
+        Meta(description="How much of a folder was left out: links, devices, empty folders, the profile."),
+    ]
 
 
 class BlobGetParams(Params):
@@ -97,6 +109,9 @@ class BlobGetParams(Params):
         Meta(description="An iroh blob ticket (`blob…`). Pasted text is cleaned."),
     ] = None
     hash: Annotated[HashText | None, Meta(description="The blob, if there is no ticket.")] = None
+    collection: Annotated[bool, Meta(description="`hash` names a collection. A ticket says so itself.")] = (
+        False
+    )
     peers: Annotated[list[PeerText], Meta(max_length=16, description="Further peers that may have it.")] = []  # noqa: RUF012
     topic_id: Annotated[
         TopicIdText | None,
@@ -107,13 +122,21 @@ class BlobGetParams(Params):
     ] = None
     path: Annotated[
         PathText | None,
-        Meta(
-            description="Absolute path of the file to write, in a folder that exists. null: the node's store."
-        ),
+        Meta(description="Absolute path of the file or folder to write; its parent exists. null: the store."),
     ] = None
-    overwrite: Annotated[bool, Meta(description="Replace a file at `path`.")] = False
+    keep_name: Annotated[
+        bool,
+        Meta(
+            description="Write a collection into the folder `path`, under its own name. If it has none, or "
+            "one that begins with a dot, it is named by its hash."
+        ),
+    ] = False
+    overwrite: Annotated[
+        bool, Meta(description="Replace a file at `path`. In a folder there, files with other names stay.")
+    ] = False
     max_bytes: Annotated[
-        int, Meta(ge=0, le=MAX_BLOB_BYTES, description="Refuse a larger blob before it is downloaded.")
+        int,
+        Meta(ge=0, le=MAX_BLOB_BYTES, description="Refuse a larger blob or folder before it is downloaded."),
     ] = 4 << 30
     timeout_ms: Annotated[
         int,
@@ -133,9 +156,16 @@ class BlobGetResult(Result):
 
     hash: BlobHashHex
     size: Size
-    path: Annotated[str, Meta(description="The verified file. One in the node's store must not be changed.")]
+    path: Annotated[
+        str, Meta(description="The verified file or folder. One in the node's store must not be changed.")
+    ]
     data_b64: Annotated[
         bytes | None, Meta(description="The content, if no `path` was given and it has at most 750 KiB.")
+    ]
+    files: Files
+    name: Annotated[
+        str | None,
+        Meta(description="What the author of a collection has called the folder, or its only file."),
     ]
     received_bytes: Annotated[int, Meta(description="How much of the blob this call has downloaded.")]
     served: Annotated[
@@ -159,6 +189,7 @@ class BlobInfo(Result):
 
     hash: BlobHashHex
     size: Size
+    files: Files
     state: Annotated[
         Literal["complete", "changed", "partial"],
         Meta(
@@ -213,12 +244,14 @@ class BlobRemoveResult(Result):
 
 @rpc("blob.add", errors=_STORING, waits=True)
 async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
-    """Offer a file to other peers, and return its hash and a ticket.
+    """Offer a file or a folder to other peers, and return its hash and a ticket.
 
     Nothing is sent until a peer asks: pass the ticket on, for instance in a message. Hashing takes about a
     second per GB, reports `blob.progress` and can be cancelled. A node with a profile serves the blob until
     `blob.remove`, also after a restart.
     """
+    import anyio
+
     content: Path | bytes
     if params.path is not None and params.data_b64 is None:
         content = _read_path(params.path)
@@ -231,8 +264,19 @@ async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
         raise invalid("path", "give either `path` or `data_b64`")
     node = call.server.node
     topic_id = read_topic_id(params.topic_id, "topic_id") if params.topic_id else None
-    blob_hash, size = await node.blobs.transfers.add(content, topic_id, call.request_id, copy=params.copy)
-    return BlobAddResult(hash=blob_hash.hex(), size=size, ticket=_ticket(node, blob_hash))
+    transfers, files, skipped = node.blobs.transfers, None, 0
+    if isinstance(content, Path) and (
+        params.collection or await anyio.to_thread.run_sync(os.path.isdir, content)
+    ):
+        blob_hash, size, files, skipped = await transfers.add_folder(
+            content, topic_id, call.request_id, copy=params.copy
+        )
+    elif params.collection:
+        raise invalid("collection", "it needs a `path`, which gives the name")
+    else:
+        blob_hash, size = await transfers.add(content, topic_id, call.request_id, copy=params.copy)
+    ticket = _ticket(node, blob_hash, files)
+    return BlobAddResult(hash=blob_hash.hex(), size=size, ticket=ticket, files=files, skipped=skipped)
 
 
 @rpc(
@@ -241,7 +285,7 @@ async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
     waits=True,
 )
 async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
-    """Download a blob, verify it, and from then on serve it too.
+    """Download a blob or a collection, verify it, and from then on serve it too.
 
     The file appears at `path` only when it is complete and verified. If a provider fails or lies, the next
     one continues. The call reports `blob.progress` and can be cancelled. After an error, a cancellation or a
@@ -253,7 +297,7 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
     from kukuri_sidecar.node.blobs.files import typed_errors
     from kukuri_sidecar.node.blobs.wanted import Wanted
     from kukuri_sidecar.wire.addr import HostPort, PeerHint
-    from kukuri_sidecar.wire.blob_request import decode_blob_ticket
+    from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
     from kukuri_sidecar.wire.pasted import clean_id
 
     peers = [read_peer(text, index) for index, text in enumerate(params.peers)]
@@ -264,10 +308,13 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
             raise invalid("ticket", exc.reason) from None
         hosts = tuple(HostPort(*address) for address in addr.direct if address.port)
         ticket_peer = PeerHint(addr.endpoint_id, hosts, addr.relay_urls)
+        is_collection = names_collection(clean_id(params.ticket))
     elif params.hash is not None and params.ticket is None:
-        blob_hash, ticket_peer = _read_hash(params.hash), None
+        blob_hash, ticket_peer, is_collection = _read_hash(params.hash), None, params.collection
     else:
         raise invalid("ticket", "give either `ticket` or `hash`")
+    if params.keep_name and not (is_collection and params.path):
+        raise invalid("keep_name", "it needs a `path`, and a collection: a single blob has no name")
     wanted = Wanted(
         hash=blob_hash,
         ticket_peer=ticket_peer,
@@ -279,16 +326,21 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         timeout_s=params.timeout_ms / MS_PER_S,
         request_id=call.request_id,
         wait=params.wait,
+        is_collection=is_collection,
+        keep_name=params.keep_name,
     )
     got = await call.server.node.blobs.transfers.get(wanted)
     is_inline = wanted.target is None and got.size <= MAX_INLINE_BYTES
     with typed_errors("read"):
+        is_inline = is_inline and (got.files is None or await anyio.Path(got.path).is_file())
         data = await anyio.Path(got.path).read_bytes() if is_inline else None
     return BlobGetResult(
         hash=blob_hash.hex(),
         size=got.size,
         path=str(got.path),
         data_b64=data,
+        files=got.files,
+        name=got.name,
         received_bytes=got.received_bytes,
         served=got.is_served,
     )
@@ -308,24 +360,34 @@ async def blob_list(call: Call, params: BlobListParams) -> BlobListResult:
         BlobHash.from_hex(one.hash): Held(one.size, 0, one.target, (one.audience,)).with_use(one.use)
         for one in list(store.unfinished.values())
     }
-    complete = store.held.copy()
+    folders = store.folders.held.copy()
+    complete = store.held | {one: folder.as_held() for one, folder in folders.items()}
+    files = {BlobHash.from_hex(one.hash): one.files for one in list(store.unfinished.values())}
+    files |= {one: folders[one].listing.files if one in folders else None for one in complete}
+
+    def check(blob_hash: BlobHash) -> Held | None:
+        if folder := folders.get(blob_hash):
+            return folder.as_held(place) if (place := store.intact_folder(folder)) else None
+        return store.intact(blob_hash)
+
     rows = list((unfinished | complete).items())
     if params.topic_id:
         topic = read_topic_id(params.topic_id, "topic_id").hex()
         rows = [row for row in rows if topic in row[1].all_topics]
     page, cursor = page_of(rows, lambda row: row[0], params.limit, params.cursor)
-    intact = await anyio.to_thread.run_sync(lambda: {one: store.intact(one) for one, _ in page})
+    intact = await anyio.to_thread.run_sync(lambda: {one: check(one) for one, _ in page})
     blobs = [
         BlobInfo(
             hash=one.hex(),
             size=held.size,
+            files=files.get(one),
             state="complete" if intact[one] else "changed" if one in complete else "partial",
             path=(intact[one] or held).path,
             public=EVERYBODY in held.audiences,
             topic_ids=[audience for audience in held.audiences if audience != EVERYBODY],
             held_for=[topic for topic in held.all_topics if topic != NO_TOPIC],
             cache=held.is_cache,
-            ticket=_ticket(node, one),
+            ticket=_ticket(node, one, files.get(one)),
         )
         for one, held in page
     ]
@@ -361,7 +423,7 @@ def _read_path(text: str) -> Path:
     if not path.is_absolute():
         raise invalid("path", "it must be absolute, as the sidecar has another working directory and no `~`")
     if not path.name or path.name == ".." or text.endswith(("/", os.sep)):
-        raise invalid("path", "it names a folder: add the name of a file")
+        raise invalid("path", "it must end with a name, not with a separator or `..`")
     return path
 
 
@@ -376,9 +438,13 @@ def _read_hash(text: str) -> BlobHash:
         raise invalid("hash", exc.reason) from None
 
 
-def _ticket(node: Node, blob_hash: BlobHash) -> str:
+def _ticket(node: Node, blob_hash: BlobHash, files: int | None = None) -> str:
     from kukuri_sidecar.wire.addr import EndpointAddr
     from kukuri_sidecar.wire.blob_request import encode_blob_ticket
 
     relays = (node.home.url,) if node.home.url else ()
-    return encode_blob_ticket(EndpointAddr(node.endpoint_id, node.local.addresses(), relays), blob_hash)
+    return encode_blob_ticket(
+        EndpointAddr(node.endpoint_id, node.local.addresses(), relays),
+        blob_hash,
+        is_collection=files is not None,
+    )

@@ -46,7 +46,8 @@ DETAILS: dict[str, dict[str, Json]] = {
     "blob_corrupt": {"providers?": _KINDS},
     "source_changed": {"providers?": _KINDS},
     "transfer_stalled": {"providers?": _KINDS},
-    "file_error": {"operation": _TEXT, "reason": _TEXT},
+    "file_error": {"operation": _TEXT, "reason": _TEXT, "name?": _TEXT},
+    "file_exists": {"name?": _TEXT},
 }
 
 
