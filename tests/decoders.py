@@ -13,9 +13,16 @@ from itertools import product
 
 from kukuri_sidecar.wire import bencode, krpc_decode, local_record, nat_pmp, pcp, relay_frames, upnp
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
-from kukuri_sidecar.wire.bao import ResponseReader, proven_size, walk
+from kukuri_sidecar.wire.bao import (
+    MAX_PROOF_BYTES,
+    ResponseReader,
+    data_of,
+    proven_size,
+    response_bytes,
+    walk,
+)
 from kukuri_sidecar.wire.base_n import decode_base32, decode_zbase32
-from kukuri_sidecar.wire.blob_request import decode_blob_ticket, decode_get
+from kukuri_sidecar.wire.blob_request import SIZE_ONLY, decode_blob_ticket, decode_get
 from kukuri_sidecar.wire.capabilities import decode_capabilities
 from kukuri_sidecar.wire.collection import decode_names, refusal, top_name
 from kukuri_sidecar.wire.compact import NODE6_BYTES, NODE_BYTES, decode_nodes, decode_peer
@@ -88,6 +95,15 @@ def _collection(data: bytes) -> object:
     return top_name(names)
 
 
+def _collection_child(data: bytes) -> object:
+    """The size is a provider's claim, from which the length of its response follows."""
+    size = int.from_bytes(data[:8], "little")
+    assert response_bytes(size, SIZE_ONLY) <= MAX_PROOF_BYTES
+    if (length := response_bytes(size, (0,))) <= 1 << 16:
+        assert len(data_of(data.ljust(length, b"\0")[:length], size)) == size
+    return length
+
+
 def _reader(read: Callable[[bytes, int], object]) -> Callable[[bytes], object]:
     return lambda data: read(data, 0)
 
@@ -98,6 +114,7 @@ BYTES: dict[str, Callable[[bytes], object]] = {
     "frames": lambda data: FrameReader(512).feed(data),
     "blob_request": _blob_request,
     "collection": _collection,
+    "collection_child": _collection_child,
     "blob_size": lambda data: proven_size(BLOB_HASH, data),
     "blob_response": lambda data: ResponseReader(BLOB_HASH, BLOB_BYTES, 1).feed([data[:9], data[9:]]),
     "peer_data": decode_peer_data,

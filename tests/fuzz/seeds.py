@@ -95,6 +95,7 @@ SEEDS = {
         for children in ((), ((1, LAST_CHUNK), (3, (16,))))
     ],
     "collection": [b"\x03" + encode_names(["d/a.txt", "d/写真/.b", name]) for name in ("d/c", "d/../nul")],
+    "collection_child": [response(bytes(size), (0,))[:99] for size in (0, 5, BLOB_BYTES)],
     "blob_size": [response(bytes(BLOB_BYTES), LAST_CHUNK)],
     "blob_response": [response(bytes(BLOB_BYTES), (16,))],
     "text_blob_ticket": [encode_blob_ticket(_PROVIDER, BLOB_HASH).encode()],

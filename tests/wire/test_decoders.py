@@ -21,6 +21,7 @@ from kukuri_sidecar.wire.bao import LAST_CHUNK
 from kukuri_sidecar.wire.base_n import encode_base32, encode_zbase32
 from kukuri_sidecar.wire.blob_request import Get, encode_blob_ticket, encode_get
 from kukuri_sidecar.wire.capabilities import Capability, encode_capabilities
+from kukuri_sidecar.wire.collection import encode_names
 from kukuri_sidecar.wire.compact import encode_nodes, encode_peer
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.envelope import seal
@@ -79,6 +80,10 @@ VALID: dict[str, st.SearchStrategy[bytes]] = {
     "blob_request": st.sets(st.integers(0, 99), max_size=5).map(
         lambda edges: encode_get(Get(BLOB_HASH, tuple(sorted(edges))))
     ),
+    "collection": st.lists(st.text("aA./\\: é", max_size=6), max_size=4).map(
+        lambda names: bytes([len(names)]) + encode_names(names)
+    ),
+    "collection_child": st.sampled_from([0, 5, BLOB_BYTES]).map(lambda size: response(bytes(size), (0,))),
     "blob_size": st.just(response(bytes(BLOB_BYTES), LAST_CHUNK)),
     "blob_response": st.just(response(bytes(BLOB_BYTES), (16,))),
     "peer_data": peer_data,
