@@ -201,13 +201,11 @@ export interface BlobRemoveResult {
   hash: string;
 }
 
-/** A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list` and once an hour. Add it again, or remove it. */
+/** A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list`, which also has the path, and once an hour. */
 export interface BlobUnavailableEvent {
   type: "blob.unavailable";
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
-  /** The application's latest file; null for the store's own. */
-  path: string | null;
   /** The topics in which it was added or fetched. */
   topic_ids: Array<string>;
 }
@@ -777,7 +775,7 @@ export interface LimitsConfig {
   handshakes_per_s?: number;
   /** Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network. Default: 8. */
   connections_per_ip?: number;
-  /** Disk space for blobs that were added or fetched without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`. Default: 1073741824. */
+  /** Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`. Default: 1073741824. */
   blob_store_bytes?: number;
   /** Maximum number of DHT queries that wait for an answer at the same time. Default: 64. */
   dht_queries?: number;

@@ -189,12 +189,10 @@ class BlobRemoveResult(TypedDict, total=False):
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
 
 class BlobUnavailableEvent(EventHeader, total=False):
-    """A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list` and once an hour. Add it again, or remove it."""
+    """A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list`, which also has the path, and once an hour."""
     type: Required[Literal["blob.unavailable"]]
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
-    path: Required[str | None]
-    """The application's latest file; null for the store's own."""
     topic_ids: Required[list[str]]
     """The topics in which it was added or fetched."""
 
@@ -721,7 +719,7 @@ class LimitsConfig(TypedDict, total=False):
     connections_per_ip: int
     """Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network."""
     blob_store_bytes: int
-    """Disk space for blobs that were added or fetched without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`."""
+    """Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`."""
     dht_queries: int
     """Maximum number of DHT queries that wait for an answer at the same time."""
 

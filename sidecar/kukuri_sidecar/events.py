@@ -696,11 +696,10 @@ class BlobProgressEvent(Event, tag="blob.progress"):
 class BlobUnavailableEvent(Event, tag="blob.unavailable"):
     """A blob can no longer be served: every file that had its content was changed, moved or deleted.
 
-    The node notices when a peer asks, at `blob.list` and once an hour. Add it again, or remove it.
+    The node notices when a peer asks, at `blob.list`, which also has the path, and once an hour.
     """
 
     hash: BlobHashHex
-    path: Annotated[str | None, Meta(description="The application's latest file; null for the store's own.")]
     topic_ids: Annotated[list[TopicIdHex], Meta(description="The topics in which it was added or fetched.")]
 
 

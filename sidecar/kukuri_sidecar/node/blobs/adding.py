@@ -53,6 +53,8 @@ class Adding:
                 source = stack.enter_context(closing(await to_thread.run_sync(Source, path)))
                 if (size := source.size) > MAX_BLOB_BYTES:
                     raise BlobTooLarge("the file is too large: split it", size=size, limit=MAX_BLOB_BYTES)
+                if copy and size > COPY_BYTES and not self._may_be_held(size):
+                    await thread.require_room(NO_HASH, size, has_data=True)  # A refusal need not wait.
                 blob_hash, tree = await self._hash(source, stack, request_id)
                 await thread.require_room(blob_hash, size, has_data=not file)
                 if not (file or data):
@@ -74,6 +76,9 @@ class Adding:
             )
         progress.finish(blob_hash, size)
         return blob_hash, tree
+
+    def _may_be_held(self, size: int) -> bool:
+        return any(held.size == size for held in list(self._store.held.values()))
 
     async def _copy(self, source: Source, blob_hash: BlobHash, stack: ExitStack) -> Path:
         copy, hasher = await self._thread.scratch(stack), blake3()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Hashable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from copy import copy
 from math import inf
 from typing import cast
@@ -19,6 +19,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.wire.ids import EndpointId
 
 PARALLEL_DIALS = 64  # to providers without a connection; a neighbour never waits for them
+REDIAL_S = 1.0
 QUESTIONS_PER_PEER = 6  # With our downloads, this stays below what a sidecar serves to one peer.
 
 
@@ -62,6 +63,13 @@ class Channels:
         if opened[0].connection.is_closed:
             raise StreamBroken(None)
         return opened[0]
+
+    async def is_at_hand(self, peer: EndpointId) -> bool:
+        """Return whether a provider is still connected, or again within ``REDIAL_S``."""
+        if (peer, ALPN) not in self._attempts:
+            with anyio.move_on_after(REDIAL_S), suppress(SidecarError, StreamBroken):
+                await self.open(peer)
+        return self.peers.has_open(peer, ALPN)
 
     async def share(self, peer: EndpointId, purpose: Hashable, dial: Callable[[], Awaitable[None]]) -> None:
         """Run ``dial``, or end as the running one for the same peer and purpose does."""

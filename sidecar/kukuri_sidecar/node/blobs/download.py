@@ -1,4 +1,4 @@
-"""Fetches one blob from the first provider that proves its size, and from the next if that one fails."""
+"""Fetches a blob's data from one provider after another, and leaves those that are slow or lie."""
 
 from __future__ import annotations
 
@@ -48,13 +48,8 @@ class Download:
         self._suppliers: list[tuple[int, EndpointId]] = []  # Who has sent the data from which offset on.
 
     async def run(self, peer: EndpointId, partial: Partial) -> bool:
-        """Fetch from ``peer`` and, while that fails, from others; return whether the file is verified."""
-        self._search.renew()
-        while not (await self._fetch(peer, partial) and await self._verify(partial)):
-            if (found := await self._search.find()) is None:
-                return False
-            peer = found[0]
-        return True
+        """Fetch the rest from one provider; return whether the file is complete and verified."""
+        return await self._fetch(peer, partial) and await self._verify(partial)
 
     async def _fetch(self, peer: EndpointId, partial: Partial) -> bool:
         """Append what the provider sends; return whether the file is complete."""

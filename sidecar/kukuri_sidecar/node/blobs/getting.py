@@ -133,18 +133,20 @@ class Getting:
         )
         download, found, is_spent = None, None, False
         while True:
-            call.searching = anyio.CancelScope()
+            call.searching, since = anyio.CancelScope(), anyio.current_time()
             async with lock:
                 if got := await self._own_copy(wanted, use):
                     return got
                 if wanted.target and not wanted.overwrite:
                     await to_thread.run_sync(refuse_existing, wanted.target)
-                search = call.search = call.search or self._search(wanted, keys)
+                if search := call.search:
+                    search.excuse(since)
+                else:
+                    search = call.search = self._search(wanted, keys)
                 download = download or Download(self._channels, self._windows, search, wanted, progress)
-                if found:
-                    if got := await self._download(download, found, wanted, use):
-                        return got
-                    found, is_spent = None, True
+                if found and (got := await self._download(download, search, found, call)):
+                    return got
+            found = None
             with call.searching:
                 while not found:
                     if is_spent:
@@ -208,22 +210,29 @@ class Getting:
             copy.unlink(missing_ok=True)
         return target
 
-    async def _download(self, download: Download, found: Found, wanted: Wanted, use: Use) -> Got | None:
-        thread, store, (peer, size) = self._thread, self._store, found
+    async def _download(self, download: Download, search: Search, found: Found, call: _Call) -> Got | None:
+        """Give one provider its turn. A search for the next must not keep a place among the downloads."""
+        thread, store, wanted, use = self._thread, self._store, call.wanted, call.use
+        (peer, size), since = found, anyio.current_time()
         if size > wanted.max_bytes:
             text = f"the blob has {size} bytes: raise `max_bytes` to fetch it"
             raise BlobTooLarge(text, size=size, limit=wanted.max_bytes)
-        stored = await thread.run(store.data_file, wanted.hash)
-        target = wanted.target or stored
+        if (target := wanted.target) is None:
+            target = await thread.run(store.data_file, wanted.hash)
         path = partial_path(target, wanted.hash, use.audience)
         with ExitStack() as stack:
             with self._channels.using(peer):
                 for slots in (self._cache_slots, self._slots) if use.is_cache else (self._slots,):
                     await slots.acquire()
                     stack.callback(slots.release)
+            search.excuse(since)
+            if not await self._channels.is_at_hand(peer):
+                return None
+            since = anyio.current_time()
             opened = stack.enter_context(closing(await thread.run(self._open, path, size, wanted, use)))
             stack.callback(self._growing.pop, opened)
             await opened.go_on_at(opened.written)
+            search.excuse(since)
             if not await download.run(peer, opened):
                 return None
             with anyio.CancelScope(shield=True):

@@ -67,6 +67,10 @@ class Search:
         """Count the time without progress from now."""
         self.deadline = anyio.current_time() + self._wanted.timeout_s
 
+    def excuse(self, since: float) -> None:
+        """Do not count the time ``since`` then, in which the call has waited for this node."""
+        self.deadline += anyio.current_time() - since
+
     def member_came(self, peer: EndpointId | None) -> None:
         """Ask a member that has shown up next. None: the topic itself has changed."""
         is_welcome = peer and peer not in self._liars and self.providers.is_possible(peer)
@@ -202,7 +206,9 @@ class Search:
                         with anyio.fail_after(CHECK_S):
                             proof = await _answer(stream, line)
                         found.append((peer, proven_size(self._wanted.hash, proof)))
-                self._answered.add(peer)
+                if peer not in self._answered:
+                    self._answered.add(peer)
+                    self.renew()
                 self.rates.setdefault(peer, inf)
         finally:
             del self._asking[peer]

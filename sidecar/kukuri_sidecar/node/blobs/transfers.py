@@ -141,7 +141,7 @@ class Transfers:
     def _report_lost(self, blob_hash: BlobHash, held: Held) -> None:
         if not held.is_cache:
             topic_ids = [topic for topic in held.topics if topic != NO_TOPIC]
-            self._context.emit(BlobUnavailableEvent(blob_hash.hex(), held.path, topic_ids))
+            self._context.emit(BlobUnavailableEvent(blob_hash.hex(), topic_ids))
 
     async def _use(self, topic_id: TopicId | None, *, is_cache: bool = False) -> tuple[Use, TopicKeys | None]:
         if topic_id is None:

@@ -208,7 +208,7 @@ class LimitsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         Meta(
             ge=0,
             le=1 << 40,
-            description="Disk space for blobs that were added or fetched without a `path`, and for the "
+            description="Disk space for copies, for blobs without a `path`, and for the "
             "hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`.",
         ),
     ] = 1 << 30
