@@ -1,9 +1,10 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
+import { addCopy, getWaiting } from "./files.mjs";
 import { Loops } from "./loops.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { checkOptions } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "unavailable"];
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` takes
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
@@ -122,19 +123,19 @@ export class Room {
   }
 
   async share(source, options = {}) {
-    checkOptions("share", options, ["name", "fields"]);
-    const { name, fields } = options;
+    checkOptions("share", options, ["name", "fields", "copy"]);
+    const { name, fields, copy = true } = options;
     const bytes = bytesOf(source);
     const content = bytes ? { data_b64: toBase64(bytes) } : { path: this.#node.absolute(source) };
-    const { hash, size, ticket } = await this.#node.inTopic("blob.add", content);
+    const { hash, size, ticket } = await (copy && !bytes ? addCopy(this.#node, content.path) : this.#node.inTopic("blob.add", content));
     const file = { name: name ?? content.path?.split(/[\\/]/).at(-1) ?? "", size, hash, ticket };
     await this.send({ ...fields, file });
     return file;
   }
 
   async fetch(file, options = {}) {
-    checkOptions("fetch", options, ["path", "overwrite", "onProgress", "signal"]);
-    const { path, overwrite, onProgress, signal } = options;
+    checkOptions("fetch", options, ["path", "overwrite", "onProgress", "signal", "wait"]);
+    const { path, overwrite, onProgress, signal, wait } = options;
     if (typeof file?.ticket !== "string" || !Number.isSafeInteger(file.size)) {
       throw new TypeError("not a file: pass `message.data.file`, or the result of `share`");
     }
@@ -143,7 +144,7 @@ export class Room {
     const hear = (event) => isRunning && event.task === "get" && event.hash === file.hash && onProgress?.(event);
     const stop = this.#node.onProgress(hear);
     try {
-      const got = await this.#node.inTopic("blob.get", params, signal && { signal });
+      const got = await (wait ? getWaiting(this.#node, params, signal) : this.#node.inTopic("blob.get", params, signal && { signal }));
       onProgress?.({ bytes: got.size, size: got.size }); // The answer can overtake the last event.
       return { path: got.path, bytes: got.data_b64 === null ? null : fromBase64(got.data_b64) };
     } finally {
@@ -156,10 +157,11 @@ export class Room {
     return (await this.#node.inTopic("topic.invite", { role })).invitation;
   }
 
-  async leave() {
+  async leave(options = {}) {
+    checkOptions("leave", options, ["removeFiles"]);
     await this.#sending;
     await this.#loops.settle();
-    await this.#node.leave();
+    await this.#node.leave(options?.removeFiles);
   }
 
   async #hear(event) {
@@ -181,6 +183,9 @@ export class Room {
       case "topic.published":
         // The answer to `topic.publish` may still be on its way, and the listener needs the id first.
         void this.#sending.then(() => this.#emit("delivery", { id: event.message_id, state: event.state }));
+        break;
+      case "blob.unavailable":
+        this.#emit("unavailable", { hash: event.hash });
         break;
       case "topic.gap":
         this.#emit("gap", { author: event.author, count: event.last_seq - event.first_seq + 1, keep: event.keep });

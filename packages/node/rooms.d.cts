@@ -96,6 +96,8 @@ export interface FetchOptions {
   overwrite?: boolean;
   /** The last call has only `bytes` and `size`, which are then equal. */
   onProgress?: (progress: Pick<BlobProgressEvent, "bytes" | "size"> & Partial<BlobProgressEvent>) => void;
+  /** While nobody who has the file is online, wait for one instead of failing. */
+  wait?: boolean;
   /** Cancels the download. Not in Tauri. */
   signal?: AbortSignal;
 }
@@ -113,6 +115,8 @@ export interface RoomEvents {
   synced: Pick<Synced, "complete" | "older">;
   /** An author, or this node, has taken a message back. A loop with `past` or `after` brings up earlier ones too. */
   retracted: { id: string; author: string };
+  /** This node can no longer serve a file of the room, as it was changed, moved or deleted. */
+  unavailable: { hash: string };
 }
 
 export interface Room<Data = any> {
@@ -141,14 +145,14 @@ export interface Room<Data = any> {
   synced(options?: SyncedOptions): Promise<Synced>;
   /** Takes back an own stored message: its text leaves every member's history. */
   retract(id: string): Promise<void>;
-  /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. */
-  share(source: string | Uint8Array, options?: { name?: string; fields?: object }): Promise<SharedFile>;
+  /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. A file that fits the store is copied there, unless `copy` is false. */
+  share(source: string | Uint8Array, options?: { name?: string; fields?: object; copy?: boolean }): Promise<SharedFile>;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
   /** Returns a string for `join`. That of a private room is a secret. */
   invite(role?: "member" | "keeper"): Promise<string>;
-  /** Leaves for good and deletes the history. To keep it, close the node instead. */
-  leave(): Promise<void>;
+  /** Leaves for good and deletes the history. To keep it, close the node instead. `removeFiles` also frees the room's files in the store. */
+  leave(options?: { removeFiles?: boolean }): Promise<void>;
 }
 
 export interface Rooms {

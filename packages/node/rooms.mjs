@@ -1,9 +1,10 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
+import { clearFiles } from "./files.mjs";
 import { Joins } from "./joins.mjs";
 import { Room } from "./room.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
-const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"];
+const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.*"];
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
 const OPTIONS = ["password", "key", "history", "me", "remember", "peers", "params"];
@@ -95,6 +96,7 @@ export class Rooms {
       const inside = this.#joined.get(event.topic_id)?.inside;
       if (event.type === "lagged") this.#lagged(event.missed);
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));
+      else if (event.type === "blob.unavailable") for (const id of event.topic_ids) await this.#joined.get(id)?.inside.hear(event);
       else if (event.type === "topic.entry") await inside?.loops.hear(event, this.#host.runOf(event));
       else await inside?.hear(event);
     }
@@ -266,7 +268,8 @@ export class Rooms {
           this.#progress.add(listener);
           return () => this.#progress.delete(listener);
         },
-        leave: () =>
+        isJoined: () => !this.#isClosed && this.#joined.get(topic_id) === entry,
+        leave: (removeFiles) =>
           this.#inTurn(async () => {
             if (this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
             if (this.#joined.get(topic_id) !== entry) return;
@@ -276,6 +279,7 @@ export class Rooms {
             await this.call("topic.leave", { topic_id }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
+            if (removeFiles) await clearFiles(this.call, () => this.#all("blob.list", {}, "blobs"), entry.room);
           }),
       },
       joined,

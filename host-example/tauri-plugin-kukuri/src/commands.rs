@@ -32,18 +32,26 @@ pub(crate) async fn call<R: Runtime>(
     params: Value,
     timeout_ms: Option<u64>,
 ) -> Result<Box<RawValue>> {
-    let names = |entries: &[Arc<Entry>]| entries.iter().any(|entry| entry.methods.contains(&method));
-    if !names(scope.allows()) || names(scope.denies()) {
-        let message =
-            format!("{method} is not allowed for this page: its capability needs kukuri:talk or another");
-        return Err(Error::new("not_allowed", message));
+    for needed in needed_methods(&method, &params) {
+        let names = |entries: &[Arc<Entry>]| {
+            entries.iter().any(|entry| entry.methods.iter().any(|one| one == needed))
+        };
+        if !names(scope.allows()) || names(scope.denies()) {
+            let message =
+                format!("{needed} is not allowed for this page: its capability needs kukuri:talk or another");
+            return Err(Error::new("not_allowed", message));
+        }
     }
     let limit = timeout_ms.map_or(timeout_of(&method), Duration::from_millis);
     if !method.starts_with("blob.") {
         return kukuri.call_within(limit, &method, params).await;
     }
     let paths = |entries: &[Arc<Entry>]| {
-        entries.iter().flat_map(|entry| &entry.paths).filter_map(|path| webview.path().parse(path).ok()).collect()
+        entries
+            .iter()
+            .flat_map(|entry| &entry.paths)
+            .filter_map(|path| webview.path().parse(path).ok())
+            .collect()
     };
     let granted = PathScope::new(paths(scope.allows()), paths(scope.denies()), &webview.state::<Grants>());
     if !params["path"].is_null() && !granted.has(&params["path"]) {
@@ -58,6 +66,12 @@ pub(crate) async fn call<R: Runtime>(
     let mut result: Value = serde_json::from_str(answer.get()).map_err(invalid)?;
     granted.hide(&mut result);
     serde_json::value::to_raw_value(&result).map_err(invalid)
+}
+
+/// The method, and any other whose work its params ask for.
+fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
+    let removes_blobs = method == "topic.leave" && params["remove_blobs"].as_bool() == Some(true);
+    if removes_blobs { vec![method, "blob.clear"] } else { vec![method] }
 }
 
 /// Begin a feed, or take over the one that an earlier load of the page had by this name; returns its id.
@@ -106,4 +120,22 @@ pub(crate) async fn state(kukuri: Managed<'_, Kukuri>, known: Value) -> Result<S
 #[command]
 pub(crate) fn start(kukuri: Managed<'_, Kukuri>) {
     kukuri.start();
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn leaving_removes_files_only_with_their_permission() {
+        assert_eq!(
+            needed_methods("topic.leave", &json!({ "remove_blobs": true })),
+            ["topic.leave", "blob.clear"]
+        );
+        for params in [json!({}), json!({ "remove_blobs": false }), json!([true]), Value::Null] {
+            assert_eq!(needed_methods("topic.leave", &params), ["topic.leave"]);
+        }
+    }
 }

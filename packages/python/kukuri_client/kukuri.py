@@ -189,10 +189,18 @@ class Room(RoomBase):
         self._node._run(self._state.retract(message_id))
 
     def share(
-        self, source: FilePath | bytes, *, name: str | None = None, fields: Mapping[str, Any] | None = None
+        self,
+        source: FilePath | bytes,
+        *,
+        name: str | None = None,
+        fields: Mapping[str, Any] | None = None,
+        copy: bool = True,
     ) -> Json:
-        """Offer a file, or up to 750 KiB of bytes, and send ``{**fields, "file": file}``. Return ``file``."""
-        return self._node._run(self._state.share(source, name, fields or {}))
+        """Offer a file, or up to 750 KiB of bytes, and send ``{**fields, "file": file}``. Return ``file``.
+
+        A file that fits the sidecar's store is copied there, unless ``copy`` is false.
+        """
+        return self._node._run(self._state.share(source, name, fields or {}, copy))
 
     def fetch(
         self,
@@ -201,17 +209,24 @@ class Room(RoomBase):
         path: FilePath | None = None,
         overwrite: bool = False,
         on_progress: Listener | None = None,
+        wait: bool = False,
     ) -> Fetched:
-        """Download and verify a file, by default into the sidecar's store."""
-        return self._node._run(self._state.fetch(file, path, overwrite, on_progress))
+        """Download and verify a file, by default into the sidecar's store.
+
+        With ``wait``, the call waits while nobody who has the file is online.
+        """
+        return self._node._run(self._state.fetch(file, path, overwrite, on_progress, wait))
 
     def invite(self, role: str = "member") -> str:
         """Return a string for ``join``. That of a private room is a secret."""
         return self._node._run(self._state.invite(role))
 
-    def leave(self) -> None:
-        """Leave for good and delete the history. To keep it, close the node instead."""
-        self._node._run(self._node._state.leave(self._state))
+    def leave(self, *, remove_files: bool = False) -> None:
+        """Leave for good and delete the history, with ``remove_files`` also the files in the store.
+
+        To keep the history, close the node instead.
+        """
+        self._node._run(self._node._state.leave(self._state, remove_files))
 
 
 class Messages(Iterator[Message]):

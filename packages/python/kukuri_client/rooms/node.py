@@ -16,7 +16,7 @@ from kukuri_client.rooms.steps import Call, NextEvent, Steps, Tell, Turn, Until
 from kukuri_client.rooms.values import Gap
 from kukuri_client.session import Json
 
-TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"]
+TYPES = ["topic.member", "topic.published", "topic.gap", "blob.*"]
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
 SETTLE_S = 0.5
@@ -109,7 +109,7 @@ class NodeState:
         """Join a room again, with changed params."""
         yield from self._turn.take(self._enter_again(room, changes))
 
-    def leave(self, room: RoomState) -> Steps[None]:
+    def leave(self, room: RoomState, remove_files: bool) -> Steps[None]:
         """Leave a room for good."""
 
         def work() -> Steps[None]:
@@ -122,6 +122,8 @@ class NodeState:
                 except RpcError as error:
                     if error.kind != "unknown_topic":
                         raise
+                if remove_files:
+                    yield from _clear_files(room)
 
         yield from room.sending.pass_by()
         yield from self.settle(room)
@@ -208,7 +210,10 @@ class NodeState:
         elif event["type"] == "blob.progress":
             for listener in self.on_progress:
                 listener(event)
-        elif room := self._rooms.get(event["topic_id"]):
+        elif event["type"] == "blob.unavailable":
+            for one in filter(None, map(self._rooms.get, event["topic_ids"])):
+                one.emit("unavailable", event["hash"])
+        elif room := self._rooms.get(event.get("topic_id", "")):
             is_live = event["type"] == "topic.message"  # of an older sidecar
             if is_live:
                 room.loops.pass_on(event)
@@ -314,6 +319,21 @@ def _note(room: RoomState, note: str | None) -> None:
         if note not in room.notes:
             room.notes.add(note)
             LOG.warning("%s", note)
+
+
+def _clear_files(room: RoomState) -> Steps[None]:
+    """Remove a room's files. An older sidecar knows only those of private rooms."""
+    try:
+        yield Call("blob.clear", {"topic_id": room.id})
+    except RpcError as error:
+        if error.kind != "method_not_found":
+            raise
+        if room.access == "public":
+            LOG.warning("the sidecar is older than this client, so the room's files stay: update it")
+            return
+        for blob in (yield from _all("blob.list", {}, "blobs")):
+            if not blob["public"] and blob["topic_ids"] == [room.id]:
+                yield Call("blob.remove", {"hash": blob["hash"]})
 
 
 def _read_pages(room: RoomState, loop: Loop) -> Steps[None]:

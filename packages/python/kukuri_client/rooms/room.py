@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Protocol, Union
 
 from kukuri_client.errors import RpcError
+from kukuri_client.rooms.files import add_copy, get_waiting
 from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.loops import Host, Loops
 from kukuri_client.rooms.steps import Call, Steps, Turn
@@ -28,7 +29,7 @@ from kukuri_client.rooms.values import (
 )
 from kukuri_client.session import TIMEOUT_S, Json
 
-EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted")
+EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted", "unavailable")
 LONGEST_SYNC_S = 300.0  # what `topic.sync` takes
 PAGE_MESSAGES = 64  # as many as `topic.history` gives
 
@@ -123,19 +124,27 @@ class RoomState:
         """Take an own message back."""
         yield from self.call("topic.retract", message_id=message_id)
 
-    def share(self, source: FilePath | bytes, name: str | None, fields: Mapping[str, Any]) -> Steps[Json]:
+    def share(
+        self, source: FilePath | bytes, name: str | None, fields: Mapping[str, Any], copy: bool
+    ) -> Steps[Json]:
         """Offer a file and announce it."""
         if isinstance(source, (bytes, bytearray, memoryview)):
             added = yield from self.call("blob.add", data_b64=b64encode(source).decode())
         else:
-            added = yield from self.call("blob.add", path=os.fspath(Path(source).absolute()))
+            path = os.fspath(Path(source).absolute())
+            added = yield from (add_copy(self.call, path) if copy else self.call("blob.add", path=path))
             name = Path(source).name if name is None else name
         file = {"name": name or "", **{field: added[field] for field in ("size", "hash", "ticket")}}
         yield from self.send({**fields, "file": file}, keep=True)
         return file
 
     def fetch(
-        self, file: Mapping[str, Any], path: FilePath | None, overwrite: bool, on_progress: Listener | None
+        self,
+        file: Mapping[str, Any],
+        path: FilePath | None,
+        overwrite: bool,
+        on_progress: Listener | None,
+        wait: bool,
     ) -> Steps[Fetched]:
         """Download and verify a file."""
         if not (isinstance(file, Mapping) and isinstance(file.get("ticket"), str) and "size" in file):
@@ -146,11 +155,13 @@ class RoomState:
                 self._node.tell(on_progress, event)
 
         target = None if path is None else os.fspath(Path(path).absolute())
+        params = {"ticket": file["ticket"], "max_bytes": file["size"], "path": target, "overwrite": overwrite}
         self._node.on_progress.append(hear)
         try:
-            got = yield from self.call(
-                "blob.get", ticket=file["ticket"], max_bytes=file["size"], path=target, overwrite=overwrite
-            )
+            if wait:
+                got = yield from get_waiting(self.call, params, lambda: self.why_over)
+            else:
+                got = yield from self.call("blob.get", **params)
         finally:
             self._node.on_progress.remove(hear)
         if on_progress:  # The answer can overtake the last event.

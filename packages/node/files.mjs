@@ -1,0 +1,54 @@
+/** The calls behind a room's files, also at an older sidecar, which refuses the params that it does not know. */
+import { warn } from "./warnings.mjs";
+
+const FIRST_PAUSE_MS = 1000;
+const LONGEST_PAUSE_MS = 30_000;
+const NOBODY_HAS_IT = ["unknown_blob", "source_changed", "transfer_stalled", "dial_timeout", "no_addresses", "refused", "offline"];
+
+const isUnknown = (error, param) =>
+  error.kind === "invalid_params" && error.details.path === param && /unknown/i.test(error.details.reason);
+
+/** Adds a copy of the file if the store has room for one, and otherwise the file where it lies. */
+export async function addCopy({ inTopic }, path) {
+  try {
+    return await inTopic("blob.add", { path, copy: true });
+  } catch (error) {
+    const isFull = error.kind === "disk_full" || (error.kind === "limit_reached" && error.details.limit === "blob_store_bytes");
+    if (!isFull && !isUnknown(error, "copy")) throw error;
+    return await inTopic("blob.add", { path });
+  }
+}
+
+/** Fetches as soon as somebody who has the file is online. An older sidecar is asked again and again. */
+export async function getWaiting({ inTopic, isJoined }, params, signal) {
+  const get = (more) => inTopic("blob.get", { ...params, ...more }, signal && { signal });
+  try {
+    return await get({ wait: true });
+  } catch (error) {
+    if (!isUnknown(error, "wait")) throw error;
+  }
+  for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS)) {
+    try {
+      return await get();
+    } catch (error) {
+      if (!NOBODY_HAS_IT.includes(error.kind)) throw error;
+    }
+    // Short steps let an abort or the end of the room through, and hold up no exit of the program.
+    for (let leftMs = pauseMs; leftMs > 0 && !signal?.aborted && isJoined(); leftMs -= 100) {
+      await new Promise((resolve) => setTimeout(resolve, 100));
+    }
+  }
+}
+
+/** An older sidecar knows only the files of private rooms. `list` returns all its blobs. */
+export async function clearFiles(call, list, { id, access }) {
+  try {
+    await call("blob.clear", { topic_id: id });
+  } catch (error) {
+    if (error.kind !== "method_not_found") throw error;
+    if (access === "public") return warn("the sidecar is older than this client, so the room's files stay: update it");
+    for (const { hash, topic_ids, public: isPublic } of await list()) {
+      if (!isPublic && topic_ids.length === 1 && topic_ids[0] === id) await call("blob.remove", { hash });
+    }
+  }
+}

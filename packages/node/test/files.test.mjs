@@ -1,0 +1,60 @@
+import assert from "node:assert/strict";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+
+import { Kukuri, TestNetwork } from "../client.mjs";
+import { command, env } from "../testing/real_sidecar.mjs";
+
+const LIMIT = { timeout: 120_000 };
+// tests/packages/test_node_room_files.py names the released sidecar here.
+const other = JSON.parse(process.env.KUKURI_TEST_OTHER_SIDECAR ?? "null") ?? command;
+const network = await TestNetwork.start({ command, env });
+const folder = await mkdtemp(join(tmpdir(), "files-"));
+const ours = await Kukuri.open({ app: "files-test", network, command, env });
+after(() => Promise.all([ours.close(), network.close(), rm(folder, { recursive: true })]));
+
+const paths = async (node) => Object.fromEntries((await node.call("blob.list")).blobs.map(({ hash, path }) => [hash, path]));
+
+async function share(room, name, size, options) {
+  await writeFile(join(folder, name), new Uint8Array(size));
+  return await room.share(join(folder, name), options);
+}
+
+test("share copies what fits, and tells when the rest is lost", LIMIT, async () => {
+  await ours.call("config.set", { patch: { limits: { blob_store_bytes: 30_000 } } });
+  const room = await ours.join("copies");
+  const small = await share(room, "small", 20_000);
+  const large = await share(room, "large", 40_000);
+  const linked = await share(room, "linked", 10, { copy: false });
+  assert.deepEqual(await paths(ours), { [small.hash]: null, [large.hash]: join(folder, "large"), [linked.hash]: join(folder, "linked") });
+  const told = new Promise((resolve) => room.on("unavailable", resolve));
+  await rm(join(folder, "large"));
+  await paths(ours);
+  assert.deepEqual(await told, { hash: large.hash });
+  await room.leave({ removeFiles: true });
+  assert.deepEqual(await paths(ours), {});
+});
+
+test("fetch waits for the file, and leave removes it", LIMIT, async (t) => {
+  const node = await Kukuri.open({ app: "files-test", network, command: other, env });
+  t.after(() => node.close());
+  const ada = await ours.join("waiting", { password: "thorn" });
+  const ben = await node.join(await ada.invite());
+  const [file, never] = [await ada.share(new Uint8Array([1])), await ada.share(new Uint8Array([2]))];
+  await ours.call("blob.clear", { topic_id: ada.id });
+  const abort = new AbortController();
+  const aborted = assert.rejects(ben.fetch(never, { wait: true, signal: abort.signal }), { name: "AbortError" });
+  const forsaken = assert.rejects(ben.fetch(never, { wait: true }), /was left/);
+  const waiting = ben.fetch(file, { wait: true });
+  await assert.rejects(ben.fetch(file), { kind: "unknown_blob" });
+  await ada.share(new Uint8Array([1]));
+  assert.deepEqual((await waiting).bytes, new Uint8Array([1]));
+  assert.deepEqual((await ada.fetch(await share(ben, "mine", 3))).bytes, new Uint8Array(3));
+  abort.abort();
+  await aborted;
+  await ben.leave({ removeFiles: true });
+  await forsaken;
+  assert.deepEqual(await paths(node), {});
+});

@@ -1,0 +1,55 @@
+"""The calls behind a room's files, also at an older sidecar, which refuses params that it does not know."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kukuri_client.errors import RpcError
+from kukuri_client.rooms.steps import Steps, Until
+from kukuri_client.session import Json
+
+FIRST_PAUSE_S, LONGEST_PAUSE_S = 1.0, 30.0
+NOBODY_HAS_IT = (
+    "unknown_blob",
+    "source_changed",
+    "transfer_stalled",
+    "dial_timeout",
+    "no_addresses",
+    "refused",
+    "offline",
+)
+
+InTopic = Callable[..., Steps[Json]]
+
+
+def add_copy(call: InTopic, path: str) -> Steps[Json]:
+    """Add a copy of the file if the store has room for one, and otherwise the file where it lies."""
+    try:
+        return (yield from call("blob.add", path=path, copy=True))
+    except RpcError as error:
+        is_full = error.kind == "disk_full" or error.details.get("limit") == "blob_store_bytes"
+        if not (is_full or _is_unknown(error, "copy")):
+            raise
+    return (yield from call("blob.add", path=path))
+
+
+def get_waiting(call: InTopic, params: Json, is_over: Callable[[], object]) -> Steps[Json]:
+    """Fetch as soon as somebody who has the file is online. An older sidecar is asked again and again."""
+    try:
+        return (yield from call("blob.get", **params, wait=True))
+    except RpcError as error:
+        if not _is_unknown(error, "wait"):
+            raise
+    pause_s = FIRST_PAUSE_S
+    while True:
+        try:
+            return (yield from call("blob.get", **params))
+        except RpcError as error:
+            if error.kind not in NOBODY_HAS_IT:
+                raise
+        yield Until(is_over, pause_s)
+        pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+
+
+def _is_unknown(error: RpcError, param: str) -> bool:
+    return error.details.get("path") == param and "unknown" in error.details["reason"].lower()

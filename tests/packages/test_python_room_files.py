@@ -1,0 +1,76 @@
+"""A room's files in the Python client, at our sidecar and at the released one."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+from kukuri_client import Kukuri, RpcError, TestNetwork
+
+from packages.test_python_rooms import ENV, listen
+from peers import released
+from peers.sidecar import DEADLINE_S, command
+
+pytestmark = pytest.mark.e2e
+
+SMALL_STORE = {"limits": {"blob_store_bytes": 30_000}}
+
+
+@pytest.fixture(scope="module")
+def open_node():
+    with TestNetwork(command(), env=ENV) as network, ExitStack() as stack:
+        options = {"network": network, "command": command(), "env": ENV}
+        yield lambda **more: stack.enter_context(Kukuri.open("files-test", **options | more))
+
+
+@pytest.fixture(scope="module")
+def ours(open_node):
+    node = open_node()
+    node.call("config.set", patch=SMALL_STORE)
+    return node
+
+
+def paths(node):
+    return {blob["hash"]: blob["path"] for blob in node.call("blob.list")["blobs"]}
+
+
+def test_share_copies_what_fits_and_tells_when_the_rest_is_lost(ours, tmp_path):
+    room, files = ours.join("copies"), {}
+    for name, size in (("small", 20_000), ("large", 40_000), ("linked", 10)):
+        (tmp_path / name).write_bytes(bytes(size))
+        files[name] = room.share(tmp_path / name, copy=name != "linked")["hash"]
+    assert paths(ours) == {
+        one: None if name == "small" else str(tmp_path / name) for name, one in files.items()
+    }
+    is_told = listen(room, "unavailable", lambda lost: lost == files["large"])
+    (tmp_path / "large").unlink()
+    paths(ours)
+    assert is_told.wait(DEADLINE_S)
+    room.leave(remove_files=True)
+    assert paths(ours) == {}
+    assert (tmp_path / "small").exists()
+
+
+@pytest.mark.parametrize("sidecar", ["ours", pytest.param("released", marks=pytest.mark.long)])
+def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path, sidecar):
+    node = open_node(**({} if sidecar == "ours" else {"command": released.command(commit=released.THIRD)}))
+    ada = ours.join(f"waiting {sidecar}", password="thorn")
+    ben = node.join(ada.invite())
+    file = ada.share(sidecar.encode())
+    ours.call("blob.remove", hash=file["hash"])
+    never = {**file, "ticket": ours.call("blob.add", data_b64="AA==")["ticket"]}
+    ours.call("blob.remove", hash=next(iter(paths(ours))))
+    with ThreadPoolExecutor() as threads:
+        waiting, forsaken = (threads.submit(ben.fetch, one, wait=True) for one in (file, never))
+        try:
+            with pytest.raises(RpcError, match=r"nobody|no provider"):
+                ben.fetch(file)
+            ada.share(sidecar.encode())
+            assert waiting.result(2 * DEADLINE_S).bytes == sidecar.encode()
+            (tmp_path / "mine").write_bytes(b"mine")
+            assert ada.fetch(ben.share(tmp_path / "mine")).bytes == b"mine"
+        finally:
+            ben.leave(remove_files=True)
+        with pytest.raises(RuntimeError, match="was left"):
+            forsaken.result(2 * DEADLINE_S)
+    assert paths(node) == {}
+    ada.leave(remove_files=True)
