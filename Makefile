@@ -96,7 +96,7 @@ else
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and not alone" -n $(WORKERS) $(BY_FILE)
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and alone"
 endif
-	node --test packages/node/test/ host-example/node/test/ host-example/yjs/test/
+	node --test packages/node/test/ host-example/node/test/ host-example/list/test/ host-example/yjs/test/
 
 quick: setup ##* most tests in a few minutes: those that need no frozen program, network or long simulation
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e)" \
@@ -191,6 +191,9 @@ bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/files.py $(ARGS)
+
+bench-requests: $(if $(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
 
 bench-presence: $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)

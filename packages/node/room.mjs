@@ -2,9 +2,11 @@
 import { addCopy, getWaiting } from "./files.mjs";
 import { Loops } from "./loops.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64 } from "./payload.mjs";
+import { Requests } from "./requests.mjs";
+import { State } from "./state.mjs";
 import { checkOptions } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "unavailable"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable"];
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` takes
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
@@ -14,6 +16,8 @@ export class Room {
   #members = new Map();
   #listeners = new Map(EVENTS.map((name) => [name, new Set()]));
   #loops;
+  #requests;
+  #state; // what only the room may call of `state`
   #syncing = new Set(); // the `onProgress` of each `synced` that waits
   #sending = Promise.resolve();
   #maxPayloadBytes;
@@ -30,8 +34,18 @@ export class Room {
       hears: (name) => this.#listeners.get(name).size > 0,
       history: (options) => this.history(options),
     });
+    this.#requests = new Requests(node, { maxPayloadBytes: max_payload_bytes, take: (event) => this.#takeDirect(event) });
+    this.state = new State(node, {
+      isKeeper: access === "keeper",
+      maxPayloadBytes: max_payload_bytes,
+      emit: (name, value) => this.#emit(name, value),
+      hears: (name) => this.#listeners.get(name).size > 0,
+      attach: (inside) => (this.#state = inside),
+    });
     node.attach({
+      requests: this.#requests,
       loops: this.#loops,
+      state: this.#state,
       hear: (event) => this.#hear(event),
       list: (members) => this.#list(members),
       recover: (cause) => this.#recover(cause),
@@ -55,7 +69,8 @@ export class Room {
   }
 
   async send(data, options = {}) {
-    checkOptions("send", options, ["keep"]);
+    checkOptions("send", options, ["keep", "to"]);
+    if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
     const payload = encode(data);
     // One at a time keeps the order through a restart, and through Tauri, which runs commands side by side.
@@ -79,6 +94,14 @@ export class Room {
       if (error.kind === "message_too_large") error.details.limit = Math.min(error.details.limit, this.#maxPayloadBytes);
       throw error;
     }
+  }
+
+  handle(name, handler) {
+    return this.#requests.handle(name, handler);
+  }
+
+  request(memberId, name, data, options) {
+    return this.#requests.request(memberId, name, data, options);
   }
 
   messages(options = {}) {
@@ -159,15 +182,29 @@ export class Room {
 
   async leave(options = {}) {
     checkOptions("leave", options, ["removeFiles"]);
+    await this.#end(true, options?.removeFiles);
+  }
+
+  [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {
+    return this.#end(false);
+  }
+
+  async #end(forget, removeFiles) {
     await this.#sending;
+    await this.#state.written();
     await this.#loops.settle();
-    await this.#node.leave(options?.removeFiles);
+    await this.#node.leave(forget, removeFiles);
   }
 
   async #hear(event) {
     switch (event.type) {
       case "topic.message": // of an older sidecar
         await this.#loops.pass(event);
+        break;
+      case "topic.request":
+      case "topic.request_ended":
+      case "topic.direct":
+        await this.#requests.hear(event);
         break;
       case "topic.synced":
         this.#emit("synced", { complete: event.complete, older: event.older });
@@ -192,6 +229,10 @@ export class Room {
     }
   }
 
+  #takeDirect(event) {
+    return this.#loops.passDirect({ ...event, author: event.endpoint_id, direct: true });
+  }
+
   #message(told, position) {
     const payload = fromBase64(told.payload_b64);
     return {
@@ -202,6 +243,7 @@ export class Room {
       own: told.own ?? told.author === this.#node.id(),
       time: told.author_time_ms ?? told.ts_ms,
       late: told.late ?? false,
+      direct: told.direct ?? false,
       session: told.author_session ?? null,
       seq: told.author_seq ?? null,
       via: told.delivered_from ?? null,
@@ -219,6 +261,7 @@ export class Room {
   /** Makes up for events that were lost. `missed` is their number, or null if the sidecar has restarted. */
   #recover(missed) {
     this.#loops.resume();
+    this.#state.reload();
     if (missed === null) this.#emit("rejoin");
     else if (missed) this.#emit("gap", { author: null, count: missed, keep: true });
   }

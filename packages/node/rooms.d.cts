@@ -1,5 +1,12 @@
 import type { BlobProgressEvent, HistoryParams, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
+// As in `lib.esnext.disposable`, which a project without `await using` need not have.
+declare global {
+  interface SymbolConstructor {
+    readonly asyncDispose: unique symbol;
+  }
+}
+
 /** What a member says of itself, up to 256 bytes as JSON. Only its `id` is proven. */
 export type MemberState = Record<string, any>;
 
@@ -10,6 +17,8 @@ export interface JoinOptions {
   key?: string;
   /** Keep messages, and exchange them with members who were away. `true` never lowers the room's limits; `"forever"` keeps 1 GiB of any age. */
   history?: boolean | "forever" | HistoryParams;
+  /** Turns on `room.state`. `true` holds up to 256 MiB, and never lowers the room's limit. */
+  state?: boolean | { maxBytes?: number };
   /** Left out, it stays as it was. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
@@ -40,7 +49,9 @@ export interface RoomMessage<Data = any> {
   time: number;
   /** It was sent while this node was away, and has now come from a member's history. */
   late: boolean;
-  /** `author_session` and `author_seq`; null only for an unsigned message. */
+  /** It was sent to this node alone and is stored nowhere; `time` is then that of its arrival. */
+  direct: boolean;
+  /** `author_session` and `author_seq`; null only for an unsigned or direct message. */
   session: number | null;
   seq: number | null;
   /** The neighbour that passed it on, and how many did before; null for a stored message. */
@@ -102,7 +113,56 @@ export interface FetchOptions {
   signal?: AbortSignal;
 }
 
-export interface RoomEvents {
+export interface RequestOptions {
+  /** With the dial. Default 20000, at most 300000. */
+  timeoutMs?: number;
+  /** Fails the request with the kind `cancelled`, and aborts the handler's signal. */
+  signal?: AbortSignal;
+}
+
+/** `data` is whatever the member `from` has sent: check it. `signal` aborts once nobody waits for the answer. */
+export type RequestHandler<Asked = any, Answer = unknown> = (data: Asked, from: string, signal: AbortSignal) => Answer | PromiseLike<Answer>;
+
+export interface RoomEntry<Value = any> {
+  key: string;
+  /** Whatever the author has written: check it before you use it. */
+  value: Value;
+  /** The endpoint id of the last writer, proven by a signature. */
+  author: string;
+  /** Unix time in milliseconds of the write. */
+  time: number;
+  own: boolean;
+}
+
+export interface ListOptions {
+  prefix?: string;
+  /** Default: all. */
+  limit?: number;
+  /** Begin behind this key, in the direction of the list. */
+  after?: string | null;
+  reverse?: boolean;
+}
+
+/** A map that all members write, also offline. The latest write of a key wins. Keys are ordered by their UTF-8. */
+export interface SharedState<Value = any> {
+  /** `~<own id>/`. Only this member can write the keys that begin with it. */
+  readonly mine: string;
+  /** This member cannot hold everything that its neighbours have. */
+  readonly full: boolean;
+  /** Writes text, a JSON value or bytes, and resolves when that survives a kill. Writes keep the order of the calls. */
+  set(key: string, value: Value): Promise<void>;
+  /** Writes up to 256 keys, which members see together or not at all. `undefined` deletes. */
+  setMany(changes: Record<string, Value | undefined> | Iterable<readonly [string, Value | undefined]>): Promise<void>;
+  delete(key: string): Promise<void>;
+  get(key: string): Promise<Value | undefined>;
+  entry(key: string): Promise<RoomEntry<Value> | undefined>;
+  /** Returns entries in key order. */
+  list(options?: ListOptions): Promise<RoomEntry<Value>[]>;
+  /** The entries in key order, now and after each change; a slow loop gets the latest. It ends with the room or `signal`. */
+  watch(options?: { prefix?: string; signal?: AbortSignal }): AsyncIterableIterator<RoomEntry<Value>[]>;
+}
+
+export interface RoomEvents<Value = any> {
   /** Called at once, and whenever somebody comes, changes or goes. */
   members: RoomMember[];
   /** What became of a message that was sent while this listener was set. */
@@ -117,9 +177,14 @@ export interface RoomEvents {
   retracted: { id: string; author: string };
   /** This node can no longer serve a file of the room, as it was changed, moved or deleted. */
   unavailable: { hash: string };
+  /** Keys were written, in this order; a deleted one has no `value`. Changes may be missing at `gap` and `rejoin`. */
+  state: { entries: RoomEntry<Value | undefined>[] };
+  /** `state.full` has changed. */
+  full: boolean;
 }
 
-export interface Room<Data = any> {
+/** `Data` is the type of messages, and `Value` that of the values of `state`. */
+export interface Room<Data = any, Value = any> {
   /** The topic id, for `call`. */
   readonly id: string;
   readonly name: string | null;
@@ -129,14 +194,22 @@ export interface Room<Data = any> {
   readonly note: string | null;
   /** Everybody who is here, this node first. */
   readonly members: RoomMember[];
+  /** It needs the option `state`, or an invitation to a room with it. */
+  readonly state: SharedState<Value>;
   /** Returns a function that removes the listener. */
-  on<Name extends keyof RoomEvents>(name: Name, listener: (value: RoomEvents[Name]) => void): () => void;
+  on<Name extends keyof RoomEvents>(name: Name, listener: (value: RoomEvents<Value>[Name]) => void): () => void;
   setMe(me: MemberState): Promise<void>;
+  /** Sends to one member alone, and resolves once its program has the message. Nobody stores it. */
+  send(data: Data, options: { to: string }): Promise<{ id: string; state: "delivered" }>;
   /** Sends text, a JSON value or bytes, and waits for its turn. With `keep: false` it is for those here now. */
   send(
     data: Data,
     options?: { keep?: boolean },
   ): Promise<{ id: string; state: "accepted" | "queued" } | { id: null; state: "alone" }>;
+  /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
+  handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
+  /** Returns what a member's handler answers. Fails with `no_handler`, `handler_failed`, `member_absent`, `request_timeout` or `cancelled`. */
+  request<Answer = any>(memberId: string, name: string, data?: unknown, options?: RequestOptions): Promise<Answer>;
   /** Each message once, own ones included. With `past`, the stored ones come first. It ends with the room. */
   messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
   /** Returns the newest `limit` stored messages, by default 50, or those before an earlier page. */
@@ -153,14 +226,18 @@ export interface Room<Data = any> {
   invite(role?: "member" | "keeper"): Promise<string>;
   /** Leaves for good and deletes the history. To keep it, close the node instead. `removeFiles` also frees the room's files in the store. */
   leave(options?: { removeFiles?: boolean }): Promise<void>;
+  /** `await using` ends the loops and deletes nothing. It pauses the topic until the next `join`, unless that is remembered. */
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
 export interface Rooms {
   /** This node's endpoint id. */
   readonly id: string;
   /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */
-  join<Data = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data>>;
+  join<Data = any, Value = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data, Value>>;
   /** Returns the rooms that were joined with `remember`, in this run or an earlier one. */
-  remembered<Data = any>(options?: Pick<JoinOptions, "history" | "me" | "params">): Promise<Room<Data>[]>;
+  remembered<Data = any, Value = any>(options?: Pick<JoinOptions, "history" | "state" | "me" | "params">): Promise<Room<Data, Value>[]>;
   close(): Promise<void>;
+  /** `await using` closes the node. */
+  [Symbol.asyncDispose](): Promise<void>;
 }

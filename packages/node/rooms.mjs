@@ -1,13 +1,16 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
 import { clearFiles } from "./files.mjs";
 import { Joins } from "./joins.mjs";
+import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
+import { explainJoin, stateParams } from "./state.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
 const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.*"];
+const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
-const OPTIONS = ["password", "key", "history", "me", "remember", "peers", "params"];
+const OPTIONS = ["password", "key", "history", "state", "me", "remember", "peers", "params"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 /** Returns the events that rooms need of this sidecar. An older one has no cursors. */
@@ -16,7 +19,7 @@ export async function eventTypes(call) {
     () => false,
     (error) => error.kind === "method_not_found" || Promise.reject(error),
   );
-  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing"])];
+  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES, ...STATE_TYPES])];
 }
 
 export class Rooms {
@@ -29,8 +32,8 @@ export class Rooms {
   #run; // the process that is known to have every room
 
   /**
-   * `host` has `call`, `close`, `events`, `types`, `tidyName`, `absolute`, `isDeath`, `closedError`, `hasProfile`, `name`,
-   * `run` and `runOf`, each in the way of its platform. `run` waits for a process, and returns what tells it from the
+   * `host` has `call`, `close`, `events`, `types`, `tidyName`, `absolute`, `isDeath`, `closedError`, `errorOf`, `hasProfile`,
+   * `name`, `run` and `runOf`, each in the way of its platform. `run` waits for a process, and returns what tells it from the
    * others; `runOf` returns that for an event. `name` tells this host's cursors from those of others at the same sidecar.
    */
   constructor(host, id) {
@@ -47,15 +50,15 @@ export class Rooms {
   }
 
   async remembered(options = {}) {
-    checkOptions("remembered", options, ["history", "me", "params"]);
-    const { params, history, me } = options;
+    checkOptions("remembered", options, ["history", "state", "me", "params"]);
+    const { params, ...wanted } = options;
     return await this.#inTurn(async () => {
       this.#requireOpen();
       const rooms = [];
       for (const { topic_id, mode, state, access, remember } of await this.#all("topic.list", {}, "topics")) {
         if (!remember || mode !== "signed" || state === "paused") continue;
         const known = this.#joined.get(topic_id)?.room;
-        rooms.push(known ?? (await this.#enter({ topic_id, ...settings({ history, me }), ...params, access })));
+        rooms.push(known ?? (await this.#enter({ topic_id, ...settings(wanted), ...params, access })));
       }
       return rooms;
     });
@@ -75,6 +78,7 @@ export class Rooms {
   /** The platform calls this when the process has died. */
   stopped() {
     for (const entry of this.#joined.values()) entry.isLost = true;
+    for (const { inside } of this.#joined.values()) inside.requests.abortAll("lost");
   }
 
   /** The platform calls this when a new process runs. */
@@ -98,12 +102,24 @@ export class Rooms {
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));
       else if (event.type === "blob.unavailable") for (const id of event.topic_ids) await this.#joined.get(id)?.inside.hear(event);
       else if (event.type === "topic.entry") await inside?.loops.hear(event, this.#host.runOf(event));
+      else if (event.type.startsWith("state.")) inside?.state.hear(event, this.#host.runOf(event));
+      else if (event.type === "node.changed") await this.#checkId(event.endpoint_id);
       else await inside?.hear(event);
     }
   }
 
+  /** `identity.rotate` opens the topics anew, which ends their cursors and restarts the versions of their state. */
+  async #checkId(id) {
+    if (id === this.id) return;
+    const now = await this.call("node.info").catch(() => null); // The event may be that of an earlier process.
+    if (now?.endpoint_id !== id) return;
+    this.id = id;
+    this.#lagged(0);
+  }
+
   #lagged(missed) {
     for (const { inside } of this.#joined.values()) inside.loops.lagged();
+    for (const { inside } of this.#joined.values()) inside.requests.abortAll("lost");
     void this.#recover(missed);
   }
 
@@ -183,6 +199,7 @@ export class Rooms {
   async #update(entry, { topic_id, presence, note, history }) {
     entry.inside.loops.isForever = history?.forever ?? false;
     this.#note(entry, note);
+    if (entry.room.access !== "keeper") await entry.inside.requests.restore(topic_id);
     const members = presence ? await this.#all("topic.members", { topic_id }, "members") : [];
     entry.inside.list({ me: presence?.state ?? {}, members });
   }
@@ -210,6 +227,7 @@ export class Rooms {
   /** Calls `topic.join`, also at an older sidecar, which neither takes `access` nor returns the settings. */
   async #ask(attempt, follow) {
     const joined = await this.call("topic.join", { ...attempt, follow }).catch((error) => {
+      explainJoin(error);
       if (error.kind !== "invalid_params" || error.details.path !== "access" || !/unknown/i.test(error.details.reason)) throw error;
       return this.#ask({ ...attempt, access: undefined });
     });
@@ -234,10 +252,14 @@ export class Rooms {
     entry.room = new Room(
       {
         id: () => this.id,
+        run: this.#host.run,
         absolute: this.#host.absolute,
         isDeath: this.#host.isDeath,
         hasProfile: this.#host.hasProfile,
         isOlder: this.#isOlder,
+        name: this.#host.name,
+        call: this.call,
+        errorOf: this.#host.errorOf,
         follow: (work) =>
           this.#inTurn(async () => {
             const run = await this.#host.run();
@@ -269,14 +291,19 @@ export class Rooms {
           return () => this.#progress.delete(listener);
         },
         isJoined: () => !this.#isClosed && this.#joined.get(topic_id) === entry,
-        leave: (removeFiles) =>
+        leave: (forget, removeFiles) =>
           this.#inTurn(async () => {
-            if (this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
+            if (forget && this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
             if (this.#joined.get(topic_id) !== entry) return;
             this.#joined.delete(topic_id);
             entry.error = new Error("this room was left");
             entry.inside.loops.end();
-            await this.call("topic.leave", { topic_id }).catch((error) => {
+            entry.inside.requests.abortAll("left");
+            entry.inside.state.end();
+            // `remembered` leaves out a paused topic.
+            const stays = !forget && (await this.call("topic.list", { topic_ids: [topic_id] })).topics[0]?.remember;
+            if (stays) return entry.inside.requests.close(topic_id);
+            await this.call("topic.leave", { topic_id, forget }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
             if (removeFiles) await clearFiles(this.call, () => this.#all("blob.list", {}, "blobs"), entry.room);
@@ -298,6 +325,7 @@ export class Rooms {
         this.#joined.delete(topic_id);
         entry.error = error;
         entry.inside.loops.end(error);
+        entry.inside.state.end(error);
       }
     };
     return Promise.all(Array.from(this.#joined, recover));
@@ -316,6 +344,8 @@ export class Rooms {
 
   #endAll(error) {
     for (const { inside } of this.#joined.values()) inside.loops.end(error);
+    for (const [topic_id, { inside }] of this.#joined) inside.requests.close(topic_id);
+    for (const { inside } of this.#joined.values()) inside.state.end(error);
     this.#joined.clear();
   }
 }
@@ -335,9 +365,10 @@ function joinParams(which, options, tidyName) {
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));
 }
 
-function settings({ history, me }) {
+function settings({ history, state, me }) {
   const limits = history === "forever" ? { forever: true } : history === true ? {} : history;
-  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...(limits && { history: limits }) };
+  const kept = { ...(limits && { history: limits }), ...(state && { state: stateParams(state) }) };
+  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...kept };
 }
 
 /** True for a damaged invitation too, whose key must not become the name of a public room. */

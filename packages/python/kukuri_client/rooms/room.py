@@ -14,6 +14,8 @@ from kukuri_client.errors import RpcError
 from kukuri_client.rooms.files import add_copy, get_waiting
 from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.loops import Host, Loops
+from kukuri_client.rooms.requests import EVERYBODY, Requests
+from kukuri_client.rooms.state import SharedMap
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.rooms.values import (
     Fetched,
@@ -29,7 +31,7 @@ from kukuri_client.rooms.values import (
 )
 from kukuri_client.session import TIMEOUT_S, Json
 
-EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted", "unavailable")
+EVENTS = ("members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable")
 LONGEST_SYNC_S = 300.0  # what `topic.sync` takes
 PAGE_MESSAGES = 64  # as many as `topic.history` gives
 
@@ -44,6 +46,9 @@ class Node(Host, Protocol):
 
     def tell(self, listener: Listener, value: object) -> None:
         """Call a listener soon, outside these steps."""
+
+    def current_run(self) -> Steps[int]:
+        """Wait for a process, and return what tells it from the others."""
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join the room again, with changed params."""
@@ -64,6 +69,8 @@ class RoomState:
         self.members: list[Member] = []
         self.sending = Turn()
         self.loops = Loops(node, self.emit, is_keeper=self.access == "keeper")
+        self.requests = Requests(self.call, self.loops.pass_direct, joined)
+        self.shared = SharedMap(node, self, joined["max_payload_bytes"])
         self.is_lost = False  # its process has died, and the next has not been given the room yet
         self.cursor_name = ""
         self._node = node
@@ -89,8 +96,10 @@ class RoomState:
         """Change what the others see of this node."""
         yield from self._node.rejoin(self, {"presence": {"state": dict(me)}})
 
-    def send(self, data: object, keep: bool) -> Steps[Sent]:
+    def send(self, data: object, keep: bool, to: str = EVERYBODY) -> Steps[Sent]:
         """Publish one message at a time, which keeps their order through a restart."""
+        if to is not EVERYBODY:
+            return (yield from self.requests.send(to, data))
         return (yield from self.sending.take(self._publish(encode(data), keep)))
 
     def history(self, before: str | None, limit: int) -> Steps[Page]:
@@ -227,6 +236,8 @@ class RoomState:
         """End the loops, and fail later calls with the text ``why``."""
         self.why_over = why
         self.loops.end(error)
+        self.requests.abort_all()
+        self.shared.end(error)
 
     def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
         payload_b64 = b64encode(payload).decode()

@@ -6,9 +6,11 @@ import json
 from base64 import b64decode
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any, Generic, NoReturn, TypeVar
 
 from kukuri_client.session import Json
+
+V_co = TypeVar("V_co", covariant=True)
 
 
 @dataclass(frozen=True)
@@ -22,9 +24,12 @@ class Message:
     own: bool
     time: int  # Unix time in milliseconds, by the author's clock; the same for all members
     late: bool  # it was sent while this node was away, and has now come from a member's history
-    session: int | None  # None, like `seq`, only for an unsigned message
+    session: int | None  # None, like `seq`, only for an unsigned or direct message
     seq: int | None
     position: str | None = None  # `messages(after=…)` goes on behind it; None in a page of `history`
+    direct: bool = (
+        False  # it was sent to this node alone and is stored nowhere; `time` is that of its arrival
+    )
 
 
 @dataclass(frozen=True)
@@ -38,7 +43,7 @@ class Member:
 
 @dataclass(frozen=True)
 class Sent:
-    """A message's id, and its state: ``accepted``, ``queued``, ``alone``, or one of ``topic.published``."""
+    """A message's id, and its state: ``accepted``, ``queued``, ``alone``, ``delivered``, or a later one."""
 
     id: str | None
     state: str
@@ -95,6 +100,18 @@ class Retracted:
     author: str
 
 
+@dataclass(frozen=True)
+class Entry(Generic[V_co]):
+    """A key of a room's shared state. ``value`` is whatever its author has written, so check it."""
+
+    key: str
+    value: V_co
+    author: str  # the endpoint id of the last writer, proven by a signature
+    time: int  # Unix time in milliseconds of the write
+    own: bool
+    deleted: bool = False  # only in the event `state`; `value` is then None
+
+
 def message_of(told: Json, own_id: str, position: str | None) -> Message:
     """Make a message of a cursor's entry, or of a row of ``topic.history``."""
     payload = b64decode(told["payload_b64"])
@@ -109,6 +126,7 @@ def message_of(told: Json, own_id: str, position: str | None) -> Message:
         session=told.get("author_session"),
         seq=told.get("author_seq"),
         position=position,
+        direct=told.get("direct", False),
     )
 
 
