@@ -148,6 +148,24 @@ export interface BlobInfo {
   ticket: string;
 }
 
+/** Params of `blob.kept`. */
+export interface BlobKeptParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** The file's ticket. */
+  ticket: string;
+  /** How long to wait until a keeper has it. 0: ask once. Default: 0. */
+  timeout_ms?: number;
+}
+
+/** Result of `blob.kept`. */
+export interface BlobKeptResult {
+  /** The best that a keeper says. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered. */
+  state: "dropped" | "kept" | "no_keeper" | "unknown" | "wanted";
+  /** Who has said so. */
+  keeper: string | null;
+}
+
 /** Params of `blob.list`. */
 export interface BlobListParams {
   /** Only the blobs of this topic, which need not be joined. Default: null. */
@@ -913,6 +931,12 @@ export interface MetricsGetResult {
   limits: Record<string, Level>;
   /** All metrics in the Prometheus text format; null unless `format` is `prometheus`. */
   prometheus: string | null;
+}
+
+/** How much of a topic's files this node fetches by itself. */
+export interface MirrorParams {
+  /** The newest files are held up to this size, outside `limits.blob_store_bytes`. What the application has added or fetched is never evicted. 0 ends the mirror and deletes its files. Default: 1073741824. */
+  max_bytes?: number;
 }
 
 /** A peer is no longer a gossip neighbour in a topic. It may still be a member. */
@@ -1878,6 +1902,8 @@ export interface TopicJoinParams {
   presence?: PresenceParams | null;
   /** Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic. Default: null. */
   state?: StateParams | null;
+  /** Fetch and serve the files whose tickets stand in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic. Default: null. */
+  mirror?: MirrorParams | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
   password?: string | null;
   /** Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label. Default: null. */
@@ -2422,6 +2448,8 @@ export interface Methods {
   "blob.add": { params: BlobAddParams; result: BlobAddResult };
   /** Download a blob or a collection, verify it, and from then on serve it too. */
   "blob.get": { params: BlobGetParams; result: BlobGetResult };
+  /** Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online. */
+  "blob.kept": { params: BlobKeptParams; result: BlobKeptResult };
   /** List the blobs that this node serves, and unfinished downloads. */
   "blob.list": { params: BlobListParams; result: BlobListResult };
   /** Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays. */

@@ -157,6 +157,22 @@ class BlobInfo(TypedDict, total=False):
     ticket: Required[str]
     """An iroh blob ticket: the hash, and this node with its addresses."""
 
+class BlobKeptParams(TypedDict, total=False):
+    """Params of `blob.kept`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    ticket: Required[str]
+    """The file's ticket."""
+    timeout_ms: int
+    """How long to wait until a keeper has it. 0: ask once."""
+
+class BlobKeptResult(TypedDict, total=False):
+    """Result of `blob.kept`."""
+    state: Required[Literal["dropped", "kept", "no_keeper", "unknown", "wanted"]]
+    """The best that a keeper says. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered."""
+    keeper: Required[str | None]
+    """Who has said so."""
+
 class BlobListParams(TypedDict, total=False):
     """Params of `blob.list`."""
     topic_id: str | None
@@ -853,6 +869,11 @@ class MetricsGetResult(TypedDict, total=False):
     """Usage of every limit, by the name that the error `limit_reached` gives in `limit`."""
     prometheus: Required[str | None]
     """All metrics in the Prometheus text format; null unless `format` is `prometheus`."""
+
+class MirrorParams(TypedDict, total=False):
+    """How much of a topic's files this node fetches by itself."""
+    max_bytes: int
+    """The newest files are held up to this size, outside `limits.blob_store_bytes`. What the application has added or fetched is never evicted. 0 ends the mirror and deletes its files."""
 
 class NeighborDownEvent(EventHeader, total=False):
     """A peer is no longer a gossip neighbour in a topic. It may still be a member."""
@@ -1744,6 +1765,8 @@ class TopicJoinParams(TypedDict, total=False):
     """Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
     state: StateParams | None
     """Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
+    mirror: MirrorParams | None
+    """Fetch and serve the files whose tickets stand in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
     key_hex: str | None
@@ -2332,6 +2355,11 @@ class Call(Protocol):
         """Download a blob or a collection, verify it, and from then on serve it too."""
     @overload
     def __call__(
+        self, method: Literal["blob.kept"], /, *, timeout_s: float = ..., **params: Unpack[BlobKeptParams]
+    ) -> BlobKeptResult:
+        """Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online."""
+    @overload
+    def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
     ) -> BlobListResult:
         """List the blobs that this node serves, and unfinished downloads."""
@@ -2592,6 +2620,11 @@ class AsyncCall(Protocol):
         self, method: Literal["blob.get"], /, *, timeout_s: float = ..., **params: Unpack[BlobGetParams]
     ) -> BlobGetResult:
         """Download a blob or a collection, verify it, and from then on serve it too."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.kept"], /, *, timeout_s: float = ..., **params: Unpack[BlobKeptParams]
+    ) -> BlobKeptResult:
+        """Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online."""
     @overload
     async def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]

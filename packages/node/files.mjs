@@ -8,6 +8,15 @@ const NOBODY_HAS_IT = ["unknown_blob", "source_changed", "transfer_stalled", "di
 const isUnknown = (error, param) =>
   error.kind === "invalid_params" && error.details.path === param && /unknown/i.test(error.details.reason);
 
+/** Returns the params of `topic.join` for the option `mirror`. */
+export function mirrorParams(option) {
+  if (option === undefined || option === null) return {};
+  if (typeof option === "boolean") return { mirror: option ? {} : { max_bytes: 0 } };
+  const { maxBytes, ...others } = option;
+  if (typeof option !== "object" || Object.keys(others).length > 0) throw new TypeError("mirror is true, false or { maxBytes }");
+  return { mirror: maxBytes === undefined ? {} : { max_bytes: maxBytes } };
+}
+
 /** Adds a copy of the file if the store has room for one, and otherwise the file where it lies. */
 export async function addCopy({ inTopic }, path) {
   try {

@@ -147,13 +147,27 @@ export class Room {
 
   async share(source, options = {}) {
     checkOptions("share", options, ["name", "fields", "copy"]);
-    const { name, fields, copy = true } = options;
+    const { name, fields, copy } = options;
+    const file = await this.add(source, { name, copy });
+    await this.send({ ...fields, file });
+    return file;
+  }
+
+  async add(source, options = {}) {
+    checkOptions("add", options, ["name", "copy"]);
+    const { name, copy = true } = options;
     const bytes = bytesOf(source);
     const content = bytes ? { data_b64: toBase64(bytes) } : { path: this.#node.absolute(source) };
     const { hash, size, ticket } = await (copy && !bytes ? addCopy(this.#node, content.path) : this.#node.inTopic("blob.add", content));
-    const file = { name: name ?? content.path?.split(/[\\/]/).at(-1) ?? "", size, hash, ticket };
-    await this.send({ ...fields, file });
-    return file;
+    return { name: name ?? content.path?.split(/[\\/]/).at(-1) ?? "", size, hash, ticket };
+  }
+
+  async kept(file, options = {}) {
+    checkOptions("kept", options, ["timeoutMs"]);
+    const { timeoutMs = 30_000 } = options;
+    if (typeof file?.ticket !== "string") throw new TypeError("not a file: pass `message.data.file`, or the result of `share`");
+    const params = { ticket: file.ticket, timeout_ms: Math.ceil(timeoutMs) };
+    return (await this.#node.inTopic("blob.kept", params, { timeoutMs: timeoutMs + ANSWER_MS })).state;
   }
 
   async fetch(file, options = {}) {

@@ -19,6 +19,8 @@ export interface JoinOptions {
   history?: boolean | "forever" | HistoryParams;
   /** Turns on `room.state`. `true` holds up to 256 MiB, and never lowers the room's limit. */
   state?: boolean | { maxBytes?: number };
+  /** Fetches and serves the room's newest files: `true` up to 1 GiB. `false` ends that. It needs `history` or `state`. */
+  mirror?: boolean | { maxBytes?: number };
   /** Left out, it stays as it was. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
@@ -220,6 +222,10 @@ export interface Room<Data = any, Value = any> {
   retract(id: string): Promise<void>;
   /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. A file that fits the store is copied there, unless `copy` is false. */
   share(source: string | Uint8Array, options?: { name?: string; fields?: object; copy?: boolean }): Promise<SharedFile>;
+  /** Offers a file as `share` does, but sends nothing. Put the result into the state or into a message. */
+  add(source: string | Uint8Array, options?: { name?: string; copy?: boolean }): Promise<SharedFile>;
+  /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the best that a keeper says. */
+  kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
   /** Returns a string for `join`. That of a private room is a secret. */
@@ -236,7 +242,7 @@ export interface Rooms {
   /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */
   join<Data = any, Value = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data, Value>>;
   /** Returns the rooms that were joined with `remember`, in this run or an earlier one. */
-  remembered<Data = any, Value = any>(options?: Pick<JoinOptions, "history" | "state" | "me" | "params">): Promise<Room<Data, Value>[]>;
+  remembered<Data = any, Value = any>(options?: Pick<JoinOptions, "history" | "state" | "mirror" | "me" | "params">): Promise<Room<Data, Value>[]>;
   close(): Promise<void>;
   /** `await using` closes the node. */
   [Symbol.asyncDispose](): Promise<void>;

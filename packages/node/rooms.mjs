@@ -1,5 +1,5 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
-import { clearFiles } from "./files.mjs";
+import { clearFiles, mirrorParams } from "./files.mjs";
 import { Joins } from "./joins.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
@@ -10,7 +10,7 @@ const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.*"];
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
-const OPTIONS = ["password", "key", "history", "state", "me", "remember", "peers", "params"];
+const OPTIONS = ["password", "key", "history", "state", "mirror", "me", "remember", "peers", "params"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 /** Returns the events that rooms need of this sidecar. An older one has no cursors. */
@@ -50,7 +50,7 @@ export class Rooms {
   }
 
   async remembered(options = {}) {
-    checkOptions("remembered", options, ["history", "state", "me", "params"]);
+    checkOptions("remembered", options, ["history", "state", "mirror", "me", "params"]);
     const { params, ...wanted } = options;
     return await this.#inTurn(async () => {
       this.#requireOpen();
@@ -365,9 +365,9 @@ function joinParams(which, options, tidyName) {
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));
 }
 
-function settings({ history, state, me }) {
+function settings({ history, state, mirror, me }) {
   const limits = history === "forever" ? { forever: true } : history === true ? {} : history;
-  const kept = { ...(limits && { history: limits }), ...(state && { state: stateParams(state) }) };
+  const kept = { ...(limits && { history: limits }), ...(state && { state: stateParams(state) }), ...mirrorParams(mirror) };
   return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...kept };
 }
 

@@ -151,6 +151,11 @@ def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
         type=int,
         help=f"serve at most so many; default: limits.topics if configured, or else {DEFAULT_KEPT_TOPICS}",
     )
+    keeper.add_argument(
+        "--files",
+        metavar="SIZE",
+        help="also keep the topics' files, up to this size in all, such as 5G or 500M",
+    )
     limits = keeper.add_argument_group("history of each topic; default: as its invitation says, or as before")
     limits.add_argument("--forever", action="store_const", const=True, help="no limit of age or number")
     limits.add_argument("--hours", metavar="N", type=int, help="keep a message for so long")
@@ -243,6 +248,7 @@ async def _keep(
         node = await nodes.open(options, lambda event: None)
         log = node.context.config.log
         logs.follow(log.level, log.format, log.modules)
+        node.room_files.keeper_bytes = arguments.files
         keeper = Keeper(node, overrides)
         # A thousand topics take long to join, and a SIGTERM must not wait for that.
         with anyio.CancelScope() as scope:

@@ -16,6 +16,7 @@ from anyio.streams.buffered import BufferedByteReceiveStream
 from msgspec.structs import replace
 
 from e2e.hosts import until
+from e2e.kept_files import PICTURE, fetch, kept, share
 from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
 from kukuri_sidecar.node.persistence.memory import TRACES_FILE
 from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
@@ -303,16 +304,22 @@ async def test_a_writes_and_quits_and_b_reads_it_later_from_the_units_keeper(tmp
             await until(has_relay, "relay")
             topic = await join(a, topic="family", key_hex=secrets.token_hex(32), history={})
             (tmp_path / "invitations").write_text(await invite(a, topic, "keeper"))
-            async with keeper(*server.prefix, *command_of_the_unit(state, tmp_path)) as served:
+            async with keeper(
+                *server.prefix, *command_of_the_unit(state, tmp_path), "--files", "5G"
+            ) as served:
                 assert f"{server.address}:4433" in served["addresses"]
                 await a.wait("topic.neighbor_up", topic_id=topic, endpoint_id=served["endpoint_id"])
                 for_b = await invite(a, topic)
+                picture = await share(a, topic, PICTURE)
+                assert await kept(a, topic, picture) == "kept"
                 await hand_over(a, topic, PLAINTEXT)
                 await a.process.stdin.aclose()
                 assert await a.process.wait() == 0
                 async with node(prefix=homes[1].prefix, config=config) as b:
                     await join(b, invitation=for_b)
-                    assert await b.wait_messages(topic, 1) == [PLAINTEXT]
+                    assert PLAINTEXT in await b.wait_messages(topic, 2)
+                    assert await fetch(b, topic, picture) == PICTURE
+                    assert not holds(state, PLAINTEXT, PICTURE[:23], bytes.fromhex(picture["hash"]))
                     message = await b.wait("topic.message", topic_id=topic)
                     assert message["author"] == a.endpoint_id
                     assert message["delivered_from"] == served["endpoint_id"]

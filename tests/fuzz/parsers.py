@@ -13,7 +13,7 @@ from functools import cache
 from decoders import BYTES, ENDPOINT_ID, TEXT
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded
-from kukuri_sidecar.wire import bencode, hpke
+from kukuri_sidecar.wire import bencode, hpke, room_files
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
@@ -107,6 +107,9 @@ PARSERS: dict[str, Target] = {
         "history": _decoder(decode_history),
         "reconcile": _decoder(decode_reconcile),
         "state": _decoder(_state),
+        "room_files_frame": _decoder(room_files.decode_frame),
+        "room_files_question": _decoder(room_files.decode_question),
+        "room_files_tickets": _decoder(room_files.tickets_in),
         "roster": _decoder(_roster),
         # Mutated ciphertext never decrypts, so this target encrypts its input to reach the parser of the ids.
         "roster_plaintext": _decoder(lambda data: _roster(sealed_roster(data))),

@@ -17,7 +17,7 @@ from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
-from kukuri_sidecar.wire import delivery, direct, reconcile, requests
+from kukuri_sidecar.wire import delivery, direct, reconcile, requests, room_files
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.bao import LAST_CHUNK
@@ -141,6 +141,18 @@ SEEDS = {
             reconcile.Get(*head, 1, 4096, ((b"c", b"d"), (b"a", b"b"))),
             reconcile.Entries(*head, True, b"r", (bytes(120), bytes(200))),
         )
+    ],
+    "room_files_frame": [
+        room_files.encode_frame(room_files.Ask(bytes(32), 1)),
+        room_files.encode_frame(
+            room_files.Tell(
+                bytes(32), 2, [room_files.Reference(b"s" * 17, bytes(46), bytes(32), [bytes(73)])]
+            )
+        ),
+    ],
+    "room_files_question": [bytes(82), b"\x01" * 122],
+    "room_files_tickets": [
+        b'{"ticket":"%b"}' % encode_blob_ticket(EndpointAddr(SECRET.endpoint_id, (), ()), bytes(32)).encode()
     ],
     "state": [
         seal_write(TopicAccess(TopicId(bytes(32))), SECRET, changes, 1, int)

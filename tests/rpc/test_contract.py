@@ -23,6 +23,10 @@ VALUES = Values(SHAPES)
 AT_ONCE = 200  # requests: 32 run, 256 are queued
 
 TOPIC, PEER = "5a" * 32, "ab" * 32
+HELLO_TICKET = (
+    "blobacfiry65oqe7dfp5klns2pf2lvzmuzyjx4ozieq36n2iqanub5xvyaaaadvi6fr5wodifes6isi4lzmnjozva3xyyf"
+    "hlpcug5eemkyskm4qa6"
+)
 HELLO = "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f"  # its hash
 # No other node exists; each call is short, because there is nothing to wait for.
 ALONE = {
@@ -68,6 +72,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.cancel", {"topic_id": TOPIC, "label": "a"}),
     ("blob.add", {"data_b64": "aGVsbG8="}),
     ("blob.get", {"hash": HELLO}),
+    ("blob.kept", {"topic_id": "68" * 32, "ticket": HELLO_TICKET}),
     ("blob.list", {}),
     ("blob.remove", {"hash": HELLO}),
     ("blob.clear", {"topic_id": TOPIC}),

@@ -237,6 +237,14 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.share(source, name, fields or {}, copy))
 
+    def add(self, source: FilePath | bytes, *, name: str | None = None, copy: bool = True) -> Json:
+        """Offer a file as ``share`` does, but send nothing. Put the result into the state or a message."""
+        return self._node._run(self._state.add(source, name, copy))
+
+    def kept(self, file: Mapping[str, Any], *, timeout_s: float = 30.0) -> str:
+        """Wait until a keeper holds a file, and return the ``state`` of ``blob.kept``."""
+        return self._node._run(self._state.kept(file, timeout_s))
+
     def fetch(
         self,
         file: Mapping[str, Any],

@@ -32,6 +32,7 @@ from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.requests.requests import Requests
+from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
@@ -90,6 +91,8 @@ class Node:
         self.direct.roles_of = topics.roles_of
         self.requests = add(Requests(context, peers, topics))
         self.blobs = add(Blobs(context, peers, topics, state.profile))
+        stores = self.history, self.shared_states, self.blobs
+        self.room_files = add(RoomFiles(context, peers, topics, stores, state.profile))
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))
         add(Restorer(context, state, peers, topics))

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import re
+import unicodedata
 from pathlib import Path
 
 from kukuri_sidecar.errors import InvalidConfig
@@ -20,6 +22,8 @@ from kukuri_sidecar.wire.pasted import clean_address
 
 # Every member that is online may want a connection, so a keeper takes as many as the configuration allows.
 DEFAULTS: Layer = {"max_peers": 200, "limits": {"topics": DEFAULT_KEPT_TOPICS}}
+# A forgotten unit must not delete what a keeper holds.
+LEAST_FILES_BYTES, MOST_FILES_BYTES = 1 << 10, 1 << 50
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -38,6 +42,7 @@ def run(arguments: argparse.Namespace) -> int:
         raise UnusableInput(given.problems[0])
     if not given.topics and not given.can_change:
         raise UnusableInput("no topic to keep: give --invitations with a file of invitations, or --topic")
+    arguments.files = None if arguments.files is None else read_size(arguments.files)
     config = dict(_binds(arguments.bind))
     if arguments.max_topics is not None:
         config["limits"] = {"topics": arguments.max_topics}
@@ -45,6 +50,18 @@ def run(arguments: argparse.Namespace) -> int:
         Path(profile_path(arguments.data_dir)), config=config, bundle=bundle, defaults=DEFAULTS
     )
     return run_keeper(arguments, options, given, overrides, make_runner)
+
+
+def read_size(text: str) -> int:
+    """Return the bytes of a size such as ``5G``, ``1.5 GiB`` or ``500mb``; all units are powers of 1,024."""
+    plain = unicodedata.normalize("NFKC", text).strip().strip("\"'").lower()
+    match = re.fullmatch(r"([0-9]{1,15})(?:[.,]([0-9]{1,2}))? *(?:([kmgt])i?)?b?", plain)
+    if match is None:
+        raise UnusableInput("--files: give a size, such as 5G, 1.5G or 500M")
+    size = int(float(f"{match[1]}.{match[2] or 0}") * 1024 ** " kmgt".index(match[3] or " "))
+    if 0 < size < LEAST_FILES_BYTES or size > MOST_FILES_BYTES:
+        raise UnusableInput("--files: between 1K and 1024T expected; a number without a unit counts bytes")
+    return size
 
 
 def _binds(addresses: list[str]) -> Layer:

@@ -231,6 +231,14 @@ class AsyncRoom(RoomBase):
         """
         return await self._node._run(self._state.share(source, name, fields or {}, copy))
 
+    async def add(self, source: FilePath | bytes, *, name: str | None = None, copy: bool = True) -> Json:
+        """Offer a file as ``share`` does, but send nothing. Put the result into the state or a message."""
+        return await self._node._run(self._state.add(source, name, copy))
+
+    async def kept(self, file: Mapping[str, Any], *, timeout_s: float = 30.0) -> str:
+        """Wait until a keeper holds a file, and return the ``state`` of ``blob.kept``."""
+        return await self._node._run(self._state.kept(file, timeout_s))
+
     async def fetch(
         self,
         file: Mapping[str, Any],

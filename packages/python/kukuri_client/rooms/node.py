@@ -101,7 +101,7 @@ class NodeState:
 
     def remembered(self, options: JoinOptions) -> Steps[list[RoomState]]:
         """Return the rooms that were joined with ``remember``."""
-        for name in sorted(options.keys() - {"history", "state", "me", "params"}):
+        for name in sorted(options.keys() - {"history", "state", "mirror", "me", "params"}):
             LOG.warning("remembered has no option %r, and ignores it: use history, state, me, params", name)
         rooms = []
         for topic in (yield from _all("topic.list", {}, "topics")):

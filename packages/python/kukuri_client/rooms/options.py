@@ -26,7 +26,7 @@ class Network(Protocol):
 
 
 class StateOptions(TypedDict, total=False):
-    """The limit of a room's shared state."""
+    """The limit of a room's shared state, or of its mirror."""
 
     max_bytes: int
 
@@ -38,6 +38,7 @@ class JoinOptions(TypedDict, total=False):
     key: str
     history: bool | Literal["forever"] | HistoryParams
     state: bool | StateOptions
+    mirror: bool | StateOptions
     me: Mapping[str, Any]
     remember: bool
     peers: Sequence[str]
@@ -90,6 +91,10 @@ def settings(options: JoinOptions) -> Json:
         if state is not True and not isinstance(state, Mapping):
             raise TypeError(f'state is True or {{"max_bytes": …}}, not {state!r}')
         params["state"] = {} if state is True else dict(state)
+    if (mirror := options.get("mirror")) is not None:
+        if not isinstance(mirror, (bool, Mapping)):
+            raise TypeError(f'mirror is True, False or {{"max_bytes": …}}, not {mirror!r}')
+        params["mirror"] = {} if mirror is True else {"max_bytes": 0} if mirror is False else dict(mirror)
     return {**params, **options.get("params", {})}
 
 

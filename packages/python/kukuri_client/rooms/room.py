@@ -137,15 +137,29 @@ class RoomState:
         self, source: FilePath | bytes, name: str | None, fields: Mapping[str, Any], copy: bool
     ) -> Steps[Json]:
         """Offer a file and announce it."""
+        file = yield from self.add(source, name, copy)
+        yield from self.send({**fields, "file": file}, keep=True)
+        return file
+
+    def kept(self, file: Mapping[str, Any], timeout_s: float) -> Steps[str]:
+        """Wait until a keeper holds a file, and return the best that one says."""
+        told = yield from self.call(
+            "blob.kept",
+            ticket=file["ticket"],
+            timeout_ms=math.ceil(1000 * timeout_s),
+            timeout_s=timeout_s + TIMEOUT_S,
+        )
+        return str(told["state"])
+
+    def add(self, source: FilePath | bytes, name: str | None, copy: bool) -> Steps[Json]:
+        """Offer a file."""
         if isinstance(source, (bytes, bytearray, memoryview)):
             added = yield from self.call("blob.add", data_b64=b64encode(source).decode())
         else:
             path = os.fspath(Path(source).absolute())
             added = yield from (add_copy(self.call, path) if copy else self.call("blob.add", path=path))
             name = Path(source).name if name is None else name
-        file = {"name": name or "", **{field: added[field] for field in ("size", "hash", "ticket")}}
-        yield from self.send({**fields, "file": file}, keep=True)
-        return file
+        return {"name": name or "", **{field: added[field] for field in ("size", "hash", "ticket")}}
 
     def fetch(
         self,

@@ -112,7 +112,7 @@ class Folder:
     @property
     def stored_bytes(self) -> int:
         """What the folder takes of the quota."""
-        return stored_bytes(self.listing, self.sizes, has_data=self.has_data)
+        return 0 if self.uses.is_cache else stored_bytes(self.listing, self.sizes, has_data=self.has_data)
 
     def as_held(self, place: Place | None = None) -> Held:
         """Return the folder at a place, by default its latest, in the terms of a single blob."""

@@ -172,7 +172,7 @@ class Assembly:
             self.target or store.directory.file(name + FILES_SUFFIX), self.listing.hash, use.audience
         )
         if not self.target:
-            store.require_folder_room(self.listing, self.sizes, path)
+            store.require_folder_room(self.listing, self.sizes, use, path)
         present = (
             sum(one.stat().st_size for one in path.rglob("*") if one.is_file())
             if path.is_dir() and not path.is_symlink()

@@ -65,14 +65,14 @@ class FolderStore:
             if (index := folder.listing.index_of(blob_hash)) is not None:
                 yield folder, index
 
-    def require_room(self, listing: Listing) -> None:
-        """Raise LimitReached unless there is room for the record."""
+    def require_room(self, listing: Listing, *, is_cache: bool) -> None:
+        """Raise LimitReached unless there is room for the record. Caches leave half of it to the host."""
         if listing.hash in self.held:
             return
         text = "the store has too many folders, or too many files in them: remove some with `blob.remove`"
-        if len(self.held) >= MAX_FOLDERS:
+        if len(self.held) >= MAX_FOLDERS >> is_cache:
             raise LimitReached(text, limit="folders", max=MAX_FOLDERS, retry_at_ms=None)
-        if self.listed_bytes + listed_bytes(listing) > MAX_LISTED_BYTES:
+        if self.listed_bytes + listed_bytes(listing) > MAX_LISTED_BYTES >> is_cache:
             raise LimitReached(text, limit="folder_listed_bytes", max=MAX_LISTED_BYTES, retry_at_ms=None)
 
     def keep(
@@ -102,12 +102,15 @@ class FolderStore:
         if folder := self.held.get(blob_hash):
             self._set_uses(folder, folder.uses.with_use(use))
 
-    def remove(self, blob_hash: BlobHash, topic: str | None = None) -> bool:
+    def remove(self, blob_hash: BlobHash, topic: str | None = None, *, only_cache: bool = False) -> bool:
         """Forget a folder, or its use in ``topic``; return whether there was any. The host's files stay."""
         folder = self.held.get(blob_hash)
-        if folder is None or topic not in (None, *folder.uses.topics):
+        if folder is None or topic not in (
+            None,
+            *(folder.uses.cached_in if only_cache else folder.uses.all_topics),
+        ):
             return False
-        if topic is not None and (rest := folder.uses.without(topic, only_cache=False)):
+        if topic is not None and (rest := folder.uses.without(topic, only_cache=only_cache)):
             self._set_uses(folder, rest)
             return True
         self._note(blob_hash, None)

@@ -91,7 +91,9 @@ class Folders:
         slots: anyio.Semaphore,
     ) -> Got:
         """Return the verified folder."""
-        progress = Progress(self._emit, "get", wanted.hash, wanted.request_id)
+        progress = Progress(
+            (lambda _: None) if use.is_cache else self._emit, "get", wanted.hash, wanted.request_id
+        )
         network = FolderDownload(channels, windows, search, wanted, progress)
         while True:
             async with self._lock(wanted.hash):
@@ -135,7 +137,7 @@ class _Attempt:
         self._own = known if known and self._audiences & {*known.uses.audiences} else None
         is_private = known and use.audience == EVERYBODY and not self._own
         # Only `blob.add` makes a private folder public.
-        self._use = Use(use.topic, known.uses.audiences[0]) if known and is_private else use
+        self._use = Use(use.topic, known.uses.audiences[0], use.is_cache) if known and is_private else use
         self._assembly: Assembly | None = None
         self._refusal: SidecarError | None = None  # what one provider's claims would mean
 

@@ -8,17 +8,19 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 from weakref import WeakSet, WeakValueDictionary
 
 import anyio
 from anyio import to_thread
 
-from kukuri_sidecar.errors import BlobTooLarge, DiskFull, FileError, LimitReached, UnknownBlob
+from kukuri_sidecar.errors import BlobCorrupt, BlobTooLarge, DiskFull, FileError, LimitReached, UnknownBlob
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.node.blobs.channels import Channels
 from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.node.blobs.download import Download, Windows
 from kukuri_sidecar.node.blobs.files import (
+    Source,
     hash_of,
     put_in_place,
     refuse_existing,
@@ -26,6 +28,7 @@ from kukuri_sidecar.node.blobs.files import (
     typed_errors,
 )
 from kukuri_sidecar.node.blobs.folders import Folders
+from kukuri_sidecar.node.blobs.hashing import write_tree
 from kukuri_sidecar.node.blobs.host_files import host_file
 from kukuri_sidecar.node.blobs.partial import Partial, partial_path
 from kukuri_sidecar.node.blobs.progress import Progress
@@ -44,6 +47,13 @@ from kukuri_sidecar.wire.private_topic import TopicKeys
 CACHE_DOWNLOADS = MAX_DOWNLOADS // 2  # The other places stay free for the host.
 
 _log = logging.getLogger(__name__)
+
+
+class _Local(NamedTuple):
+    """A verified file that has not come from a provider."""
+
+    path: Path
+    tree_path: Path
 
 
 class _Call:
@@ -95,6 +105,10 @@ class Getting:
             call.done.set()
         raise UnknownBlob("the blob was removed meanwhile", providers={})
 
+    def is_receiving(self, blob_hash: BlobHash) -> bool:
+        """Return whether a call has found a provider of the blob."""
+        return any(call.search and call.search.has_found for call in self._calls.get(blob_hash, ()))
+
     def wake(self, blob_hash: BlobHash, use: Use) -> None:
         """Let the calls that search for a blob see that the node has it now."""
         for call in self._calls.get(blob_hash, ()):
@@ -139,6 +153,10 @@ class Getting:
                     return got
                 if wanted.target and not wanted.overwrite:
                     await to_thread.run_sync(refuse_existing, wanted.target)
+                if wanted.fallback:
+                    return await self._from_file(
+                        await wanted.fallback(wanted.hash, wanted.max_bytes), wanted, use
+                    )
                 if search := call.search:
                     search.excuse(since)
                 else:
@@ -185,6 +203,25 @@ class Getting:
         if (path := await to_thread.run_sync(self._copy, wanted, held)) is None:
             return None
         return Got(path, held.size, 0, await self._record(wanted, use, held.size, None))
+
+    async def _from_file(self, file: Path | None, wanted: Wanted, use: Use) -> Got:
+        """Verify a scratch file of the store, and answer with it as with a download."""
+        if file is None:
+            raise UnknownBlob("the keeper has another file under this name", providers={})
+        with ExitStack() as stack:
+            local = _Local(file, await self._thread.scratch(stack))
+            with (
+                closing(await to_thread.run_sync(Source, file)) as source,
+                await to_thread.run_sync(local.tree_path.open, "wb") as tree,
+            ):
+                if await write_tree(source, tree) != wanted.hash:
+                    raise BlobCorrupt("the keeper has sent false data")
+            if wanted.target:
+                await to_thread.run_sync(self._copy, wanted, Held(source.size, 0, str(file), (use.audience,)))
+            elif not use.is_cache:
+                await self._thread.require_room(wanted.hash, source.size, has_data=True)
+            is_served = await self._record(wanted, use, source.size, local)
+        return Got(wanted.target or self._store.data_file(wanted.hash), source.size, source.size, is_served)
 
     def _copy(self, wanted: Wanted, held: Held) -> Path | None:
         """Return the file to answer with; None if our copy is not what it should be. This blocks."""
@@ -261,7 +298,7 @@ class Getting:
         self._growing[opened] = device
         return opened
 
-    async def _record(self, wanted: Wanted, use: Use, size: int, download: Partial | None) -> bool:
+    async def _record(self, wanted: Wanted, use: Use, size: int, download: Partial | _Local | None) -> bool:
         """Return whether the blob is served from now on. A file that the host can use is never an error."""
         try:
             return await self._thread.run(self._keep, wanted, use, size, download)
@@ -271,7 +308,7 @@ class Getting:
             _log.warning("a fetched file is not served on: %s", exc.message)
             return False
 
-    def _keep(self, wanted: Wanted, use: Use, size: int, download: Partial | None) -> bool:
+    def _keep(self, wanted: Wanted, use: Use, size: int, download: Partial | _Local | None) -> bool:
         store, blob_hash = self._store, wanted.hash
         before = store.held.get(blob_hash)
         if not (before or download):

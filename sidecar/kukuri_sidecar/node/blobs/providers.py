@@ -30,6 +30,7 @@ class Providers:
         self._peers = peers = channels.peers
         self._topics = topics
         self._passed = 0
+        self._has_fallback = wanted.fallback is not None
         for hint in wanted.peers:
             peers.learn(hint, "ticket")
         self._named = [hint.endpoint_id for hint in wanted.peers]
@@ -53,7 +54,8 @@ class Providers:
 
     def is_possible(self, peer: EndpointId) -> bool:
         """Return whether a peer may be asked, at least after ``vet``."""
-        return peer != self._peers.own_id and not (self.topic and self.topic.role_of(peer) == "keeper")
+        is_keeper = self.topic and self.topic.role_of(peer) == "keeper"
+        return peer != self._peers.own_id and not (is_keeper or self._has_fallback)
 
     async def vet(self, peer: EndpointId) -> None:
         """Return once the peer may learn the hash. Raises UnknownBlob and the errors of a dial."""

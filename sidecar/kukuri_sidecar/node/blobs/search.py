@@ -50,6 +50,7 @@ class Search:
         # The providers that are left, with their last rate; inf until they have had their turn.
         self.rates = dict.fromkeys(providers.next_round(), inf)
         self.deadline = anyio.current_time() + wanted.timeout_s
+        self.has_found = False  # True from when a provider is found until the next is looked for.
         self._channels = channels
         self._wanted = wanted
         self._keys = keys
@@ -86,8 +87,10 @@ class Search:
 
     async def find(self) -> Found | None:
         """Return the first provider that proves the size, and that size; None if the search has ended."""
+        self.has_found = False
         while self.rates and anyio.current_time() < self.deadline:
             if found := await self._ask_around():
+                self.has_found = True
                 return found
             if self.rates:
                 await self._pause(RETRY_S)

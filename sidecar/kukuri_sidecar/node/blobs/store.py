@@ -175,9 +175,13 @@ class Store:
             raise LimitReached(text, limit="blobs", max=MAX_BLOBS, retry_at_ms=None)
         self._require_quota(tree_bytes(size) + (size if has_data else 0) - (held.stored_bytes if held else 0))
 
-    def require_folder_room(self, listing: Listing, sizes: Sequence[int], partial: Path | None) -> None:
+    def require_folder_room(
+        self, listing: Listing, sizes: Sequence[int], use: Use, partial: Path | None
+    ) -> None:
         """Raise LimitReached unless the store can take a folder: with its files, if it has a ``partial``."""
-        self.folders.require_room(listing)
+        self.folders.require_room(listing, is_cache=use.is_cache)
+        if use.is_cache:
+            return
         held, begun = self.folders.held.get(listing.hash), self.unfinished.get(str(partial))
         counted = (held.stored_bytes if held else 0) + (begun.size if begun else 0)
         self._require_quota(stored_bytes(listing, sizes, has_data=partial is not None) - counted)
@@ -186,7 +190,7 @@ class Store:
         self, listing: Listing, sizes: Sequence[int], use: Use, place: Place, trees: Path, files: Path | None
     ) -> None:
         """Record a folder if there is room. Any ``files`` lie in their partial directory."""
-        self.require_folder_room(listing, sizes, files and files.parent)
+        self.require_folder_room(listing, sizes, use, files and files.parent)
         self.folders.keep(listing, sizes, use, place, trees, files)
         self._lost.discard(listing.hash)
 
@@ -229,7 +233,7 @@ class Store:
         ]
         for path in partials:
             self.forget_partial(path)
-        was_folder = not only_cache and self.folders.remove(blob_hash, topic)
+        was_folder = self.folders.remove(blob_hash, topic, only_cache=only_cache)
         held = self.held.get(blob_hash)
         if held is None or topic not in (None, *(held.cached_in if only_cache else held.all_topics)):
             return bool(partials) or was_folder

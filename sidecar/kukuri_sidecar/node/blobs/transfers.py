@@ -97,6 +97,10 @@ class Transfers:
             self._announce(wanted.topic_id, wanted.hash, use)
         return got
 
+    def is_receiving(self, blob_hash: BlobHash) -> bool:
+        """Return whether a call has found a provider of the blob."""
+        return self._getting.is_receiving(blob_hash)
+
     async def remove(self, blob_hash: BlobHash, topic_id: TopicId | None = None) -> None:
         """Stop serving or fetching a blob, everywhere or in one topic. Raises UnknownBlob."""
         if not await self._apart(partial(self._remove, blob_hash, topic_id.hex() if topic_id else None)):

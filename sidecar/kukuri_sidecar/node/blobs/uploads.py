@@ -6,7 +6,7 @@ import hmac
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 
 import anyio
 from anyio import to_thread
@@ -112,14 +112,10 @@ class Uploads:
         self._peers.leases.hold(peer, stream, ALPN)
         if stream.id == 0 and self._refunds.take(anyio.current_time()):
             self._peers.refund_handshake(connection)
-        self.running[peer] += 1
-        try:
-            with closing(await to_thread.run_sync(store.open, get.hash)) as source:
-                if get.children:
-                    return await self._send_children(stream, get, source, store, {*audiences, EVERYBODY})
-                return await self._send(stream, get, source, store)
-        finally:
-            self.running -= Counter([peer])
+        with self.counted(peer), closing(await to_thread.run_sync(store.open, get.hash)) as source:
+            if get.children:
+                return await self._send_children(stream, get, source, store, {*audiences, EVERYBODY})
+            return await self._send(stream, get, source, store)
 
     def _is_in(self, audience: str, connection: Connection, get: Get) -> bool:
         if audience == EVERYBODY:
@@ -139,7 +135,7 @@ class Uploads:
             data = await to_thread.run_sync(source.respond, nodes, limiter=self._readers)
             if not _is_held(store, get.hash):
                 return UNAVAILABLE
-            await self._write(stream, head + data)
+            await self.write(stream, head + data)
             head, sent = b"", sent + len(head) + len(data)
             if progress:
                 done = nodes[-1][0] * CHUNK_BYTES - connection.backlog(stream.id)
@@ -170,7 +166,7 @@ class Uploads:
             ):
                 if not _is_held(store, get.hash):
                     return UNAVAILABLE
-                await self._write(stream, part)
+                await self.write(stream, part)
                 sent += len(part)
                 if size:
                     progress.note(min(size - 1, before + connection.acked(stream.id)), size, connection)
@@ -188,7 +184,17 @@ class Uploads:
             progress.note(size, size, connection)
         return None
 
-    async def _write(self, stream: Stream, data: bytes) -> None:
+    @contextmanager
+    def counted(self, peer: EndpointId) -> Iterator[None]:
+        """Count an upload meanwhile, for the limits and the shares of memory."""
+        self.running[peer] += 1
+        try:
+            yield
+        finally:
+            self.running -= Counter([peer])
+
+    async def write(self, stream: Stream, data: bytes) -> None:
+        """Send data within the upload cap. Raises StreamBroken or TimeoutError."""
         links, bandwidth = self._peers.links, self._peers.links.bandwidth
         at = 0
         while at < len(data):

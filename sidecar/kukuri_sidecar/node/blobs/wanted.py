@@ -31,7 +31,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     is_cache: bool = False  # The node's own wish: outside the store's limits, and without progress events.
     is_collection: bool = False
     keep_name: bool = False  # A collection goes into the folder ``target``, under its own name.
-    fallback: Fallback | None = None  # for the blobs of a collection that no provider has
+    fallback: Fallback | None = None  # It takes the place of all providers.
 
 
 class Got(Struct, frozen=True):

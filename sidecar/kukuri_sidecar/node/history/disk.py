@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import anyio
 
 from kukuri_sidecar.node.history.files import all_names
+from kukuri_sidecar.node.service import Signal
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.timer_queue import TimerQueue
 
@@ -26,6 +27,7 @@ class Disk:
         self.files: dict[Database, None] = {}
         self.savers: list[Callable[[], Awaitable[None]]] = []
         self.lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
+        self.on_change: Signal[[]] = Signal()
         self._timer_queue = timer_queue
         self._has_changed = anyio.Event()
 
@@ -41,6 +43,7 @@ class Disk:
 
     def changed(self) -> None:
         """Have the savers called."""
+        self.on_change()
         if self.profile:
             self._has_changed.set()
 

@@ -65,6 +65,8 @@ class StateStore:
         try:
             for (raw,) in self._query("SELECT (SELECT json FROM totals)", ()):
                 self.totals = msgspec.json.decode(raw, type=Totals)
+            # Numbers begin at the time in microseconds, so they also grow across a file that was lost.
+            self.totals.last = self.totals.last or 1000 * self._wall_ms()
         except (msgspec.DecodeError, TypeError):
             self._fail(sqlite3.DatabaseError("damaged totals"))
 
@@ -96,9 +98,28 @@ class StateStore:
             self._fail(exc)
         return entries, len(found) > len(entries)
 
+    def arrived(self, after: int, limit: int) -> list[tuple[int, Write]]:
+        """Return the first writes whose arrival numbers are above ``after``; fewer if they are large."""
+        read = "SELECT arrival, position, checksum, write FROM entries WHERE arrival > ? ORDER BY 1 LIMIT ?"
+        rows: list[tuple[int, Write]] = []
+        size = 0
+        try:
+            with self.database.cursor(read, (after, limit)) as found:
+                for arrival, *columns in found:
+                    rows.append((arrival, stored_write(columns)))
+                    if (size := size + len(columns[2])) >= READ_BYTES:
+                        break
+        except ERRORS as exc:
+            self._fail(exc)
+        return rows
+
+    def position_of(self, slot: bytes) -> bytes:
+        """Return the position of the write that holds a slot, or nothing."""
+        return next((row[1] for row in self._query(HOLDER, (slot,))), b"")
+
     def stamp_of(self, slots: Iterable[bytes]) -> int:
         """Return the highest stamp of the writes that hold these slots."""
-        return max((time_of(row[1]) for slot in slots for row in self._query(HOLDER, (slot,))), default=0)
+        return time_of(max(map(self.position_of, slots)))
 
     def merge(
         self, writes: Iterable[Write], most_bytes: float, *, is_salvaged: bool = False

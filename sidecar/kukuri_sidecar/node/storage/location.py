@@ -16,7 +16,7 @@ from kukuri_sidecar.wire.hashes import content_hash
 OWNER_PREFIX = "owner-"
 # Matches the file names expected in a profile folder: our own files, their backups, and OS metadata files.
 _EXPECTED_FILE = (
-    r"lock|blobs|owner-.*|.*\.sidecar-tmp|(history|state)-[0-9a-f]{64}(\.[a-z]+)?\.sqlite.*"
+    r"lock|blobs|sealed-files|room-files\.sqlite.*|owner-.*|.*\.sidecar-tmp|(history|state)-[0-9a-f]{64}(\.[a-z]+)?\.sqlite.*"
     r"|(identity|config|topics|peers|opinions|bans|records|dht)\.json.*"
     r"|\.DS_Store|\._.*|desktop\.ini|Thumbs\.db|lost\+found|System Volume Information"
 )

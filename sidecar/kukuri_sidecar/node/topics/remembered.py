@@ -74,6 +74,7 @@ class RememberedTopic(Entry, frozen=True):
     private: RememberedKey | msgspec.UnsetType = msgspec.UNSET
     named: list[HexId] | msgspec.UnsetType = msgspec.UNSET  # the members that the host named
     state_bytes: Annotated[int, Meta(ge=1, le=MOST_STATE_BYTES)] | msgspec.UnsetType = msgspec.UNSET
+    mirror_bytes: Annotated[int, Meta(ge=1)] | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
@@ -94,6 +95,7 @@ class RememberedTopic(Entry, frozen=True):
             author_per_s=settings.author_per_s or msgspec.UNSET,
             presence=settings.presence.decode() if settings.presence else msgspec.UNSET,
             state_bytes=settings.state_bytes or msgspec.UNSET,
+            mirror_bytes=settings.mirror_bytes or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
         )
 
@@ -113,6 +115,7 @@ class RememberedTopic(Entry, frozen=True):
             history=self.history if self.history and is_signed else None,
             presence=self.presence.encode() if self.presence and is_signed else None,
             state_bytes=self.state_bytes if self.state_bytes and is_signed else None,
+            mirror_bytes=self.mirror_bytes or None,
         )
 
     @property

@@ -40,6 +40,7 @@ class TopicSettings(Struct, frozen=True):
     history: HistoryLimits | None = None
     presence: bytes | None = None  # Our state as JSON; None if the members are not to see us.
     state_bytes: int | None = None  # The limit of the shared state; None if the topic has none.
+    mirror_bytes: int | None = None  # The room for the files that the node fetches by itself.
 
     @property
     def access(self) -> Access:
@@ -70,11 +71,20 @@ class JoinRequest(Struct, frozen=True):
     presence: bytes | None = None  # Empty keeps our state, or starts with an empty one.
     history: Mapping[str, int] | None = None  # What the host has named: ``forever`` and the three limits.
     state_bytes: int | None = None  # 0 asks for shared state without naming a limit.
+    mirror_bytes: int | None = None
     invited: TopicSettings | None = None
     access: Access | None = None  # What the host expects.
 
 
-_OPTIONS = ("mode", "max_message_bytes", "remember", "rendezvous", "allow_unsigned", "author_per_s")
+_OPTIONS = (
+    "mode",
+    "max_message_bytes",
+    "remember",
+    "rendezvous",
+    "allow_unsigned",
+    "author_per_s",
+    "mirror_bytes",
+)
 
 
 def settle(
@@ -150,6 +160,8 @@ def _check(settings: TopicSettings) -> None:
     for feature, value in features.items():
         if value is not None and mode is not Mode.SIGNED:
             raise ModeMismatch(f"{feature} needs mode signed, not {mode}: join the topic with that mode")
+    if settings.mirror_bytes and not (settings.history or settings.state_bytes):
+        raise ModeMismatch("a mirror finds files in stored messages and entries: also pass history or state")
     if keys and keys.is_keeper and settings.presence is not None:
         raise ModeMismatch("a keeper neither sees members nor is one: leave out presence")
     if keys and settings.rendezvous and settings.rendezvous.secret:

@@ -329,7 +329,7 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         is_collection=is_collection,
         keep_name=params.keep_name,
     )
-    got = await call.server.node.blobs.transfers.get(wanted)
+    got = await call.server.node.room_files.get(wanted)
     is_inline = wanted.target is None and got.size <= MAX_INLINE_BYTES
     with typed_errors("read"):
         is_inline = is_inline and (got.files is None or await anyio.Path(got.path).is_file())

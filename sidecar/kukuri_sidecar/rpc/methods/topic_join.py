@@ -30,6 +30,7 @@ from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.cursors import FollowParams, TopicFollowResult, follow
 from kukuri_sidecar.rpc.methods.history import HistoryParams
 from kukuri_sidecar.rpc.methods.invitations import read_invitation, read_key, read_password
+from kukuri_sidecar.rpc.methods.kept_files import MirrorParams
 from kukuri_sidecar.rpc.methods.members import PresenceParams
 from kukuri_sidecar.rpc.methods.state import StateParams
 from kukuri_sidecar.rpc.methods.values import (
@@ -170,6 +171,13 @@ class TopicJoinParams(Params):
             "the setting, which is off for a new topic."
         ),
     ] = None
+    mirror: Annotated[
+        MirrorParams | None,
+        Meta(
+            description="Fetch and serve the files whose tickets stand in the topic's stored messages and "
+            "state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."
+        ),
+    ] = None
     password: Annotated[
         Annotated[str, Meta(min_length=1, max_length=1024)] | None,
         Meta(
@@ -277,6 +285,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         "presence": params.presence and params.presence.encoded(),
         "history": params.history and params.history.named(),
         "state_bytes": params.state and (params.state.max_bytes or 0),
+        "mirror_bytes": params.mirror and params.mirror.max_bytes,
         "access": params.access,
     }
     request = replace(base, **{name: one for name, one in options.items() if one is not None})

@@ -1,0 +1,154 @@
+"""Answers questions about files: a keeper tells what it has, and a member seals a file for a keeper."""
+
+from __future__ import annotations
+
+import hmac
+import logging
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import closing, suppress
+from functools import partial
+
+import anyio
+from anyio import to_thread
+from blake3 import blake3
+
+from kukuri_sidecar.errors import SidecarError, SourceChanged
+from kukuri_sidecar.node.blobs.files import Source
+from kukuri_sidecar.node.blobs.records import EVERYBODY
+from kukuri_sidecar.node.blobs.store import Store
+from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
+from kukuri_sidecar.node.room_files.constants import ALPN
+from kukuri_sidecar.node.room_files.shelves import Site
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.wire.blob_request import BUSY, UNAVAILABLE
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
+from kukuri_sidecar.wire.room_files import (
+    ANSWER,
+    BLOB_HEAD,
+    PIECE_BYTES,
+    Sealing,
+    Status,
+    decode_question,
+    sealed_size,
+    topic_proof,
+)
+
+MAX_ANSWERS, MAX_ANSWERS_PER_PEER = 32, 8  # that carry data; further ones wait
+MAX_QUESTION_BYTES = 256
+PATIENCE_S = 30.0
+READ_BYTES = 4 * PIECE_BYTES
+
+_log = logging.getLogger(__name__)
+
+
+class Answers:
+    """Serves the streams of the ALPN for sealed files."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._slots = anyio.Semaphore(MAX_ANSWERS)
+        self._running: Counter[EndpointId] = Counter()
+
+    async def serve(self, stream: Stream) -> None:
+        """Answer one question. An outsider gets the same reset whichever topics we are in."""
+        connection, leases, code = stream.connection, self._site.peers.leases, UNAVAILABLE
+        try:
+            with anyio.fail_after(PATIENCE_S):
+                question = decode_question(await stream.receive_all(MAX_QUESTION_BYTES))
+            topic = self._site.by_hint(question.hint)
+            proof = topic and topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
+            if topic and proof and hmac.compare_digest(proof, question.proof):
+                leases.hold(connection.peer, stream, ALPN)
+                code = await self._answer(stream, topic, question.name, wants_data=question.wants_data)
+        except (StreamBroken, TimeoutError, SidecarError, OSError) as exc:
+            _log.debug("a question about a file has no answer: %s", type(exc).__name__)
+        finally:
+            stream.close()
+            leases.release(connection.peer, stream, ALPN)
+        if code and not connection.is_closed:
+            connection.reset(stream.id, code)
+
+    async def _answer(self, stream: Stream, topic: Topic, name: bytes, *, wants_data: bool) -> int:
+        site, peer, status = self._site, stream.connection.peer, Status.UNKNOWN
+        if site.is_keeper(topic):
+            status = await site.index.run(site.index.status, topic.topic_id, name)
+        elif not (wants_data and topic.access.name == "private"):
+            return UNAVAILABLE
+        pieces: Iterator[bytes] | None = None
+        if wants_data and topic.access.name == "private":
+            pieces = _sealed(await site.blobs.transfers.loaded(), topic, name)
+        elif wants_data and status is Status.HELD and topic.keys:
+            pieces = _stored(partial(Source, site.sealed.path(topic.topic_id, name)))
+        if pieces is None:
+            stream.connection.send(stream.id, ANSWER.pack(status, 0))
+        else:
+            while self._running[peer] >= MAX_ANSWERS_PER_PEER:
+                if stream.connection.is_closed:
+                    return BUSY
+                await anyio.sleep(0.05)
+            await self._send(stream, pieces)
+        stream.connection.send(stream.id, b"", end=True)
+        with suppress(StreamBroken):  # The asker may close together with its last acknowledgement.
+            await stream.drain(0, PATIENCE_S)
+        return 0
+
+    async def _send(self, stream: Stream, pieces: Iterator[bytes]) -> None:
+        peer, uploads = stream.connection.peer, self._site.blobs.transfers.uploads
+        self._running[peer] += 1
+        try:
+            async with self._slots:
+                with uploads.counted(peer):
+                    while data := await to_thread.run_sync(next, pieces, b""):
+                        await uploads.write(stream, data)
+        finally:
+            self._running -= Counter([peer])
+
+
+def _stored(open_file: partial[Source]) -> Iterator[bytes]:
+    """Yield a keeper's answer. Each step blocks."""
+    with closing(open_file()) as source:
+        yield ANSWER.pack(Status.HELD, source.size)
+        for start in range(0, source.size, READ_BYTES):
+            yield source.read(start, READ_BYTES)
+
+
+def _sealed(store: Store, topic: Topic, sealed_name: bytes) -> Iterator[bytes]:
+    """Yield a member's answer. Each step blocks."""
+    sealing, random_bits = Sealing(topic.access), topic.context.rng.getrandbits
+    name = sealing.open_name(sealed_name)
+    blobs = _blobs_of(store, topic, name) if name else []
+    yield ANSWER.pack(
+        Status.HELD if blobs else Status.UNKNOWN, sealed_size(sum(BLOB_HEAD.size + size for _, size in blobs))
+    )
+    plain, index = bytearray(), 0
+    for data in _contents(store, blobs):
+        plain += data
+        while name and len(plain) >= (PIECE_BYTES if data else 1):
+            yield sealing.seal_piece(name, index, bytes(plain[:PIECE_BYTES]), random_bits)
+            del plain[:PIECE_BYTES]
+            index += 1
+
+
+def _blobs_of(store: Store, topic: Topic, name: bytes) -> Sequence[tuple[BlobHash, int]]:
+    """Return hash and size of a file's blobs, if we have them for this topic."""
+    blob_hash = BlobHash(name[:ID_BYTES])
+    if not {topic.topic_id.hex(), EVERYBODY} & {*store.audiences_of(blob_hash)}:
+        return []
+    if name[-1]:
+        return store.blobs_of(blob_hash)
+    return [(blob_hash, held.size)] if (held := store.intact(blob_hash)) else []
+
+
+def _contents(store: Store, blobs: Sequence[tuple[BlobHash, int]]) -> Iterator[bytes]:
+    """Yield the plaintext, then an empty end. A keeper cannot verify it, so false data must not get there."""
+    for blob_hash, size in blobs:
+        yield BLOB_HEAD.pack(blob_hash, size)
+        hasher = blake3()
+        with closing(store.open(blob_hash)) as source:
+            for start in range(0, size, READ_BYTES):
+                hasher.update(data := source.read(start, READ_BYTES))
+                if not data or (start + READ_BYTES >= size and hasher.digest() != blob_hash):
+                    raise SourceChanged("the file has changed: add it again")
+                yield data
+    yield b""

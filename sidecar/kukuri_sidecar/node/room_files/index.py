@@ -1,0 +1,335 @@
+"""Records which message or entry refers to which file, and what a keeper or a mirror has of each.
+
+It is a cache: a damaged index is made anew. Every method but ``run`` blocks, and is called through ``run``.
+"""
+# ruff: noqa: S608 - the statements hold only constants
+
+from __future__ import annotations
+
+import logging
+import sqlite3
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+import anyio
+from anyio import to_thread
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.storage.profile import FILE_MODE
+from kukuri_sidecar.node.storage.sqlite_damage import is_damage
+from kukuri_sidecar.wire.history import time_of
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.room_files import MAX_NAMES, MAX_REFERENCES, Status
+
+MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
+MAX_ANCHORS = 50_000  # of one topic; beyond this the oldest go with their files
+MAX_CURSORS = 1_024  # of one topic
+FIRST_RETRY_MS, LAST_RETRY_MS = 2_000, 6 * 3_600_000
+RETRIED_FOR_A_NEIGHBOR = 256
+FETCHING = 4  # A further ``Status``, in which the file has its room.
+
+# ``seq`` orders what a member tells keepers, and follows the time so that it also grows across a lost index.
+_SCHEMA = """
+PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON; PRAGMA cache_size = -256;
+CREATE TABLE IF NOT EXISTS anchors (topic BLOB, anchor BLOB, position BLOB, author BLOB, seq INT,
+    PRIMARY KEY (topic, anchor)) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS by_seq ON anchors (topic, seq);
+CREATE TABLE IF NOT EXISTS refs (topic BLOB, anchor BLOB, name BLOB, PRIMARY KEY (topic, anchor, name))
+    WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS by_name ON refs (topic, name);
+CREATE TABLE IF NOT EXISTS files (topic BLOB, name BLOB, ticket TEXT, author BLOB, time INT, size INT,
+    status INT, tries INT, due INT, UNIQUE (topic, name));
+CREATE INDEX IF NOT EXISTS by_status ON files (status, topic, time, size, due);
+CREATE TABLE IF NOT EXISTS cursors (topic BLOB, source BLOB, number INT, UNIQUE (topic, source));
+PRAGMA user_version = 1;
+"""
+_HAS_ROOM = f"status IN ({Status.HELD}, {FETCHING})"
+
+_T = TypeVar("_T")
+_log = logging.getLogger(__name__)
+
+
+class Noted(NamedTuple):
+    """The files of a message or an entry, each with its ticket if we can read it."""
+
+    anchor: bytes
+    position: bytes
+    author: bytes
+    tickets: Mapping[bytes, str | None]
+
+
+class File(NamedTuple):
+    """A file to fetch."""
+
+    name: bytes
+    ticket: str | None
+    author: EndpointId
+
+
+class Quota(NamedTuple):
+    """The room for files, which all topics share if ``is_shared``."""
+
+    size_bytes: int
+    is_shared: bool
+
+
+Gone = list[tuple[TopicId, bytes]]
+"""Topic and name of the files that must be deleted."""
+
+
+class Index:
+    """The index of all topics, in memory if ``path`` is None."""
+
+    def __init__(self, path: Path | None, wall_ms: WallMs) -> None:
+        self._path = path
+        self._wall_ms = wall_ms
+        self._connection: sqlite3.Connection | None = None
+        self._limiter = anyio.CapacityLimiter(1)
+        self._seq = 0
+
+    async def run(self, action: Callable[..., _T], *arguments: object) -> _T:
+        """Call a method in a thread and in a transaction. Raises StorageError."""
+        return await to_thread.run_sync(self._transact, action, arguments, limiter=self._limiter)
+
+    def close(self) -> None:
+        """Close the file."""
+        if self._connection:
+            with suppress(sqlite3.Error):
+                self._connection.close()
+        self._connection = None
+
+    # --- references ----------------------------------------------------------------------------------------
+
+    def cursor(self, topic: TopicId, source: bytes) -> int:
+        """Return how far the history, the state or a member's references have been noted."""
+        return (
+            self._value("SELECT max(number) FROM cursors WHERE topic = ? AND source = ?", topic, source) or 0
+        )
+
+    def note(self, topic: TopicId, news: Sequence[Noted], source: bytes, number: int) -> Gone:
+        """Replace the files of each anchor, unless we know a later value, and move the cursor."""
+        loose: list[bytes] = []
+        for one in news:
+            read = "SELECT position FROM anchors WHERE topic = ? AND anchor = ?"
+            known = self._value(read, topic, one.anchor)
+            if (one.tickets or known) and one.position >= (known or b""):
+                loose += self._forget(topic, one.anchor)
+                self._insert(topic, one)
+        excess = (
+            self._value("SELECT count(*) FROM anchors WHERE topic = ?", topic) - MAX_ANCHORS if news else 0
+        )
+        if excess > 0:
+            for (anchor,) in self._sql(
+                "SELECT anchor FROM anchors WHERE topic = ? ORDER BY position LIMIT ?", topic, excess
+            ):
+                loose += self._forget(topic, anchor)
+        self._sql("REPLACE INTO cursors VALUES (?, ?, ?)", topic, source, number)
+        members = "SELECT rowid FROM cursors WHERE topic = ? AND length(source) > 1 ORDER BY 1 DESC"
+        self._sql(f"DELETE FROM cursors WHERE rowid IN ({members} LIMIT -1 OFFSET ?)", topic, MAX_CURSORS)
+        gone: Gone = []
+        for name in loose:
+            if not self._sql("SELECT 1 FROM refs WHERE topic = ? AND name = ? LIMIT 1", topic, name):
+                gone += [(topic, name)] if self.status(topic, name) is Status.HELD else []
+                self._sql("DELETE FROM files WHERE topic = ? AND name = ?", topic, name)
+        return gone
+
+    def noted_after(self, topic: TopicId, after: int) -> tuple[list[Noted], int]:
+        """Return the next references to tell a keeper, and where they end."""
+        if after > (self._value("SELECT max(seq) FROM anchors WHERE topic = ?", topic) or 0):
+            after = 0  # The keeper has heard an index that we have lost.
+        read = "SELECT anchor, position, author, seq FROM anchors WHERE topic = ? AND seq > ? ORDER BY seq"
+        page, count, last = [], 0, after
+        for anchor, position, author, seq in self._sql(f"{read} LIMIT ?", topic, after, MAX_REFERENCES):
+            names = self._sql("SELECT name FROM refs WHERE topic = ? AND anchor = ?", topic, anchor)
+            page.append(Noted(anchor, position, author, {name: None for (name,) in names}))
+            count, last = count + len(names), seq
+            if count >= 2 * MAX_NAMES:
+                break
+        return page, last
+
+    def renew(self, topic: TopicId, names: Iterable[bytes]) -> None:
+        """Have keepers told of these files again, and fetch them at once: somebody has them now."""
+        for name in names:
+            self._sql("UPDATE files SET due = 0 WHERE topic = ? AND name = ?", topic, name)
+            for (anchor,) in self._sql(
+                "SELECT anchor FROM refs WHERE topic = ? AND name = ? LIMIT 1", topic, name
+            ):
+                self._sql(
+                    "UPDATE anchors SET seq = ? WHERE topic = ? AND anchor = ?",
+                    self._next_seq(),
+                    topic,
+                    anchor,
+                )
+
+    def erase(self, topic: TopicId) -> None:
+        """Forget a topic."""
+        for table in ("anchors", "refs", "files", "cursors"):
+            self._sql(f"DELETE FROM {table} WHERE topic = ?", topic)
+
+    # --- files ---------------------------------------------------------------------------------------------
+
+    def status(self, topic: TopicId, name: bytes) -> Status:
+        """Return what we have of a file."""
+        status = self._value("SELECT status FROM files WHERE topic = ? AND name = ?", topic, name)
+        return Status.WANTED if status == FETCHING else Status(status or 0)
+
+    def compare(self, topic: TopicId, stored: Mapping[bytes, None]) -> Gone:
+        """Want again what is not ``stored`` after all, and return what is stored without being held."""
+        held = dict(self._sql(f"SELECT name, status FROM files WHERE {_HAS_ROOM} AND topic = ?", topic))
+        for name, status in held.items():
+            if status == FETCHING or name not in stored:
+                self._set(topic, name, Status.HELD if name in stored else Status.WANTED)
+        return [(topic, name) for name in stored if name not in held]
+
+    def next_wanted(self, topic: TopicId) -> tuple[File | None, int | None]:
+        """Return the newest file that is due, or else in how many ms one will be."""
+        now, wanted = self._wall_ms(), f"FROM files WHERE status = {Status.WANTED} AND topic = ?"
+        # A date beyond the longest wait stems from a wrong clock.
+        read = f"SELECT name, ticket, author {wanted} AND due NOT BETWEEN ? AND ? ORDER BY time DESC"
+        for name, ticket, author in self._sql(f"{read} LIMIT 1", topic, now + 1, now + LAST_RETRY_MS):
+            return File(name, ticket, EndpointId(author)), None
+        due = self._value(f"SELECT min(due) {wanted}", topic)
+        return None, due and due - now
+
+    def hurry(self, topic: TopicId, peer: EndpointId) -> None:
+        """Make due what a new neighbour has written, and the newest files of others."""
+        wanted = f"status = {Status.WANTED} AND topic = ?1"
+        newest = f"SELECT rowid FROM files WHERE {wanted} ORDER BY time DESC LIMIT {RETRIED_FOR_A_NEIGHBOR}"
+        self._sql(
+            f"UPDATE files SET due = 0 WHERE {wanted} AND (author = ?2 OR rowid IN ({newest}))", topic, peer
+        )
+
+    def admit(self, topic: TopicId, name: bytes, size: int, quota: Quota) -> Gone | None:
+        """Give a file its room and return those that have made way; None if it is dropped itself."""
+        time_ms = self._value("SELECT time FROM files WHERE topic = ? AND name = ?", topic, name)
+        gone = None if time_ms is None else self._evict(topic, quota, _cost(size, quota), time_ms)
+        self._sql("UPDATE files SET size = ? WHERE topic = ? AND name = ?", size, topic, name)
+        self._set(topic, name, Status.DROPPED if gone is None else FETCHING)
+        return gone
+
+    def fetched(self, topic: TopicId, name: bytes) -> Gone:
+        """Note a stored file, and return it if nothing refers to it any more."""
+        read = "SELECT status FROM files WHERE topic = ? AND name = ?"
+        if self._value(read, topic, name) != FETCHING:
+            return [(topic, name)]
+        self._set(topic, name, Status.HELD)
+        return []
+
+    def failed(self, topic: TopicId, name: bytes) -> None:
+        """Try a file again later, each time twice as late."""
+        wait = f"min({FIRST_RETRY_MS} << min(tries, 20), {LAST_RETRY_MS})"
+        change = f"status = {Status.WANTED}, due = ? + {wait}, tries = tries + 1"
+        self._sql(f"UPDATE files SET {change} WHERE topic = ? AND name = ?", self._wall_ms(), topic, name)
+
+    def fit(self, topic: TopicId, quota: Quota) -> Gone:
+        """Drop what exceeds the quota, and want the newest dropped files again that now have room."""
+        gone = self._evict(topic, quota, 0, None) or []
+        free = quota.size_bytes - sum(self._usage(topic, quota).values())
+        read = (
+            f"SELECT name, size FROM files WHERE status = {Status.DROPPED} AND topic = ? ORDER BY time DESC"
+        )
+        for name, size in self._sql(read, topic):
+            if _cost(size, quota) <= free:
+                free -= _cost(size, quota)
+                self._set(topic, name, Status.WANTED)
+        return gone
+
+    def _evict(self, topic: TopicId, quota: Quota, cost: int, time_ms: int | None) -> Gone | None:
+        """The topic that takes most loses its oldest file first. A file of ``time_ms`` displaces no newer."""
+        used, gone = self._usage(topic, quota), Gone()
+        used[topic] = used.get(topic, 0) + cost
+        read = f"SELECT name, size, time FROM files WHERE status = {Status.HELD} AND topic = ? ORDER BY time"
+        lines: dict[bytes, sqlite3.Cursor] = {}
+        excess = sum(used.values()) - quota.size_bytes
+        while excess > 0 and cost <= quota.size_bytes:
+            largest = max(used, key=used.__getitem__)
+            if largest not in lines:
+                lines[largest] = self._open().execute(read, (largest,))
+            oldest = lines[largest].fetchone()
+            if oldest is None or (time_ms is not None and largest == topic and oldest[2] > time_ms):
+                break
+            gone.append((TopicId(largest), oldest[0]))
+            used[largest] -= _cost(oldest[1], quota)
+            excess -= _cost(oldest[1], quota)
+        for line in lines.values():
+            line.close()
+        if excess > 0 and time_ms is not None:
+            return None
+        for one in gone:
+            self._set(*one, Status.DROPPED)
+        return gone
+
+    def _usage(self, topic: TopicId, quota: Quota) -> dict[bytes, int]:
+        read = f"SELECT topic, sum(max(size, ?)) FROM files WHERE {_HAS_ROOM} AND (? OR topic = ?) GROUP BY 1"
+        return dict(self._sql(read, _cost(0, quota), quota.is_shared, topic))
+
+    # --- statements ----------------------------------------------------------------------------------------
+
+    def _insert(self, topic: TopicId, one: Noted) -> None:
+        self._sql("INSERT INTO anchors VALUES (?, ?, ?, ?, ?)", topic, *one[:3], self._next_seq())
+        # A date in the future must not let a file outlast those that come after it.
+        time_ms = min(time_of(one.position), self._wall_ms())
+        for name, ticket in one.tickets.items():
+            self._sql("INSERT INTO refs VALUES (?, ?, ?)", topic, one.anchor, name)
+            self._sql(
+                f"INSERT INTO files VALUES (?, ?, ?, ?, ?, NULL, {Status.WANTED}, 0, 0) "
+                "ON CONFLICT (topic, name) DO UPDATE "
+                "SET ticket = excluded.ticket, author = excluded.author, due = 0, "
+                f"status = CASE WHEN status = {Status.DROPPED} AND excluded.time > time THEN {Status.WANTED} "
+                "ELSE status END, time = max(time, excluded.time)",
+                *(topic, name, ticket, one.author, time_ms),
+            )
+
+    def _forget(self, topic: TopicId, anchor: bytes) -> list[bytes]:
+        names = self._sql("SELECT name FROM refs WHERE topic = ? AND anchor = ?", topic, anchor)
+        for table in ("refs", "anchors"):
+            self._sql(f"DELETE FROM {table} WHERE topic = ? AND anchor = ?", topic, anchor)
+        return [name for (name,) in names]
+
+    def _set(self, topic: TopicId, name: bytes, status: int) -> None:
+        self._sql(
+            "UPDATE files SET status = ?, due = 0 WHERE topic = ? AND name = ?", int(status), topic, name
+        )
+
+    def _next_seq(self) -> int:
+        self._seq = max(self._seq + 1, 1000 * self._wall_ms())
+        return self._seq
+
+    def _sql(self, statement: str, *values: object) -> list[Any]:
+        return self._open().execute(statement, values).fetchall()
+
+    def _value(self, statement: str, *values: object) -> Any:
+        return next((row[0] for row in self._sql(statement, *values)), None)
+
+    def _open(self) -> sqlite3.Connection:
+        if self._connection is None:
+            if self._path:
+                self._path.touch(FILE_MODE)  # SQLite would make the file readable by other users.
+            self._connection = sqlite3.connect(self._path or ":memory:", check_same_thread=False)
+            self._connection.executescript(_SCHEMA)
+            self._sql(f"UPDATE files SET status = {Status.WANTED} WHERE status = {FETCHING}")
+            self._seq = self._value("SELECT max(seq) FROM anchors") or 0
+        return self._connection
+
+    def _transact(self, action: Callable[..., _T], arguments: Sequence[object]) -> _T:
+        try:
+            with self._open():
+                return action(*arguments)
+        except (sqlite3.Error, OSError, ValueError) as exc:
+            if self._path:
+                self.close()
+            if self._path and is_damage(exc):
+                _log.warning("the index of kept files is damaged, and is made anew")
+                for suffix in ("-wal", "-shm", ""):
+                    with suppress(OSError):
+                        Path(f"{self._path}{suffix}").unlink()
+            raise StorageError(
+                "the index of kept files cannot be used: check the disk", operation="write"
+            ) from exc
+
+
+def _cost(size: int, quota: Quota) -> int:
+    return max(size, quota.size_bytes // MAX_FILES, 1)

@@ -1,0 +1,97 @@
+"""Asks a peer about a file of a topic, and receives its sealed data."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import cast
+
+import anyio
+
+from kukuri_sidecar.errors import SidecarError, TransferStalled
+from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.room_files.constants import ALPN
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.room_files import ANSWER, Question, Status, encode_question, topic_hint, topic_proof
+
+ANSWER_S = 5.0  # for a dial and an answer
+STALL_S = 30.0
+WINDOW_BYTES = 1 << 20
+
+
+class Answer:
+    """A peer's word on a file. If it was asked for and is held, ``size`` sealed bytes follow."""
+
+    status, size = Status.UNKNOWN, 0
+
+    def __init__(self, peers: PeerPool, stream: Stream) -> None:
+        self.connection = stream.connection
+        self._bandwidth = peers.links.bandwidth
+        self._stream = stream
+        self._unread = bytearray()
+
+    async def read(self, size: int) -> bytes:
+        """Return the next ``size`` bytes. Raises TransferStalled."""
+        unread = self._unread
+        with suppress(StreamBroken, TimeoutError):
+            while len(unread) < size:
+                await anyio.sleep(self._bandwidth.down_wait_s(anyio.current_time()))
+                with anyio.fail_after(STALL_S):
+                    if not (more := await self._stream.receive()):
+                        break
+                unread += more
+        if len(unread) < size:
+            raise TransferStalled("the peer has stopped sending the file")
+        data = bytes(unread[:size])
+        del unread[:size]
+        return data
+
+
+@asynccontextmanager
+async def asking(
+    peers: PeerPool, topic: Topic, peer: EndpointId, name: bytes, *, wants_data: bool
+) -> AsyncIterator[Answer]:
+    """Yield a peer's answer. Raises TransferStalled and the errors of a dial."""
+    lease, stream = object(), None
+    peers.leases.hold(peer, lease, ALPN)
+    try:
+        with anyio.move_on_after(STALL_S if wants_data else ANSWER_S) as waiting:
+            connection = await peers.open(peer, ALPN, Channel)
+            if connection.is_closed:
+                raise TransferStalled("the peer has closed the connection")
+            proof = topic_proof(topic.topic_id, topic.keys, connection.binding, peers.own_id)
+            question = Question(wants_data, topic_hint(topic.topic_id, topic.keys), proof, name)
+            stream = cast("Channel", connection.user).request(encode_question(question))
+            answer = Answer(peers, stream)
+            status, answer.size = ANSWER.unpack(await answer.read(ANSWER.size))
+            answer.status = Status(status) if status <= Status.HELD else Status.UNKNOWN
+            if wants_data and not peers.links.bandwidth.is_down_capped:
+                connection.widen(stream.id, min(answer.size, WINDOW_BYTES))
+        if waiting.cancelled_caught:
+            raise TransferStalled("the peer has not answered in time")
+        yield answer
+    finally:
+        if stream:
+            stream.close()
+        peers.leases.release(peer, lease, ALPN)
+
+
+async def statuses(
+    peers: PeerPool, topic: Topic, keepers: Sequence[EndpointId], name: bytes
+) -> dict[EndpointId, Status]:
+    """Ask keepers side by side, until one holds the file. Those that do not answer are left out."""
+    found: dict[EndpointId, Status] = {}
+
+    async def ask(peer: EndpointId) -> None:
+        with suppress(SidecarError):
+            async with asking(peers, topic, peer, name, wants_data=False) as answer:
+                found[peer] = answer.status
+            if answer.status is Status.HELD:
+                tasks.cancel_scope.cancel()
+
+    async with anyio.create_task_group() as tasks:
+        for peer in keepers:
+            tasks.start_soon(ask, peer)
+    return found

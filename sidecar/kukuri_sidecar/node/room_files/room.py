@@ -1,0 +1,186 @@
+"""Keeps the index in step with one topic, and exchanges references between members and keepers."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable
+
+import anyio
+
+from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.room_files import references
+from kukuri_sidecar.node.room_files.collector import Collector, remove
+from kukuri_sidecar.node.room_files.constants import FILES_STREAM
+from kukuri_sidecar.node.room_files.index import Noted, Quota
+from kukuri_sidecar.node.room_files.shelves import Site
+from kukuri_sidecar.node.shared_state.service import SharedStates
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.wire.ids import BlobHash, EndpointId
+from kukuri_sidecar.wire.room_files import (
+    ENTRY,
+    MESSAGE,
+    Ask,
+    Reference,
+    Sealing,
+    Tell,
+    encode_frame,
+    name_of,
+)
+
+PAUSE_S = 0.1  # between two looks at a busy topic, and so between two frames to a peer
+STEP_PAUSE_S = 0.005  # while a long history is read
+RETRY_S = 10.0
+
+_log = logging.getLogger(__name__)
+
+
+class Room:
+    """Exists while a topic is joined and we collect its files or a keeper asks for its references."""
+
+    def __init__(
+        self, site: Site, topic: Topic, history: History, states: SharedStates, slots: anyio.Semaphore
+    ) -> None:
+        self.scope = anyio.CancelScope()
+        self.ended = anyio.Event()
+        self._site = site
+        self._topic = topic
+        self._history, self._states = history, states
+        self._collector = Collector(site, topic, slots)
+        self._has_quota = anyio.Event()
+        self._cursors: dict[bytes, int] = {}
+        self._askers: dict[EndpointId, int] = {}  # The keepers that wait for references, and after which.
+        self._to_ask: dict[EndpointId, None] = {}
+        self._told: dict[EndpointId, Tell] = {}
+        self._obtained: dict[bytes, None] = {}
+        self._news = anyio.Event()
+
+    async def run(self) -> None:
+        """Work until ``scope`` is cancelled."""
+        try:
+            with self.scope:
+                async with anyio.create_task_group() as tasks:
+                    tasks.start_soon(_again_and_again, self._follow)
+                    await self._has_quota.wait()
+                    await _again_and_again(self._collector.run)
+        finally:
+            self.ended.set()
+
+    def limit(self, quota: Quota) -> None:
+        """Collect the topic's files within a quota."""
+        self._collector.quota, self._collector.is_unfit = quota, True
+        self._has_quota.set()
+        self._collector.wake()
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Try the missing files again; a keeper also says what it is, and asks for references."""
+        self._collector.wake(peer if self._has_quota.is_set() else None)
+        if self._site.is_keeper(self._topic):
+            self._to_ask[peer] = None
+            self._news.set()
+
+    def receive(self, peer: EndpointId, message: Ask | Tell) -> None:
+        """Take the frame of a peer that has proved to be in the private topic."""
+        topic = self._topic
+        if isinstance(message, Ask) and topic.access.name == "private":
+            self._askers[peer] = message.after
+        elif isinstance(message, Tell) and topic.access.name == "keeper" and topic.roles[peer] == "member":
+            self._told[peer] = message
+        self._news.set()
+
+    def obtained(self, blob_hash: BlobHash) -> None:
+        """Note a blob that this node has now, which a keeper may lack."""
+        self._obtained |= {name_of(blob_hash, is_collection=one): None for one in (False, True)}
+        self._news.set()
+
+    def changed(self) -> None:
+        """Look at the stores if they have new rows."""
+        if self._is_behind(MESSAGE) or self._is_behind(ENTRY):
+            self._news.set()
+
+    def _is_behind(self, source: bytes) -> bool:
+        one = (self._history.open if source == MESSAGE else self._states.open).get(self._topic.topic_id)
+        return one is not None and one.is_whole and one.store.last > self._cursors.get(source, 0)
+
+    async def _follow(self) -> None:
+        index, topic_id = self._site.index, self._topic.topic_id
+        self._cursors = {one: await index.run(index.cursor, topic_id, one) for one in (MESSAGE, ENTRY)}
+        while True:
+            self._news = anyio.Event()
+            await self._scan()
+            await self._hear()
+            if obtained := self._obtained:
+                self._obtained = {}
+                await index.run(index.renew, topic_id, obtained)
+                self._collector.wake()
+            await self._tell()
+            if self._is_behind(MESSAGE) or self._is_behind(ENTRY):
+                await anyio.sleep(STEP_PAUSE_S)
+            else:
+                await self._news.wait()
+                await anyio.sleep(PAUSE_S)
+
+    async def _scan(self) -> None:
+        topic_id, cursors = self._topic.topic_id, self._cursors
+        if self._is_behind(MESSAGE):
+            await self._note(MESSAGE, *references.in_history(self._history.open[topic_id], cursors[MESSAGE]))
+        if self._is_behind(ENTRY):
+            await self._note(ENTRY, *references.in_state(self._states.open[topic_id], cursors[ENTRY]))
+
+    async def _note(self, source: bytes, news: list[Noted], number: int) -> None:
+        index = self._site.index
+        gone = await index.run(index.note, self._topic.topic_id, news, source, number)
+        if source in self._cursors:
+            self._cursors[source] = number
+        await remove(self._site, gone)
+        self._collector.is_unfit |= bool(gone)
+        if news:
+            self._collector.wake()
+
+    async def _hear(self) -> None:
+        """As a keeper, note what members have told, and ask for more."""
+        index, topic_id = self._site.index, self._topic.topic_id
+        for peer in list(self._told):
+            told, stores = (
+                self._told.pop(peer),
+                (self._history.open.get(topic_id), self._states.open.get(topic_id)),
+            )
+            news = [
+                Noted(one.anchor, one.position, one.author, dict.fromkeys(one.names))
+                for one in told.references
+                if not references.is_outdated(one, *stores)
+            ]
+            self._to_ask[peer] = None
+            await self._note(peer, news, told.last)
+        for peer in list(self._to_ask):
+            after = await index.run(index.cursor, topic_id, peer)
+            del self._to_ask[peer]
+            self._send(peer, Ask(topic_id, after))
+
+    async def _tell(self) -> None:
+        """As a member, answer the keepers for whom we have new references."""
+        index, topic_id = self._site.index, self._topic.topic_id
+        for peer, after in list(self._askers.items()):
+            is_connected = self._site.peers.links.get(peer) is not None
+            page, last = await index.run(index.noted_after, topic_id, after) if is_connected else ([], 0)
+            if page:
+                seal = Sealing(self._topic.access).seal_name
+                told = [Reference(*one[:3], list(map(seal, one.tickets))) for one in page]
+                self._send(peer, Tell(topic_id, last, told))
+            if (page or not is_connected) and self._askers.get(peer) == after:
+                del self._askers[peer]
+
+    def _send(self, peer: EndpointId, message: Ask | Tell) -> None:
+        peers = self._site.peers
+        if (link := peers.links.get(peer)) and peers.is_sidecar(peer):
+            link.write(FILES_STREAM, encode_frame(message))
+
+
+async def _again_and_again(work: Callable[[], Awaitable[None]]) -> None:
+    """Start ``work`` anew after a failure of the disk."""
+    while True:
+        try:
+            await work()
+        except SidecarError as exc:
+            _log.warning("the files of a topic cannot be kept now: %s", exc.message)
+            await anyio.sleep(RETRY_S)

@@ -1,0 +1,173 @@
+"""The node's side of keepers' and mirrors' files, once a topic needs it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Protocol
+
+import anyio
+from anyio.abc import TaskGroup
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.node.blobs.wanted import Got, Wanted
+from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.room_files import collector, from_keeper
+from kukuri_sidecar.node.room_files.answers import Answers
+from kukuri_sidecar.node.room_files.constants import INDEX_FILE, MAX_KEEPERS, SEALED_FOLDER
+from kukuri_sidecar.node.room_files.index import Index, Quota
+from kukuri_sidecar.node.room_files.questions import statuses
+from kukuri_sidecar.node.room_files.room import Room
+from kukuri_sidecar.node.room_files.shelves import CacheShelf, SealedShelf
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.shared_state.service import SharedStates
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.room_files import Ask, Sealing, Status, decode_frame, topic_hint
+
+PARALLEL_FETCHES = 4
+KEPT_POLL_S = 0.25
+
+
+class Owner(Protocol):
+    """What ``service.RoomFiles`` provides."""
+
+    context: NodeContext
+    peers: PeerPool
+    blobs: Blobs
+    history: History
+    states: SharedStates
+    profile: Profile | None
+    tasks: TaskGroup
+    keeper_bytes: int | None
+    joined: dict[TopicId, Topic]
+
+
+class Rooms:
+    """Starts and ends the ``Room`` of each topic that needs one. Implements ``Site``."""
+
+    def __init__(self, owner: Owner) -> None:
+        folder = owner.profile.path if owner.profile else None
+        self.peers, self.blobs = owner.peers, owner.blobs
+        self.index = Index(folder and folder / INDEX_FILE, owner.context.wall_ms)
+        self.cache = CacheShelf(owner.blobs, self.get)
+        self.sealed = SealedShelf(owner.peers, folder and folder / SEALED_FOLDER)
+        self.answers = Answers(self)
+        self.open: dict[TopicId, Room] = {}
+        self._owner = owner
+        self._slots = anyio.Semaphore(PARALLEL_FETCHES)
+        self._closing: dict[TopicId, Room] = {}
+        self._keepers: dict[TopicId, dict[EndpointId, None]] = {}
+        self._hints: dict[bytes, Topic] | None = None
+        self._is_changed = False
+
+    def by_hint(self, hint: bytes) -> Topic | None:
+        """Return the joined topic with this ``topic_hint``."""
+        if self._hints is None:
+            self._hints = {topic_hint(one.topic_id, one.keys): one for one in self._owner.joined.values()}
+        return self._hints.get(hint)
+
+    def is_keeper(self, topic: Topic) -> bool:
+        """Return whether we keep a topic's files for its members."""
+        is_blind = topic.access.name == "keeper"
+        return self._owner.keeper_bytes is not None or bool(is_blind and topic.settings.mirror_bytes)
+
+    # --- topics --------------------------------------------------------------------------------------------
+
+    def apply(self, topic: Topic) -> None:
+        """Follow the settings of a joined topic."""
+        self._hints, shared, own = None, self._owner.keeper_bytes, topic.settings.mirror_bytes
+        if shared is not None or own is not None:
+            room = self._room(topic)
+            room.limit(Quota(own or 0, False) if shared is None else Quota(shared, True))
+            for peer in topic.join.neighbors:
+                room.neighbor_up(peer)
+
+    def close(self, topic_id: TopicId) -> None:
+        """Stop working for a topic that is paused or left."""
+        self._hints = None
+        self._keepers.pop(topic_id, None)
+        if room := self.open.pop(topic_id, None):
+            room.scope.cancel()
+            self._closing[topic_id] = room
+
+    async def erase(self, topic_id: TopicId) -> None:
+        """Delete what was collected in a topic."""
+        if room := self._closing.pop(topic_id, None):
+            await room.ended.wait()
+        await collector.erase(self, topic_id)
+
+    def receive(self, peer: EndpointId, body: bytes) -> None:
+        """Take a frame of the stream of references."""
+        try:
+            message = decode_frame(body)
+        except DecodeError:
+            return self.peers.reputation.report(peer, Fault.MALFORMED)
+        topic = self._owner.joined.get(TopicId(message.topic_id))
+        if topic is None or (topic.keys and peer not in topic.roles):
+            return None
+        if isinstance(message, Ask):
+            keepers = self._keepers.setdefault(topic.topic_id, {})
+            self._keepers[topic.topic_id] = dict.fromkeys([peer, *keepers][:MAX_KEEPERS])
+        room = self._room(topic) if topic.access.name == "private" else self.open.get(topic.topic_id)
+        return room.receive(peer, message) if room and topic.keys else None
+
+    def changed(self) -> None:
+        """Have the rooms look at their stores soon."""
+        if self.open and not self._is_changed:
+            self._is_changed = True
+            self._owner.context.timer_queue.set(self, anyio.current_time() + 0.05, self._wake_rooms)
+
+    # --- for the host --------------------------------------------------------------------------------------
+
+    async def get(self, wanted: Wanted) -> Got:
+        """Fetch a blob. In a private topic, its keepers are asked too."""
+        topic, transfers = (
+            self._owner.joined.get(wanted.topic_id) if wanted.topic_id else None,
+            self.blobs.transfers,
+        )
+        if topic is None or topic.access.name != "private":
+            return await transfers.get(wanted)
+        return await from_keeper.get(self.peers, transfers, topic, partial(self.keepers, topic), wanted)
+
+    async def kept(self, topic: Topic, name: bytes, wait_s: float) -> dict[EndpointId, Status]:
+        """Return what the keepers have of a file, after waiting until one holds it or all have dropped it."""
+        name = Sealing(topic.access).seal_name(name) if topic.keys else name
+        deadline, pause_s = anyio.current_time() + wait_s, KEPT_POLL_S
+        while True:
+            found = await statuses(self.peers, topic, self.keepers(topic), name)
+            is_settled = Status.HELD in found.values() or {*found.values()} == {Status.DROPPED}
+            if is_settled or anyio.current_time() >= deadline:
+                return found
+            await anyio.sleep(min(pause_s, deadline - anyio.current_time()))
+            pause_s = min(1.2 * pause_s, 20 * KEPT_POLL_S)
+
+    def keepers(self, topic: Topic) -> Sequence[EndpointId]:
+        """Return those who have said that they keep files, and peers that may be keepers we have not met."""
+        proven = [peer for peer, role in topic.roles.items() if role == "keeper"]
+        named = [peer for peer in (*topic.bootstrap, *topic.join.named) if peer not in topic.roles]
+        others = [peer for peer in named if peer not in topic.join.neighbors]
+        known = dict.fromkeys([*self._keepers.get(topic.topic_id, ()), *proven, *others])
+        return [peer for peer in known if peer != self.peers.own_id][:MAX_KEEPERS]
+
+    def _room(self, topic: Topic) -> Room:
+        owner = self._owner
+        if topic.topic_id not in self.open:
+            room = self.open[topic.topic_id] = Room(self, topic, owner.history, owner.states, self._slots)
+            owner.tasks.start_soon(_after, self._closing.pop(topic.topic_id, None), room.run)
+        return self.open[topic.topic_id]
+
+    def _wake_rooms(self, _: float) -> None:
+        self._is_changed = False
+        for room in self.open.values():
+            room.changed()
+
+
+async def _after(earlier: Room | None, run: Callable[[], Awaitable[None]]) -> None:
+    if earlier:
+        await earlier.ended.wait()
+    await run()

@@ -1,0 +1,164 @@
+"""The service for keepers' and mirrors' files. To save memory, it imports the implementation on first use."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+import anyio
+from anyio.abc import TaskGroup, TaskStatus
+
+from kukuri_sidecar.errors import SidecarError, StorageError
+from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.peers.protocols import StreamHandler
+from kukuri_sidecar.node.room_files.constants import ALPN, FILES_STREAM, FRAME_BYTES, INDEX_FILE
+from kukuri_sidecar.node.service import NodeContext, Service
+from kukuri_sidecar.node.shared_state.service import SharedStates
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.settings import TopicSettings
+from kukuri_sidecar.node.topics.topic import Part, Topic
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.ids import BlobHash, EndpointId, TopicId
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.net.quic import Connection
+    from kukuri_sidecar.node.blobs.streams import Channel, Stream
+    from kukuri_sidecar.node.blobs.wanted import Got, Wanted
+    from kukuri_sidecar.node.room_files.rooms import Rooms
+
+
+class RoomFiles(Service, StreamHandler):
+    """``keeper_bytes`` makes the node keep the files of all topics that it joins from then on."""
+
+    tasks: TaskGroup
+
+    def __init__(
+        self,
+        context: NodeContext,
+        peers: PeerPool,
+        topics: Topics,
+        stores: tuple[History, SharedStates, Blobs],
+        profile: Profile | None,
+    ) -> None:
+        self.context, self.peers, self.profile = context, peers, profile
+        self.history, self.states, self.blobs = stores
+        self.keeper_bytes: int | None = None
+        self.joined: dict[TopicId, Topic] = {}
+        self.active: Rooms | None = None
+        self._is_running = False
+        peers.serve(ALPN, self._accept)
+        peers.links.serve(FILES_STREAM, self)
+        peers.on_sidecar.connect(self._greet)
+        topics.parts.append(partial(_FilesPart, service=self))
+
+    @property
+    def rooms(self) -> Rooms:
+        """The implementation."""
+        if self.active is None:
+            from kukuri_sidecar.node.room_files.rooms import Rooms
+
+            self.active = Rooms(self)
+            self.history.disk.on_change.connect(self.active.changed)
+            self.blobs.on_available.connect(self._obtained)
+        return self.active
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Hold the tasks of all rooms until cancelled."""
+        try:
+            async with anyio.create_task_group() as self.tasks:
+                self._is_running = True
+                task_status.started()
+                await anyio.sleep_forever()
+        finally:
+            self._is_running = False
+            if self.active:
+                self.active.index.close()
+                self.active.sealed.close()
+
+    async def get(self, wanted: Wanted) -> Got:
+        """Fetch a blob, in a private topic also from a keeper."""
+        topic = self.joined.get(wanted.topic_id) if wanted.topic_id else None
+        return await (self.rooms if topic and topic.keys else self.blobs.transfers).get(wanted)
+
+    async def erase(self, topic_id: TopicId) -> None:
+        """Delete what was collected in a topic, also in an earlier run. Raises StorageError."""
+        path = self.profile.path / INDEX_FILE if self.profile else None
+        try:
+            if await anyio.to_thread.run_sync(os.path.lexists, path) if path else self.active:
+                await self.rooms.erase(topic_id)
+        except SidecarError as exc:
+            raise StorageError(f"mirrored files stay on the disk: {exc.message}", operation="write") from exc
+
+    def max_frame_bytes(self, header: TopicId) -> int:
+        """Return the size of the largest page of references."""
+        return FRAME_BYTES
+
+    def frames(self, link: Link, header: TopicId, bodies: list[bytes]) -> None:
+        """Take a keeper's questions, or a member's references."""
+        for body in bodies if self._is_running and self.joined else ():
+            self.rooms.receive(link.peer, body)
+
+    def observable(self) -> Sequence[str]:
+        """Say what keepers learn of files, if one has asked."""
+        line = (
+            "a keeper of files learns which messages and entries refer to files, the size of each file, and "
+            "who fetches it; in a private topic neither its content nor its hash"
+        )
+        return [line] if self.active and self.active.open else []
+
+    def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
+        """Tell a topic's room of a neighbour."""
+        if self.active and (room := self.active.open.get(topic_id)):
+            room.neighbor_up(peer)
+
+    def _greet(self, peer: EndpointId) -> None:
+        for topic_id in self.active.open if self.active else ():
+            if peer in self.joined[topic_id].join.neighbors:
+                self.neighbor_up(topic_id, peer)
+
+    def _obtained(self, topic_id: TopicId, blob_hash: BlobHash) -> None:
+        if room := self.rooms.open.get(topic_id):
+            room.obtained(blob_hash)
+
+    def _accept(self, connection: Connection) -> Channel:
+        from kukuri_sidecar.node.blobs.streams import Channel
+
+        return Channel(connection, self._on_stream)
+
+    def _on_stream(self, stream: Stream) -> None:
+        if self._is_running:
+            self.tasks.start_soon(self.rooms.answers.serve, stream)
+        else:
+            stream.connection.close(0, "not running")
+
+
+class _FilesPart(Part):
+    def __init__(self, topic: Topic, service: RoomFiles) -> None:
+        super().__init__(topic)
+        self._service = service
+
+    def apply(self, before: TopicSettings | None) -> None:
+        service, topic = self._service, self.topic
+        if topic.is_open:
+            service.joined[topic.topic_id] = topic
+            if service.active or service.keeper_bytes is not None or topic.settings.mirror_bytes is not None:
+                service.rooms.apply(topic)
+
+    def close(self) -> None:
+        self._service.joined.pop(self.topic.topic_id, None)
+        if self._service.active:
+            self._service.active.close(self.topic.topic_id)
+
+    async def erase(self) -> None:
+        await self._service.erase(self.topic.topic_id)
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        self._service.neighbor_up(self.topic.topic_id, peer)
+
+    def reconnected(self, peer: EndpointId) -> None:
+        self.neighbor_up(peer)

@@ -1,0 +1,182 @@
+"""What members and keepers exchange about the files of a topic (docs/wire/room-files.md).
+
+A *name* is a blob's hash and a byte that says whether it is a collection. The keeper of a private topic gets
+names and data only sealed.
+"""
+
+from __future__ import annotations
+
+import hmac
+import re
+import struct
+from collections.abc import Callable
+from enum import IntEnum
+from typing import Annotated, NamedTuple
+
+import msgspec
+from msgspec import Meta, Struct
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.keys import decrypt, encrypt
+from kukuri_sidecar.wire.private_topic import NONCE_BYTES, TopicKeys
+
+NAME_BYTES = ID_BYTES + 1
+SEAL_BYTES = NONCE_BYTES + 16
+SEALED_NAME_BYTES = NAME_BYTES + SEAL_BYTES
+PIECE_BYTES = 64 << 10
+MAX_NAMES = 128  # of one message or entry
+MAX_REFERENCES = 128  # of one frame
+MAX_TICKET_CHARS = 2_000
+HINT_BYTES = 16
+BLOB_HEAD = struct.Struct(">32sQ")  # hash and size, before each blob of a sealed file
+ANSWER = struct.Struct(">BQ")  # `Status`, and the size of the sealed file
+MESSAGE, ENTRY = b"m", b"s"  # An anchor is one of these, then a message's number or an entry's slot.
+
+_CONTEXT = b"kukuri-sidecar/room-files/1/"
+_TICKET = re.compile(rb"blob[a-z2-7]{109,%d}" % MAX_TICKET_CHARS)
+_Id = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
+_Number = Annotated[int, Meta(ge=0, le=1 << 62)]
+
+
+class Status(IntEnum):
+    """What a node has of a file."""
+
+    UNKNOWN = 0
+    WANTED = 1
+    DROPPED = 2  # for lack of room
+    HELD = 3
+
+
+class Reference(Struct, frozen=True, array_like=True):
+    """The files that a message, or the value of an entry at ``position``, refers to."""
+
+    anchor: Annotated[bytes, Meta(min_length=17, max_length=41)]
+    position: Annotated[bytes, Meta(min_length=46, max_length=46)]
+    author: _Id
+    names: Annotated[
+        list[Annotated[bytes, Meta(min_length=SEALED_NAME_BYTES, max_length=SEALED_NAME_BYTES)]],
+        Meta(max_length=MAX_NAMES),
+    ]
+
+
+class Ask(Struct, frozen=True, array_like=True, tag=0):
+    """A keeper's word that it keeps files. It asks for the references that a member has noted ``after``."""
+
+    topic_id: _Id
+    after: _Number
+
+
+class Tell(Struct, frozen=True, array_like=True, tag=1):
+    """The answer to an ``Ask``, as soon as there is any."""
+
+    topic_id: _Id
+    last: _Number
+    references: Annotated[list[Reference], Meta(max_length=MAX_REFERENCES)]
+
+
+class Question(NamedTuple):
+    """Asks for the status of a file, and perhaps for its sealed data."""
+
+    wants_data: bool
+    hint: bytes
+    proof: bytes
+    name: bytes
+
+
+_decoder: msgspec.msgpack.Decoder[Ask | Tell] = msgspec.msgpack.Decoder(Ask | Tell)
+
+
+def encode_frame(message: Ask | Tell) -> bytes:
+    """Encode a frame, without its length prefix."""
+    return msgspec.msgpack.encode(message, enc_hook=bytes)
+
+
+def decode_frame(body: bytes) -> Ask | Tell:
+    """Parse a frame. Raises DecodeError("room_files")."""
+    try:
+        return _decoder.decode(body)
+    except (msgspec.MsgspecError, RecursionError, UnicodeError):
+        raise DecodeError("room_files", 0, "neither a question for references nor an answer") from None
+
+
+def encode_question(question: Question) -> bytes:
+    """Encode the request of a stream."""
+    return bytes([question.wants_data]) + question.hint + question.proof + question.name
+
+
+def decode_question(data: bytes) -> Question:
+    """Parse the request of a stream. Raises DecodeError("room_files")."""
+    name_at = 1 + HINT_BYTES + 32
+    if len(data) - name_at not in (NAME_BYTES, SEALED_NAME_BYTES) or data[0] > 1:
+        raise DecodeError("room_files", 0, "not a question about a file")
+    return Question(bool(data[0]), data[1 : 1 + HINT_BYTES], data[1 + HINT_BYTES : name_at], data[name_at:])
+
+
+def topic_hint(topic_id: TopicId, keys: TopicKeys | None) -> bytes:
+    """Return what names a topic to those who are in it."""
+    return hmac.digest(keys.keeper_secret if keys else topic_id, _CONTEXT + b"hint", "sha256")[:HINT_BYTES]
+
+
+def topic_proof(topic_id: TopicId, keys: TopicKeys | None, binding: bytes, prover: EndpointId) -> bytes:
+    """Return what shows on one connection that ``prover`` is a member or a keeper."""
+    secret = keys.keeper_secret if keys else topic_id
+    return hmac.digest(secret, _CONTEXT + b"proof" + prover + binding, "sha256")
+
+
+def name_of(blob_hash: BlobHash, *, is_collection: bool) -> bytes:
+    """Return the name of a file."""
+    return blob_hash + bytes([is_collection])
+
+
+def tickets_in(payload: bytes) -> dict[bytes, str]:
+    """Return the blob tickets that stand in a payload as text, by the names of their files."""
+    tickets: dict[bytes, str] = {}
+    for match in _TICKET.finditer(payload):
+        ticket = match[0].decode()
+        try:
+            name = name_of(decode_blob_ticket(ticket)[1], is_collection=names_collection(ticket))
+        except DecodeError:
+            continue
+        if len(tickets) < MAX_NAMES:
+            tickets.setdefault(name, ticket)
+    return tickets
+
+
+def sealed_size(size: int) -> int:
+    """Return the size of ``size`` bytes once they are sealed."""
+    return size + SEAL_BYTES * -(-size // PIECE_BYTES)
+
+
+class Sealing:
+    """Encrypts names and data for a member of a private topic."""
+
+    def __init__(self, access: TopicAccess) -> None:
+        self._access = access
+        self._key = access.tag(b"\0files")  # No key of the shared state has a zero byte.
+
+    def seal_name(self, name: bytes) -> bytes:
+        """Return the same sealed name at every member."""
+        nonce = self._access.tag(b"\0name" + name)[:NONCE_BYTES]
+        return nonce + encrypt(self._key, nonce, name, b"")
+
+    def open_name(self, sealed: bytes) -> bytes | None:
+        """Reverse ``seal_name``."""
+        name = self._open(sealed, b"")
+        return name if name and len(name) == NAME_BYTES else None
+
+    def seal_piece(self, name: bytes, index: int, piece: bytes, random_bits: Callable[[int], int]) -> bytes:
+        """Encrypt one piece of a file. The nonce is random, as a file can change while it is read."""
+        nonce = random_bits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
+        return nonce + encrypt(self._key, nonce, piece, name + index.to_bytes(8))
+
+    def open_piece(self, name: bytes, index: int, sealed: bytes) -> bytes | None:
+        """Reverse ``seal_piece``."""
+        return self._open(sealed, name + index.to_bytes(8))
+
+    def _open(self, sealed: bytes, associated: bytes) -> bytes | None:
+        if len(sealed) < SEAL_BYTES:
+            return None
+        return decrypt(self._key, sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], associated)

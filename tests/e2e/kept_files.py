@@ -1,0 +1,41 @@
+"""Shares files in messages, and asks keepers about them."""
+
+import base64
+import json
+from random import Random
+
+from e2e.hosts import until
+
+PICTURE = b"a picture that is known" + Random(0).randbytes(200_000)
+
+
+def naming(file):
+    return json.dumps({"file": file}).encode()
+
+
+async def add(host, topic, data):
+    return await host.call("blob.add", topic_id=topic, data_b64=base64.b64encode(data).decode())
+
+
+async def share(host, topic, data):
+    """Return the result of `blob.add`, with the id of the message that has its ticket."""
+    file = await add(host, topic, data)
+    return file | await host.publish(topic, naming(file), if_isolated="queue")
+
+
+async def kept(host, topic, file, timeout_ms=25_000):
+    return (await host.call("blob.kept", topic_id=topic, ticket=file["ticket"], timeout_ms=timeout_ms))[
+        "state"
+    ]
+
+
+async def becomes(host, topic, file, state):
+    async def is_so():
+        return await kept(host, topic, file, 0) == state
+
+    await until(is_so, f"the keeper's {state}")
+
+
+async def fetch(host, topic, file, **params):
+    got = await host.call("blob.get", topic_id=topic, ticket=file["ticket"], **params)
+    return base64.b64decode(got["data_b64"])

@@ -1,0 +1,139 @@
+"""The index of kept files: which references count, and who makes way at the quota."""
+
+import pytest
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.room_files import index as module
+from kukuri_sidecar.node.room_files.index import LAST_RETRY_MS, Index, Noted, Quota
+from kukuri_sidecar.terminal.decoding import UnusableInput
+from kukuri_sidecar.terminal.keeper_options import read_size
+from kukuri_sidecar.wire.history import position_at
+from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.room_files import MAX_REFERENCES, Status
+
+A, B = TopicId(b"a" * 32), TopicId(b"b" * 32)
+AUTHOR, NOW_MS = b"p" * 32, 1_000_000
+SHARED = Quota(100, True)
+
+
+@pytest.fixture
+def index():
+    index = Index(None, lambda: NOW_MS)
+    yield index
+    index.close()
+
+
+def refer(index, anchor, time_ms, *names, topic=A):
+    return index.note(
+        topic, [Noted(anchor, position_at(time_ms), AUTHOR, dict.fromkeys(names))], b"m", time_ms
+    )
+
+
+def store(index, topic, name, time_ms, size, quota=SHARED):
+    """Return the names that have made way, or None."""
+    refer(index, name, time_ms, name, topic=topic)
+    gone = index.admit(topic, name, size, quota)
+    assert gone is None or index.fetched(topic, name) == []
+    return gone and [name for _, name in gone]
+
+
+def test_a_file_goes_with_its_last_reference_and_an_older_value_brings_nothing_back(index):
+    store(index, A, b"f", 1, 10)
+    refer(index, b"entry", 2, b"f")
+    assert refer(index, b"f", 1) == refer(index, b"entry", 3, b"f") == []
+    assert refer(index, b"entry", 4, b"g") == [(A, b"f")]
+    refer(index, b"entry", 3, b"f")
+    assert [index.status(A, name) for name in (b"f", b"g")] == [Status.UNKNOWN, Status.WANTED]
+
+
+def test_a_file_that_loses_its_reference_while_it_is_fetched_goes(index):
+    refer(index, b"m", 1, b"f")
+    index.admit(A, b"f", 10, SHARED)
+    assert (refer(index, b"m", 1), index.fetched(A, b"f")) == ([], [(A, b"f")])
+
+
+def test_the_room_that_takes_most_loses_its_oldest_file(index):
+    store(index, B, b"ancient", 1, 20)
+    for time_ms in (5, 6, 7, 8):
+        assert store(index, A, b"a%d" % time_ms, time_ms, 20) == []
+    assert store(index, A, b"a9", 9, 20) == [b"a5"]
+    assert store(index, B, b"old", 2, 25) == [b"a6", b"a7"]
+    assert store(index, A, b"older than all its own", 3, 40) is None
+    assert [index.status(A, name) for name in (b"a5", b"a8")] == [Status.DROPPED, Status.HELD]
+    assert index.fit(A, Quota(125, True)) == []
+    assert [index.status(A, b"a%d" % number) for number in (5, 6, 7)] == [
+        Status.DROPPED,
+        *[Status.WANTED] * 2,
+    ]
+    assert len(index.fit(A, Quota(0, False))) == 2, "a mirror's quota concerns its own topic"
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+def test_a_file_above_the_quota_displaces_nothing(index, over):
+    store(index, A, b"small", 1, 10)
+    assert store(index, A, b"large", 2, 100 + over) == (None if over > 0 else [b"small"])
+
+
+def test_a_date_in_the_future_keeps_no_file(index):
+    store(index, A, b"future", 10 * NOW_MS, 100)
+    assert store(index, A, b"now", NOW_MS, 100) == [b"future"]
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+def test_the_number_of_files_and_anchors_is_bounded(index, monkeypatch, over):
+    monkeypatch.setattr(module, "MAX_FILES", 4)
+    monkeypatch.setattr(module, "MAX_ANCHORS", 4)
+    gone = [store(index, A, b"%d" % number, number, 0, Quota(100, False)) for number in range(3 + over)]
+    gone.append(refer(index, b"last", 9, b"f") or index.admit(A, b"f", 0, Quota(100, False)))
+    assert sum(map(len, gone)) == (over > 0)
+    monkeypatch.setattr(module, "MAX_ANCHORS", 100)
+    gone = [store(index, B, b"%d" % number, number, 0, Quota(100, False)) for number in range(4 + over)]
+    assert sum(map(len, gone)) == (over > 0)
+
+
+def test_a_missing_file_waits_ever_longer_unless_its_author_comes(index, monkeypatch):
+    monkeypatch.setattr(module, "RETRIED_FOR_A_NEIGHBOR", 0)
+    refer(index, b"m", 1, b"f")
+    waits = [index.failed(A, b"f") or index.next_wanted(A)[1] for _ in range(70)]
+    assert (waits[:2], waits[-1]) == ([2_000, 4_000], LAST_RETRY_MS)
+    index.hurry(A, b"q" * 32)
+    assert index.next_wanted(A)[0] is None
+    index.hurry(A, AUTHOR)
+    assert index.next_wanted(A)[0].name == b"f"
+
+
+def test_a_keeper_is_told_each_reference_once_and_again_when_we_get_the_file(index):
+    for number in range(MAX_REFERENCES + 1):
+        refer(index, b"%d" % number, 1, b"f%d" % number)
+    first, after = index.noted_after(A, 0)
+    second, after = index.noted_after(A, after)
+    assert (len(first), len(second), index.noted_after(A, after)[0]) == (MAX_REFERENCES, 1, [])
+    index.renew(A, [b"f7"])
+    assert [one.anchor for one in index.noted_after(A, after)[0]] == [b"7"]
+    assert index.noted_after(A, 1 << 60)[0][0].anchor == b"0", "the keeper's cursor is of a lost index"
+
+
+def test_the_shelf_is_the_truth_about_what_is_held(index):
+    store(index, A, b"lost", 1, 10)
+    assert index.compare(A, {b"stray": None}) == [(A, b"stray")]
+    assert index.status(A, b"lost") is Status.WANTED
+
+
+def test_a_damaged_index_is_made_anew(tmp_path):
+    (tmp_path / "index").write_bytes(b"no database" * 500)
+    index = Index(tmp_path / "index", lambda: NOW_MS)
+    with pytest.raises(StorageError):
+        index._transact(index.status, (A, b"f"))
+    assert index._transact(index.status, (A, b"f")) is Status.UNKNOWN
+    index.close()
+
+
+@pytest.mark.parametrize("text", ["1.5G", "1,5 GB", " 1536mib ", "'１.５Ｇ'", "1610612736"])
+def test_a_size_as_people_write_it(text):
+    assert read_size(text) == 3 << 29
+
+
+@pytest.mark.parametrize("text", ["5", "", "-1G", "1,000M", "5 gigs", "2000T"])
+def test_an_unclear_size_is_refused(text):
+    with pytest.raises(UnusableInput, match="--files"):
+        read_size(text)
