@@ -37,7 +37,7 @@ OF_ONE = """
     proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
     proto.history.pull.MAX_OPEN_SURVEYS node.history.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
-    node.storage.profile.MAX_BACKUPS
+    node.storage.profile.MAX_BACKUPS node.room_files.answers.MAX_QUESTION_BYTES
     node.requests.limits.MAX_SERVED_PER_PEER node.requests.limits.MAX_SERVED_BYTES_PER_PEER
     node.requests.limits.MAX_UNSENT_PER_PEER rpc.methods.requests.MAX_NAMES
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
@@ -86,7 +86,8 @@ KEPT_FULL = """
     node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
-    rpc.methods.state.max_bytes
+    rpc.methods.state.max_bytes rpc.methods.kept_files.max_bytes node.room_files.constants.MAX_KEEPERS
+    node.room_files.index.MAX_CURSORS node.room_files.index.MAX_ANCHORS node.room_files.index.MAX_FILES
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
     node.requests.limits.MAX_KNOWN_MEMBERS
     node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES node.history.store.MAX_CACHED_SOURCES

@@ -1,5 +1,6 @@
 """A room's files in the Python client, at our sidecar and at the released one."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -74,3 +75,18 @@ def test_fetch_waits_for_the_file_and_leave_removes_it(open_node, ours, tmp_path
             forsaken.result(2 * DEADLINE_S)
     assert paths(node) == {}
     ada.leave(remove_files=True)
+
+
+def test_a_keeper_takes_a_file_of_the_state_and_a_mirror_fetches_it(open_node):
+    room = open_node().join("kept", key="0123456789abcdef" * 4, state=True)
+    keeper = open_node().call("topic.join", invitation=room.invite("keeper"), mirror={})
+    assert keeper["access"] == "keeper"
+    file = room.add(b"an avatar", name="me.png")
+    room.state.set("avatar", file)
+    assert room.kept(file, timeout_s=DEADLINE_S) == "kept"
+    mirror = open_node()
+    mirror.join(room.invite(), mirror=True)
+    deadline = time.monotonic() + DEADLINE_S
+    while file["hash"] not in paths(mirror):
+        assert time.monotonic() < deadline
+        time.sleep(0.05)

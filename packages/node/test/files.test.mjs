@@ -58,3 +58,15 @@ test("fetch waits for the file, and leave removes it", LIMIT, async (t) => {
   await forsaken;
   assert.deepEqual(await paths(node), {});
 });
+
+test("a keeper takes a file that is only in the state", LIMIT, async (t) => {
+  const keeper = await Kukuri.open({ app: "files-test", network, command, env });
+  t.after(() => keeper.close());
+  await assert.rejects(ours.join("kept", { state: true, mirror: { bytes: 1 } }), TypeError);
+  const room = await ours.join("kept", { key: "0123456789abcdef".repeat(4), state: true, mirror: { maxBytes: 1000 } });
+  const file = await room.add(new Uint8Array(9), { name: "me.png" });
+  assert.equal(await room.kept(file, { timeoutMs: 0 }), "no_keeper");
+  await keeper.call("topic.join", { invitation: await room.invite("keeper"), mirror: {} });
+  await room.state.set("avatar", file);
+  assert.equal(await room.kept(file), "kept");
+});
