@@ -8,7 +8,7 @@ import pytest
 from blob_kit import hash_of, random_file, tree
 from e2e.hosts import refused, until
 from kukuri_sidecar.node.blobs.partial import partial_path
-from kukuri_sidecar.node.blobs.store import EVERYBODY
+from kukuri_sidecar.node.blobs.records import EVERYBODY
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32

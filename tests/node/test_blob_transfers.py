@@ -13,15 +13,17 @@ import anyio
 import pytest
 
 from blob_kit import content, false_provider, hash_of
-from kukuri_sidecar.errors import DiskFull, LimitReached
+from kukuri_sidecar.errors import DiskFull, LimitReached, Refused
 from kukuri_sidecar.node.blobs import store as store_module
 from kukuri_sidecar.node.blobs import web_mark
 from kukuri_sidecar.node.blobs.directory import Directory
 from kukuri_sidecar.node.blobs.records import EVERYBODY, MAX_PATHS, Held, HostFile, Use
 from kukuri_sidecar.node.blobs.store import Store
+from kukuri_sidecar.node.blobs.streams import Channel
 from kukuri_sidecar.node.blobs.wanted import Wanted
 from kukuri_sidecar.node.config.file import ConfigFile
 from kukuri_sidecar.node.node import Node
+from kukuri_sidecar.node.peers.side_dials import SideDials
 from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.wire import access
@@ -140,6 +142,22 @@ async def test_a_file_that_the_disk_cannot_take_is_refused_before_writing(
     assert (
         sorted(path.name for path in tmp_path.rglob("*") if path.suffix in (".part", ".new", ".data")) == []
     )
+
+
+async def test_a_close_that_overtakes_the_end_of_the_dial_is_a_refusal(world, monkeypatch):
+    """The close of a Rust provider with an allow-list can be read in the same pass as the handshake's end."""
+    dial = SideDials.open
+
+    async def dial_and_close(*arguments):
+        connection = await dial(*arguments)
+        connection.close(1, "not allowed")
+        while isinstance(connection.user, Channel):  # noqa: ASYNC110 - nothing signals it
+            await anyio.sleep(0.01)
+        return connection
+
+    monkeypatch.setattr(SideDials, "open", dial_and_close)
+    with pytest.raises(Refused):
+        await world.get()
 
 
 def failing(number):
