@@ -168,12 +168,13 @@ def test_a_short_life(host: Host, tmp_path: Path) -> None:
         assert {"level", "message"} <= json.loads(line).keys()
 
 
-def test_a_file_is_hashed_without_the_fallback(host: Host, tmp_path: Path) -> None:
+def test_a_file_is_hashed_without_the_fallback(binary: Path, host: Host, tmp_path: Path) -> None:
     """Each build of blake3 may keep its state elsewhere, and the fallback gives the same result."""
     data = os.urandom(5_000_001)
     (tmp_path / "file").write_bytes(data)
     host.result("initialize", api_version=1, ephemeral=True, config=LOOPBACK)
-    assert host.result("blob.add", path=str(tmp_path / "file"))["hash"] == blake3(data).hexdigest()
+    drive = "Z:" if program(binary).suffix == ".exe" and sys.platform != "win32" else ""  # Wine's name for /
+    assert host.result("blob.add", path=f"{drive}{tmp_path / 'file'}")["hash"] == blake3(data).hexdigest()
     process = host.result("metrics.get")["process"]
     assert (process["hashed_bytes"], process["hashed_fallback_bytes"]) == (len(data), 0)
 
