@@ -158,8 +158,8 @@ export class Room {
     const { name, copy = true } = options;
     const bytes = bytesOf(source);
     const content = bytes ? { data_b64: toBase64(bytes) } : { path: this.#node.absolute(source) };
-    const { hash, size, ticket } = await (copy && !bytes ? addCopy(this.#node, content.path) : this.#node.inTopic("blob.add", content));
-    return { name: name ?? content.path?.split(/[\\/]/).at(-1) ?? "", size, hash, ticket };
+    const { hash, size, ticket, files } = await (copy && !bytes ? addCopy(this.#node, content.path) : this.#node.inTopic("blob.add", content));
+    return { name: name ?? content.path?.split(/[\\/]/).at(-1) ?? "", size, hash, ticket, ...(files && { files }) };
   }
 
   async kept(file, options = {}) {

@@ -101,6 +101,8 @@ export interface SharedFile {
   size: number;
   hash: string;
   ticket: string;
+  /** Only for a folder: how many files it has. `size` is that of all together. */
+  files?: number;
 }
 
 export interface FetchOptions {

@@ -1,5 +1,6 @@
 """Files between a sidecar and real iroh-blobs, directly and through a relay."""
 
+import os
 import random
 from contextlib import AsyncExitStack
 
@@ -7,6 +8,7 @@ import pytest
 
 from blob_kit import hash_of, random_file, tree
 from e2e.hosts import refused, until
+from folder_kit import blobs_of, read_folder, small_files, write_folder
 from kukuri_sidecar.node.blobs.partial import partial_path
 from kukuri_sidecar.node.blobs.records import EVERYBODY
 from kukuri_sidecar.wire.addr import EndpointAddr
@@ -98,6 +100,19 @@ async def test_fifty_small_blobs_with_a_connection_each(tmp_path):
                 await rust.command("blob_get", ticket=added["ticket"], path=str(tmp_path / f"b{number}"))
                 assert hash_of(tmp_path / f"b{number}") == added["hash"]
             assert (await rust.stats())["connections"]["opened"] == 50
+
+
+async def test_rust_fetches_and_verifies_a_whole_folder(tmp_path):
+    files = small_files(600) | {"large": os.urandom(5_000_000), "medium": os.urandom(40_000)}
+    blobs = blobs_of(sorted((f"d/{name}", data) for name, data in files.items()))
+    async with rust_peer(blobs=tmp_path / "store") as rust, node() as ours:
+        added = await ours.call("blob.add", path=str(write_folder(tmp_path / "d", files)))
+        got = await rust.command("blob_get", ticket=added["ticket"], path=str(tmp_path / "hashes"))
+        assert got["payload_bytes"] == sum(map(len, blobs))
+        await ours.call("blob.remove", hash=added["hash"])
+        get = {"hash": added["hash"], "collection": True, "peers": [rust.address]}
+        await ours.call("blob.get", **get, path=str(tmp_path / "back"))
+    assert read_folder(tmp_path / "back") == files
 
 
 async def test_refusals_reach_the_other_side(tmp_path):

@@ -13,6 +13,7 @@ from kukuri_client.rooms.reader import MAX_UNREAD_BYTES
 from kukuri_client.rooms.seen import MAX_SESSIONS, Seen
 from kukuri_client.rooms.values import decode, encode
 
+from folder_kit import read_folder, write_folder
 from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
@@ -112,6 +113,11 @@ def test_files_are_shared_and_fetched(pair, tmp_path):
     assert fetched.path.read_bytes() == content
     assert progress.wait(DEADLINE_S)
     assert ben.fetch(small["file"]).bytes == b"123"
+
+    files = {"夏/a": b"sea", "b": b""}
+    folder = ada.share(write_folder(tmp_path / "思い出", files))
+    assert (folder["name"], folder["size"], folder["files"]) == ("思い出", 3, 2)
+    assert read_folder(ben.fetch(folder, path=tmp_path / "fetched").path) == files
 
 
 def test_a_profile_remembers_a_private_room_with_its_past(open_node, tmp_path):

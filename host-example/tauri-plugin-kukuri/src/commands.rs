@@ -59,7 +59,8 @@ pub(crate) async fn call<R: Runtime>(
         return Err(Error::new("not_allowed", message));
     }
     if !params["path"].is_null() && !granted.has_all_of(&params["path"]) {
-        return Err(Error::new("not_allowed", "this folder holds the profile or a path that is denied to the page"));
+        let message = "this folder holds the profile or a path that is denied to the page";
+        return Err(Error::new("not_allowed", message));
     }
     let answer = kukuri.call_within(limit, &method, params).await?;
     let invalid = |error: serde_json::Error| Error::new("invalid_result", format!("{method}: {error}"));

@@ -88,7 +88,8 @@ mod tests {
         let outside = "other granted-too/a granted/../a granted/out/a granted/dangling granted/denied/a granted/profile/a";
         assert_eq!(outside.split(' ').filter(|path| has(path)).collect::<Vec<_>>(), [""; 0]);
         assert!(!scope.has(&json!("granted/a")) && !scope.has(&json!(5)));
-        assert!(has("granted") && !scope.has_all_of(&json!(granted)) && scope.has_all_of(&json!(granted.join("a"))));
+        assert!(has("granted") && !scope.has_all_of(&json!(granted)));
+        assert!(scope.has_all_of(&json!(granted.join("a"))));
         let deep = PathScope::new(vec![granted.clone()], vec![granted.join("not/yet/there")], &grants);
         assert!(!deep.has_all_of(&json!(granted.join("not"))));
         let mut result = json!({ "blobs": [{ "path": granted.join("a") }, { "path": root.join("a") }] });

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -69,4 +69,19 @@ test("a keeper takes a file that is only in the state", LIMIT, async (t) => {
   await keeper.call("topic.join", { invitation: await room.invite("keeper"), mirror: {} });
   await room.state.set("avatar", file);
   assert.equal(await room.kept(file), "kept");
+});
+
+test("a folder is shared and fetched like a file", LIMIT, async (t) => {
+  const node = await Kukuri.open({ app: "files-test", network, command, env });
+  t.after(() => node.close());
+  const ada = await ours.join("folders", { password: "thorn" });
+  const ben = await node.join(await ada.invite());
+  await mkdir(join(folder, "思い出", "夏"), { recursive: true });
+  await Promise.all([writeFile(join(folder, "思い出", "夏", "a"), "sea"), writeFile(join(folder, "思い出", "b"), "")]);
+  const file = await ada.share(join(folder, "思い出"));
+  assert.deepEqual([file.name, file.size, file.files], ["思い出", 3, 2]);
+  await rm(join(folder, "思い出"), { recursive: true });
+  const path = join(folder, "fetched");
+  assert.deepEqual(await ben.fetch(file, { path }), { path, bytes: null });
+  assert.equal(await readFile(join(path, "夏", "a"), "utf8"), "sea");
 });

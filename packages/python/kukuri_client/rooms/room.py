@@ -159,7 +159,10 @@ class RoomState:
             path = os.fspath(Path(source).absolute())
             added = yield from (add_copy(self.call, path) if copy else self.call("blob.add", path=path))
             name = Path(source).name if name is None else name
-        return {"name": name or "", **{field: added[field] for field in ("size", "hash", "ticket")}}
+        file = {"name": name or "", **{field: added[field] for field in ("size", "hash", "ticket")}}
+        if added.get("files"):  # An older sidecar lacks the field.
+            file["files"] = added["files"]
+        return file
 
     def fetch(
         self,

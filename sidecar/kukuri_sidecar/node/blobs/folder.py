@@ -41,8 +41,10 @@ class Listing:
         self.name = top_name(listed)
         self.is_one_file = listed == [self.name]
         start = len(self.name) + 1 if self.name else 0
-        below = [name[start:].encode() for name in listed]
-        self._below, self._starts = b"".join(below), array("I", accumulate(map(len, below), initial=0))
+        self._below, self._starts = bytearray(), array("I", [0])
+        for name in listed:
+            self._below += name[start:].encode()
+            self._starts.append(len(self._below))
 
     def names(self) -> list[str]:
         """Return the names as the author has written them."""

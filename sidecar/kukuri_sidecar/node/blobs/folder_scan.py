@@ -15,7 +15,7 @@ from blake3 import blake3
 from kukuri_sidecar.common_types import MAX_BLOB_BYTES
 from kukuri_sidecar.errors import BlobTooLarge, FileError
 from kukuri_sidecar.node.blobs.cv_stack import group_hasher
-from kukuri_sidecar.node.blobs.files import Source, Stamp, stamp_of
+from kukuri_sidecar.node.blobs.files import Source, stamp_of
 from kukuri_sidecar.node.blobs.folder import FIRST_FILE, Listing, Place, joined, packed, tree_starts
 from kukuri_sidecar.node.blobs.hashing import STEP_BYTES, write_tree
 from kukuri_sidecar.node.blobs.progress import Progress
@@ -44,9 +44,9 @@ class Scanned(NamedTuple):
 
 
 class _Found(NamedTuple):
-    name: str
     below: str
-    stamp: Stamp
+    size: int
+    modified_ns: int
 
 
 def is_folder(status: os.stat_result) -> bool:
@@ -72,16 +72,14 @@ def require_safe(names: Sequence[str], operation: str) -> None:
 async def scan(top: Path, profile: Path | None, trees: BinaryIO, progress: Progress) -> Scanned:
     """Read a folder, or a single file as a collection. The ``profile`` is left out, as it has the keys."""
     found, skipped = await to_thread.run_sync(_list, top, profile)
-    if len(names := encode_names([one.name for one in found])) > MAX_NAMES_BYTES:
-        raise too_many("read")
-    await to_thread.run_sync(require_safe, [one.name for one in found], "read")
-    if (size := sum(one.stamp[0] for one in found)) > MAX_BLOB_BYTES:
+    names = await to_thread.run_sync(_names, top, found)
+    if (size := sum(one.size for one in found)) > MAX_BLOB_BYTES:
         raise BlobTooLarge("the folder is too large: split it", size=size, limit=MAX_BLOB_BYTES)
-    sizes = [(len(found) + 1) * ID_BYTES, len(names), *(one.stamp[0] for one in found)]
+    sizes = [(len(found) + 1) * ID_BYTES, len(names), *(one.size for one in found)]
 
     def open_file(index: int) -> Source:
         one = found[index - FIRST_FILE]
-        return Source(Path(joined(str(top), one.below)), one.stamp)
+        return Source(Path(joined(str(top), one.below)), (one.size, one.modified_ns))
 
     def on_progress(done: int) -> None:
         if done < size:
@@ -95,7 +93,7 @@ async def scan(top: Path, profile: Path | None, trees: BinaryIO, progress: Progr
         for index, one in enumerate(found, FIRST_FILE)
         if one.below != listing.below(index)
     }
-    place = Place(str(top), packed(one.stamp[1] for one in found), spellings)
+    place = Place(str(top), packed(one.modified_ns for one in found), spellings)
     return Scanned(listing, sizes, place, skipped)
 
 
@@ -164,7 +162,7 @@ class _Shifted:
 def _list(top: Path, profile: Path | None) -> tuple[list[_Found], int]:
     """Return the regular files by name, and how much else there is. Links are never followed."""
     if not top.is_dir():
-        return [_Found(as_text(top.name), "", stamp_of(top.stat()))], 0
+        return [_Found("", *stamp_of(top.stat()))], 0
     found, folders, entries, skipped = list[_Found](), [""], 0, 0
     hidden = os.path.realpath(profile) if profile and profile.exists() else None
     while folders:
@@ -178,8 +176,7 @@ def _list(top: Path, profile: Path | None) -> tuple[list[_Found], int]:
                 # On Windows the entry itself has the size and time of the last close, which may be stale.
                 status, own = os.lstat(entry.path), f"{below}/{entry.name}".lstrip("/")
                 if stat.S_ISREG(status.st_mode):
-                    name = "/".join(map(as_text, (top.name, *own.split("/"))))
-                    found.append(_Found(name, own, stamp_of(status)))
+                    found.append(_Found(own, *stamp_of(status)))
                 elif is_folder(status):
                     folders.append(own)
                 else:
@@ -193,4 +190,13 @@ def _list(top: Path, profile: Path | None) -> tuple[list[_Found], int]:
     if not found:
         reason = "it has no files"
         raise FileError(f"cannot read the folder: {reason}", operation="read", reason=reason)
-    return sorted(found), skipped
+    return sorted(found, key=lambda one: as_text(one.below)), skipped
+
+
+def _names(top: Path, found: list[_Found]) -> bytes:
+    """Return the blob of names, if a getter will take it."""
+    names = [as_text(f"{top.name}/{one.below}" if one.below else top.name) for one in found]
+    if len(encoded := encode_names(names)) > MAX_NAMES_BYTES:
+        raise too_many("read")
+    require_safe(names, "read")
+    return encoded

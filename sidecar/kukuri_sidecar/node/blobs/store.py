@@ -259,9 +259,9 @@ class Store:
         for name in (path, path + TREE_SUFFIX) if path.endswith(PARTIAL_SUFFIX) else ():
             with suppress(OSError):
                 os.unlink(name)
-        if record := self.unfinished.pop(path, None):
-            if record.files is not None and path.endswith(PARTIAL_SUFFIX):
-                delete_tree(path)
+        if self.unfinished.pop(path, None):
+            if path.endswith(PARTIAL_SUFFIX):
+                delete_tree(path)  # That of a folder is a directory.
             self._write_partials()
 
     def expire(self, now_s: float) -> None:
