@@ -71,8 +71,10 @@ async def test_a_fallback_supplies_what_no_provider_has(tmp_path):
 
     async with running(tmp_path / "profile") as (transfers, _):
         async with collection_provider(BLOBS, two_files) as (get, _):
-            await transfers.get(wanted(tmp_path / "b", get["peers"], fallback=fallback))
-        assert (asked, read_folder(tmp_path / "b")) == (BLOBS[4:], FILES)
+            with pytest.raises(UnknownBlob):
+                await transfers.get(wanted(tmp_path / "b", get["peers"]))
+        await transfers.get(wanted(tmp_path / "b", fallback=fallback))
+        assert (asked, read_folder(tmp_path / "b")) == (BLOBS[:2] + BLOBS[4:], FILES)
         await transfers.remove(ROOT)
 
         for blob in (BLOBS[0], BLOBS[1], BLOBS[3]):

@@ -106,10 +106,10 @@ class FolderDownload(Download):
         begun = (index for index in large if assembly.stage.partial_of(index).exists())
         if not (index := await to_thread.run_sync(next, begun, 0)):
             return {}
-        left_s = self._search.deadline - anyio.current_time()
+        since = anyio.current_time()
         partial = stack.enter_context(closing(await to_thread.run_sync(assembly.open_partial, index)))
         await partial.go_on_at(partial.written)
-        self._search.deadline = anyio.current_time() + left_s
+        self._search.excuse(since)
         return {index: partial}
 
     async def _take_small(self, assembly: Assembly, batch: list[int]) -> None:

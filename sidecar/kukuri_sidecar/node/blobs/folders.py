@@ -146,16 +146,11 @@ class _Attempt:
         if self._own and (got := await self._in_place(self._own)):
             return got
         await self._from_store()
-        with ExitStack() as stack:
-            if not self._is_complete():
-                search.renew()
-            has_slot = False
-            while not self._is_complete() and (found := await search.find()):
-                if not has_slot:
-                    await slots.acquire()
-                    stack.callback(slots.release)
-                    has_slot = True
-                    search.renew()
+        search.renew()
+        while not self._is_complete() and (found := await search.find()):
+            since = anyio.current_time()
+            async with slots:  # A search for the next provider must not keep a place among the downloads.
+                search.excuse(since)
                 await self._from_provider(search, network, *found)
         if not self._is_complete():
             if self._refusal:
@@ -214,12 +209,12 @@ class _Attempt:
         assert (assembly := self._assembly)  # noqa: S101, RUF018 - `_begin` has set it
         if (sizes := await network.sizes(peer, assembly.listing.files)) is None:
             return
-        left_s = search.deadline - anyio.current_time()
+        since = anyio.current_time()
         try:
             await self._open(assembly, sizes)
         except (BlobTooLarge, LimitReached, DiskFull) as exc:
             return self._refuse(search, peer, exc)
-        search.deadline = anyio.current_time() + left_s
+        search.excuse(since)
         self._refusal = None
         if assembly.missing:
             await network.files(peer, assembly)
