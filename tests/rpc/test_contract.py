@@ -144,7 +144,7 @@ def edges(method: str, good: Json) -> tuple[list[Json], list[Json]]:
 
 
 def is_quick(method: str, params: Json) -> bool:
-    waits_for_nobody = method == "topic.sync" and params["timeout_ms"] > 1_000
+    waits_for_nobody = method in ("topic.sync", "blob.kept") and params.get("timeout_ms", 0) > 1_000
     return params.get("pow_bits", 0) <= QUICK_BITS and not waits_for_nobody
 
 
