@@ -137,7 +137,10 @@ class FolderDownload(Download):
             partial.append(data, tree)
             assembly.stage.touch()
 
-        partial: Partial = resumed or await to_thread.run_sync(assembly.open_partial, index)
+        if resumed:
+            partial = resumed
+        else:
+            partial = await to_thread.run_sync(assembly.open_partial, index)
         with closing(partial):
             if partial.written and not resumed:
                 await partial.go_on_at(0)
