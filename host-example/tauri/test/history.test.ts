@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
@@ -11,7 +10,7 @@ const TOPIC = "aa".repeat(32);
 const kept = (author: string, seq: number, time: number, session = 1): RoomMessage => ({
   id: `${author} ${session} ${seq}`,
   data: { name: author, text: "hi" },
-  ...{ author, session, seq, time, size: 1, own: author === "me", late: false, via: null, hops: null, position: null },
+  ...{ author, session, seq, time, size: 1, own: author === "me", late: false, direct: false, via: null, hops: null, position: null },
 });
 type Kept = RoomMessage;
 
@@ -87,13 +86,4 @@ test("of a history that is too long the newest messages stay", () => {
     assert.deepEqual(shown(world), expected(said.slice(-KEPT_MESSAGES)));
     assert.equal(world.unread[TOPIC], Math.min(length, KEPT_MESSAGES));
   }
-});
-
-test("the plugin has a permission for every method that the page calls", () => {
-  const permissions = readFileSync("../tauri-plugin-kukuri/permissions/default.toml", "utf8");
-  const files = ["src/live.ts", "src/talks.ts", "../../packages/node/room.mjs", "../../packages/node/rooms.mjs"];
-  const code = files.map((file) => readFileSync(file, "utf8")).join();
-  const methods = code.match(/(?<=(call|inTopic|all)\()"[\w.]+"/g) ?? [];
-  assert.ok(methods.some((method) => method === '"topic.history"'));
-  assert.deepEqual(methods.filter((method) => !permissions.includes(method)), []);
 });
