@@ -3,18 +3,24 @@
  * development server stands where Tauri and the plugin stand in the app. KANOKO_PROFILE names a folder that keeps the
  * key, topics and history between runs.
  */
-import type { IncomingMessage } from "node:http";
 import { resolve as resolvePath } from "node:path";
 import type { Plugin } from "vite";
 
 import { KeptSidecar, RpcError, Sidecar } from "../../../packages/node/client.mjs";
 
-const SHIM = `window.__TAURI_INTERNALS__ ??= { invoke: async (command, args) => {
-  const answer = await fetch("/invoke", { method: "POST", body: JSON.stringify({ command, args }) });
-  const value = await answer.json();
-  if (!answer.ok) throw value;
-  return value;
-} };`;
+const SHIM_PATH = "/@kukuri/shim.js";
+// Vite's WebSocket carries the calls: a browser allows only six HTTP requests at once, and many calls wait.
+const SHIM = `const pending = new Map();
+let last = 0;
+import.meta.hot.on("kukuri:answer", ({ id, value, error }) => {
+  const { resolve, reject } = pending.get(id);
+  pending.delete(id);
+  error ? reject(error) : resolve(value);
+});
+window.__TAURI_INTERNALS__ ??= { invoke: (command, args) => new Promise((resolve, reject) => {
+  pending.set(++last, { resolve, reject });
+  import.meta.hot.send("kukuri:invoke", { id: last, command, args });
+}) };`;
 
 type Feed = { name: string; events: unknown[]; wake: () => void; ended: boolean };
 
@@ -57,7 +63,9 @@ export function browser(): Plugin {
   return {
     name: "kukuri-in-a-browser",
     apply: (_, { command, mode }) => command === "serve" && mode !== "tauri",
-    transformIndexHtml: () => [{ tag: "script", children: SHIM, injectTo: "head-prepend" }],
+    resolveId: (id) => (id === SHIM_PATH ? id : null),
+    load: (id) => (id === SHIM_PATH ? SHIM : null),
+    transformIndexHtml: () => [{ tag: "script", attrs: { type: "module", src: SHIM_PATH }, injectTo: "head-prepend" }],
     async configureServer(server) {
       const folder = process.env.KANOKO_PROFILE;
       const profile = folder ? { data_dir: resolvePath(folder) } : { ephemeral: true };
@@ -66,16 +74,12 @@ export function browser(): Plugin {
       );
       await sidecar.start();
       server.httpServer?.once("close", () => void sidecar?.close());
-      server.middlewares.use("/invoke", async (request: IncomingMessage, response) => {
-        let body = "";
-        for await (const chunk of request.setEncoding("utf8")) body += chunk;
+      server.ws.on("kukuri:invoke", async ({ id, command, args }, client) => {
         try {
-          const { command, args } = JSON.parse(body);
-          response.end(JSON.stringify((await invoke(command, args)) ?? null));
+          client.send("kukuri:answer", { id, value: (await invoke(command, args)) ?? null });
         } catch (error) {
           const { kind, message, details } = error as RpcError;
-          response.statusCode = 500;
-          response.end(JSON.stringify({ kind, message, details }));
+          client.send("kukuri:answer", { id, error: { kind, message, details } });
         }
       });
     },
