@@ -4,7 +4,7 @@ import type { HistoryParams, JoinOptions, Room, SharedFile, TopicInfo } from "ta
 
 import { ignoreEnd } from "./live.ts";
 import { PAGE_MESSAGES, Pages } from "./pages.ts";
-import { shrink } from "./photos.ts";
+import { obtain, shrink } from "./photos.ts";
 import { FATES, forget, hear, type Message, type World } from "./world.ts";
 
 const KEY_BYTES = 32;
@@ -53,13 +53,12 @@ export class Talks {
 
   async leave(id: string) {
     const { world } = this;
-    await (this.#rooms.get(id)?.leave() ?? call("topic.leave", { topic_id: id }));
-    const messages = this.#messagesOf(id);
+    await (this.#rooms.get(id)?.leave({ removeFiles: true }) ?? call("topic.leave", { topic_id: id, remove_blobs: true }));
     this.#rooms.delete(id);
     if (this.#displayed?.id === id) this.display(null);
     const { members, unread, gaps, positions, limits, catchUp } = world;
     for (const table of [world.messages, members, unread, gaps, positions, limits, catchUp]) delete table[id];
-    await this.#removePhotos(messages);
+    this.#releasePhotos();
   }
 
   /** Keeps a topic's history for ever, or its last day again. */
@@ -132,11 +131,15 @@ export class Talks {
     photos[photo.ticket] = "loading";
     this.changed();
     try {
-      const { bytes } = await this.#room(id).fetch(photo);
-      photos[photo.ticket] = { url: URL.createObjectURL(new Blob([bytes!.slice()], { type: "image/jpeg" })) };
+      const bytes = await obtain(this.#room(id), photo, () => {
+        photos[photo.ticket] = "waiting";
+        this.changed();
+      });
+      photos[photo.ticket] = { url: URL.createObjectURL(new Blob([bytes.slice()], { type: "image/jpeg" })) };
     } catch (error) {
       photos[photo.ticket] = { reason: (error as Error).message };
     }
+    this.#releasePhotos(); // Its message may have gone meanwhile.
     this.changed();
   }
 
@@ -163,7 +166,7 @@ export class Talks {
     const { messages, photos } = this.world;
     const used = [this.pages?.messages ?? [], ...Object.values(messages)].flat().flatMap(({ photo }) => photo ?? []);
     for (const [ticket, shown] of Object.entries(photos)) {
-      if (shown === "loading" || used.some((photo) => photo.ticket === ticket)) continue;
+      if (typeof shown === "string" || used.some((photo) => photo.ticket === ticket)) continue;
       if ("url" in shown) URL.revokeObjectURL(shown.url);
       delete photos[ticket];
     }

@@ -56,7 +56,7 @@ export interface World {
   /** The others who say that they are in a topic. */
   members: Record<string, RoomMember[]>;
   /** By ticket. */
-  photos: Record<string, "loading" | { url: string } | { reason: string }>;
+  photos: Record<string, "loading" | "waiting" | { url: string } | { reason: string }>;
   unread: Record<string, number>;
   /** Topics in which somebody writes without a signature: their messages are refused. */
   unsigned: Record<string, number>;

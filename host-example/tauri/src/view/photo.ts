@@ -12,7 +12,7 @@ export function photo(shell: Shell, id: string, { author }: Message, file: Share
   const fetch = () => void talks.fetch(id, file);
   const isPrivate = world.topics.some(({ topic_id, access }) => topic_id === id && access === "private");
   if (!state && (isPrivate || author === shell.me) && id in world.members) fetch();
-  if (state === "loading") return html`<p class="photo">${words.photo.loading}</p>`;
+  if (typeof state === "string") return html`<p class="photo">${words.photo[state]}</p>`;
   if (state && "url" in state) return html`<img class="photo" src=${state.url} alt=${words.photo.of(shell.nameOf(author))} />`;
   return html`<p class="photo">
     <button class="quiet" title=${state?.reason ?? ""} @click=${fetch}>

@@ -107,6 +107,7 @@ export const en = {
     of: (name: string) => `A picture from ${name}`,
     show: (kilobytes: number) => `Show the picture (${kilobytes} kB)`,
     loading: "Fetching a picture …",
+    waiting: "Nobody who has this picture is online. It appears when somebody comes.",
     failed: "The picture could not be fetched. Try again",
     unreadable: "This file is no picture that Kanoko can read. Choose a JPEG or PNG.",
   },

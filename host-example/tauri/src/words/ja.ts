@@ -149,6 +149,7 @@ export const ja: Words = {
     of: (name) => `${name}さんの写真`,
     show: (kilobytes) => `写真を見る(${kilobytes} kB)`,
     loading: "写真を受け取っています…",
+    waiting: "この写真を持っている人は今いません。誰かが来たら表示されます。",
     failed: "写真を受け取れませんでした。もう一度試す",
     unreadable: "このファイルは写真として読めません。JPEGかPNGを選んでください。",
   },
