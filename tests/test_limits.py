@@ -89,7 +89,7 @@ KEPT_FULL = """
     rpc.methods.state.max_bytes rpc.methods.kept_files.max_bytes node.room_files.constants.MAX_KEEPERS
     node.room_files.index.MAX_CURSORS node.room_files.index.MAX_ANCHORS node.room_files.index.MAX_FILES
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
-    node.requests.limits.MAX_KNOWN_MEMBERS
+    node.requests.limits.MAX_KNOWN_MEMBERS node.room_files.index.MAX_TOPIC_NAMES
     node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES node.history.store.MAX_CACHED_SOURCES
 """
 """Limits of caches and saved data, which are normally full."""

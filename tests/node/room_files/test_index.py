@@ -137,3 +137,19 @@ def test_a_size_as_people_write_it(text):
 def test_an_unclear_size_is_refused(text):
     with pytest.raises(UnusableInput, match="--files"):
         read_size(text)
+
+
+@pytest.mark.parametrize("size", [(1 << 63) - 1, 1 << 63, (1 << 64) - 1])
+def test_a_size_that_a_peer_claims_need_not_fit_sqlite(index, size):
+    assert store(index, A, b"f", 1, size) is None
+    assert (index.fit(A, SHARED), index.status(A, b"f")) == ([], Status.DROPPED)
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+def test_the_references_of_a_topic_are_bounded(index, monkeypatch, over):
+    monkeypatch.setattr(module, "MAX_TOPIC_NAMES", 6)
+    store(index, A, b"oldest", 1, 10)
+    refer(index, b"two", 2, b"a", b"b")
+    gone = refer(index, b"many", 3, *(b"%d" % number for number in range(3 + over)))
+    assert gone == [(A, b"oldest")] * (over > 0)
+    assert index.status(A, b"a") is Status.WANTED

@@ -26,6 +26,7 @@ from kukuri_sidecar.wire.room_files import MAX_NAMES, MAX_REFERENCES, Status
 
 MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
 MAX_ANCHORS = 50_000  # of one topic; beyond this the oldest go with their files
+MAX_TOPIC_NAMES = 100_000  # in all anchors of one topic, with the same effect
 MAX_CURSORS = 1_024  # of one topic
 FIRST_RETRY_MS, LAST_RETRY_MS = 2_000, 6 * 3_600_000
 RETRIED_FOR_A_NEIGHBOR = 256
@@ -46,6 +47,7 @@ CREATE INDEX IF NOT EXISTS by_status ON files (status, topic, time, size, due);
 CREATE TABLE IF NOT EXISTS cursors (topic BLOB, source BLOB, number INT, UNIQUE (topic, source));
 PRAGMA user_version = 1;
 """
+_LARGEST_INTEGER = (1 << 63) - 1
 _HAS_ROOM = f"status IN ({Status.HELD}, {FETCHING})"
 
 _T = TypeVar("_T")
@@ -118,14 +120,8 @@ class Index:
             if (one.tickets or known) and one.position >= (known or b""):
                 loose += self._forget(topic, one.anchor)
                 self._insert(topic, one)
-        excess = (
-            self._value("SELECT count(*) FROM anchors WHERE topic = ?", topic) - MAX_ANCHORS if news else 0
-        )
-        if excess > 0:
-            for (anchor,) in self._sql(
-                "SELECT anchor FROM anchors WHERE topic = ? ORDER BY position LIMIT ?", topic, excess
-            ):
-                loose += self._forget(topic, anchor)
+        if news:
+            loose += self._trim(topic)
         self._sql("REPLACE INTO cursors VALUES (?, ?, ?)", topic, source, number)
         members = "SELECT rowid FROM cursors WHERE topic = ? AND length(source) > 1 ORDER BY 1 DESC"
         self._sql(f"DELETE FROM cursors WHERE rowid IN ({members} LIMIT -1 OFFSET ?)", topic, MAX_CURSORS)
@@ -204,6 +200,7 @@ class Index:
 
     def admit(self, topic: TopicId, name: bytes, size: int, quota: Quota) -> Gone | None:
         """Give a file its room and return those that have made way; None if it is dropped itself."""
+        size = min(size, _LARGEST_INTEGER)  # A peer can claim, and even prove, any size of 64 bits.
         time_ms = self._value("SELECT time FROM files WHERE topic = ? AND name = ?", topic, name)
         gone = None if time_ms is None else self._evict(topic, quota, _cost(size, quota), time_ms)
         self._sql("UPDATE files SET size = ? WHERE topic = ? AND name = ?", size, topic, name)
@@ -282,6 +279,19 @@ class Index:
                 "ELSE status END, time = max(time, excluded.time)",
                 *(topic, name, ticket, one.author, time_ms),
             )
+
+    def _trim(self, topic: TopicId) -> list[bytes]:
+        """Forget the oldest anchors beyond the bounds, and return their names."""
+        anchors = self._value("SELECT count(*) FROM anchors WHERE topic = ?", topic) - MAX_ANCHORS
+        names = self._value("SELECT count(*) FROM refs WHERE topic = ?", topic) - MAX_TOPIC_NAMES
+        loose: list[bytes] = []
+        read = "SELECT anchor FROM anchors WHERE topic = ? ORDER BY position LIMIT ?"
+        while anchors > 0 or len(loose) < names:
+            for (anchor,) in self._sql(read, topic, max(anchors, MAX_REFERENCES)):
+                if anchors > 0 or len(loose) < names:
+                    loose += self._forget(topic, anchor)
+                    anchors -= 1
+        return loose
 
     def _forget(self, topic: TopicId, anchor: bytes) -> list[bytes]:
         names = self._sql("SELECT name FROM refs WHERE topic = ? AND anchor = ?", topic, anchor)
