@@ -306,3 +306,15 @@ async def test_of_thousands_of_replaced_values_none_stays_in_the_file(village, t
     files = b"".join(path.read_bytes() for path in tmp_path.glob("state-*"))
     found = {name.decode() for name in re.findall(rb"<(?:key|value) ([0-9a-f]+)>", files)}
     assert found == {key[5:-1] for key in keys}
+
+
+async def test_deletions_that_are_padded_with_stale_keys_do_not_grow_a_full_state_far(village):
+    ada = await device(village, max_bytes=20_000)
+    padding, values = [b"p%d" % at for at in range(255)], [b"v%d" % at for at in range(100)]
+    writes = [forge(ada, dict.fromkeys(padding), 9), forge(ada, dict.fromkeys(values, b""), 1)]
+    writes += [forge(ada, dict.fromkeys([key, *padding]), 2) for key in values[1:]]
+    store = ada.replica.store
+    store.merge(map(parse_write, writes), 20_000)
+    assert 20_000 < store.size_bytes <= 40_000
+    await ada.set({"v0": None})
+    assert "v0" not in await ada.map()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Sequence
+from math import inf
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -115,7 +116,9 @@ class Merge:
         growth = len(content) - sum(map(_freed_bytes, losers.values()))
         # A value must be able to leave even a full state.
         only_deletes = all(holder and holder.body_bytes and not one.has_value for one, holder in won.items())
-        if growth > 0 and self.totals.size_bytes + growth > most_bytes and not only_deletes:
+        if only_deletes:  # Stale keys are stored with a write, and could pad each deletion to 8 KB.
+            most_bytes = inf if len(won) == len(write.items) else 2 * most_bytes
+        if growth > 0 and self.totals.size_bytes + growth > most_bytes:
             return Merged("full", write, [], growth)
         for holders in losers.values():
             self._replace(holders)
