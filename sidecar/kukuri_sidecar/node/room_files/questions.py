@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
+from math import inf
 from typing import cast
 
 import anyio
 
-from kukuri_sidecar.errors import SidecarError, TransferStalled
+from kukuri_sidecar.errors import LimitReached, SidecarError, TransferStalled
+from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.room_files.constants import ALPN
@@ -19,6 +21,8 @@ from kukuri_sidecar.wire.room_files import ANSWER, Question, Status, encode_ques
 ANSWER_S = 5.0  # for a dial and an answer
 STALL_S = 30.0
 WINDOW_BYTES = 1 << 20
+PARALLEL_QUESTIONS = 8  # to one peer, with data and without
+CREDIT_POLL_S = 0.01
 
 
 class Answer:
@@ -54,28 +58,49 @@ async def asking(
     peers: PeerPool, topic: Topic, peer: EndpointId, name: bytes, *, wants_data: bool
 ) -> AsyncIterator[Answer]:
     """Yield a peer's answer. Raises TransferStalled and the errors of a dial."""
-    lease, stream = object(), None
-    peers.leases.hold(peer, lease, ALPN)
-    try:
-        with anyio.move_on_after(STALL_S if wants_data else ANSWER_S) as waiting:
-            connection = await peers.open(peer, ALPN, Channel)
+    lease, patience_s = object(), STALL_S if wants_data else ANSWER_S
+    with ExitStack() as stack:
+        peers.leases.hold(peer, lease, ALPN)
+        stack.callback(peers.leases.release, peer, lease, ALPN)
+        with anyio.move_on_after(patience_s) as waiting:
+            connection = await peers.open(peer, ALPN, _Line)
             if connection.is_closed:
                 raise TransferStalled("the peer has closed the connection")
+            line = cast("_Line", connection.user)
+            places = line.for_data if wants_data else line.for_status
+            if wants_data:
+                waiting.deadline = inf  # The downloads before it end if they stall.
+            await places.acquire()
+            stack.callback(places.release)
+            waiting.deadline = anyio.current_time() + patience_s
             proof = topic_proof(topic.topic_id, topic.keys, connection.binding, peers.own_id)
             question = Question(wants_data, topic_hint(topic.topic_id, topic.keys), proof, name)
-            stream = cast("Channel", connection.user).request(encode_question(question))
+            stream = stack.enter_context(closing(await line.ask(question)))
             answer = Answer(peers, stream)
             status, answer.size = ANSWER.unpack(await answer.read(ANSWER.size))
-            answer.status = Status(status) if status <= Status.HELD else Status.UNKNOWN
-            if wants_data and not peers.links.bandwidth.is_down_capped:
-                connection.widen(stream.id, min(answer.size, WINDOW_BYTES))
         if waiting.cancelled_caught:
             raise TransferStalled("the peer has not answered in time")
+        answer.status = Status(status) if status <= Status.HELD else Status.UNKNOWN
+        if wants_data and not peers.links.bandwidth.is_down_capped:
+            connection.widen(stream.id, min(answer.size, WINDOW_BYTES))
         yield answer
-    finally:
-        if stream:
-            stream.close()
-        peers.leases.release(peer, lease, ALPN)
+
+
+class _Line(Channel):
+    """A connection on which questions take turns, as a peer allows only 16 streams."""
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__(connection)
+        self.for_data = anyio.Semaphore(PARALLEL_QUESTIONS)
+        self.for_status = anyio.Semaphore(PARALLEL_QUESTIONS)
+
+    async def ask(self, question: Question) -> Stream:
+        """Send a question. The credit of a stream that has ended may still be on its way."""
+        while not self.connection.is_closed:
+            with suppress(LimitReached):
+                return self.request(encode_question(question))
+            await anyio.sleep(CREDIT_POLL_S)
+        raise TransferStalled("the peer has closed the connection")
 
 
 async def statuses(
