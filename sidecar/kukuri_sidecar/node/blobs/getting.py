@@ -19,6 +19,7 @@ from kukuri_sidecar.events import Emit
 from kukuri_sidecar.node.blobs.channels import Channels
 from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.node.blobs.download import Download, Windows
+from kukuri_sidecar.node.blobs.failures import REMOVED
 from kukuri_sidecar.node.blobs.files import (
     Source,
     hash_of,
@@ -103,7 +104,7 @@ class Getting:
             if not calls:
                 del self._calls[wanted.hash]
             call.done.set()
-        raise UnknownBlob("the blob was removed meanwhile", providers={})
+        raise UnknownBlob(REMOVED, providers={})
 
     def is_receiving(self, blob_hash: BlobHash) -> bool:
         """Return whether a call has found a provider of the blob."""

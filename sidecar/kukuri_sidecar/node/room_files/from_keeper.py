@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import BinaryIO
 
@@ -19,10 +19,12 @@ from kukuri_sidecar.errors import (
     FileError,
     FileExists,
     LimitReached,
+    ShuttingDown,
     SidecarError,
     UnknownBlob,
     UnknownTopic,
 )
+from kukuri_sidecar.node.blobs.failures import REMOVED
 from kukuri_sidecar.node.blobs.files import require_space
 from kukuri_sidecar.node.blobs.progress import Progress
 from kukuri_sidecar.node.blobs.transfers import Transfers
@@ -46,7 +48,7 @@ FIRST_POLL_S, LAST_POLL_S = 0.5, 10.0
 # What a sealed folder holds besides its files.
 FOLDER_BYTES = MAX_HASHES_BYTES + MAX_NAMES_BYTES + (MAX_ENTRIES + 1) * BLOB_HEAD.size
 KEEPER_TRIES = 3
-_OF_OUR_DISK = (DiskFull, FileError, FileExists)  # No other provider would mend these.
+_OUR_OWN = (DiskFull, FileError, FileExists, LimitReached, ShuttingDown, UnknownTopic)
 
 Keepers = Callable[[], Sequence[EndpointId]]
 
@@ -65,20 +67,24 @@ async def get(peers: PeerPool, transfers: Transfers, topic: Topic, keepers: Keep
                 wanted,
             )
         except SidecarError as exc:
-            raise exc if keepers_fault is None or isinstance(exc, _OF_OUR_DISK) else keepers_fault from None
+            raise exc if keepers_fault is None or _is_final(exc) else keepers_fault from None
         if isinstance(found, Got):
             return found
         try:
-            with ExitStack() as stack:
-                copy = _Copy(peers, transfers, topic, found, wanted, stack)
+            with closing(_Copy(peers, transfers, topic, found, wanted)) as copy:
                 return await transfers.get(replace(wanted, fallback=copy.blob, wait=False))
         except SidecarError as exc:
             # A keeper's size is unproven, so a call that will end by itself asks the members too.
             is_too_large = isinstance(exc, BlobTooLarge) and (wanted.is_cache or wanted.wait)
-            if is_too_large or isinstance(exc, (*_OF_OUR_DISK, LimitReached)):
+            if is_too_large or _is_final(exc):
                 raise
             keepers_fault = exc
             tries[found] += 1 if exc.retryable else KEEPER_TRIES
+
+
+def _is_final(error: SidecarError) -> bool:
+    """Return whether the cause lies in this node, so that no other provider must be asked."""
+    return isinstance(error, _OUR_OWN) or error.message == REMOVED
 
 
 async def _race(
@@ -114,7 +120,7 @@ async def _race(
             failure = exc
         finally:
             tasks.cancel_scope.cancel()
-    if isinstance(failure, (*_OF_OUR_DISK, BlobTooLarge, LimitReached, UnknownTopic)):
+    if failure and (isinstance(failure, BlobTooLarge) or _is_final(failure)):
         raise failure
     if failure and not holders:
         await find([peer for peer in keepers() if peer not in asked or peers.connection(peer)])
@@ -127,26 +133,31 @@ class _Copy:
     """The blobs of one sealed file, which is fetched when the first of them is needed."""
 
     def __init__(
-        self,
-        peers: PeerPool,
-        transfers: Transfers,
-        topic: Topic,
-        keeper: EndpointId,
-        wanted: Wanted,
-        stack: ExitStack,
+        self, peers: PeerPool, transfers: Transfers, topic: Topic, keeper: EndpointId, wanted: Wanted
     ) -> None:
         self._peers = peers
         self._thread = transfers.thread
         self._topic = topic
         self._keeper = keeper
         self._wanted = wanted
-        self._stack = stack
+        self._stack = ExitStack()
         self._places: dict[bytes, tuple[int, int]] = {}  # offset and size in the plaintext, by hash
         self._files: tuple[Path, Path] | None = None  # the plaintext, and one blob of it
 
+    def close(self) -> None:
+        """Delete the files. Windows refuses that while a cancelled call still reads them."""
+        with suppress(OSError):
+            self._stack.close()
+
     async def blob(self, blob_hash: BlobHash, most: int) -> Path | None:
         """Implements ``Fallback``. The caller verifies the blob."""
-        whole, single = self._files = self._files or await self._fetch()
+        if self._files is None:
+            # A cancelled caller does not wait for this task, which therefore deletes what it is writing.
+            with ExitStack() as stack:
+                self._files = await self._fetch(stack)
+                await anyio.lowlevel.checkpoint()
+                self._stack = stack.pop_all()
+        whole, single = self._files
         start, size = self._places.get(blob_hash, (0, -1))
         if not 0 <= size <= most:
             return None
@@ -162,10 +173,10 @@ class _Copy:
         await to_thread.run_sync(cut)
         return single
 
-    async def _fetch(self) -> tuple[Path, Path]:
+    async def _fetch(self, stack: ExitStack) -> tuple[Path, Path]:
         wanted, sealing = self._wanted, Sealing(self._topic.access)
         name = name_of(wanted.hash, is_collection=wanted.is_collection)
-        whole, single = [await self._thread.scratch(self._stack) for _ in range(2)]
+        whole, single = [await self._thread.scratch(stack) for _ in range(2)]
         async with asking(
             self._peers, self._topic, self._keeper, sealing.seal_name(name), wants_data=True
         ) as answer:
