@@ -10,7 +10,7 @@ import anyio
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.room_files import references
-from kukuri_sidecar.node.room_files.collector import Collector, remove
+from kukuri_sidecar.node.room_files.collector import Collector, erase, remove
 from kukuri_sidecar.node.room_files.constants import FILES_STREAM
 from kukuri_sidecar.node.room_files.index import Noted, Quota
 from kukuri_sidecar.node.room_files.shelves import Site
@@ -31,6 +31,7 @@ from kukuri_sidecar.wire.room_files import (
 PAUSE_S = 0.1  # between two looks at a busy topic, and so between two frames to a peer
 STEP_PAUSE_S = 0.005  # while a long history is read
 RETRY_S = 10.0
+ACCESS = b"a"  # This cursor of the index says with which access a topic was noted.
 
 _log = logging.getLogger(__name__)
 
@@ -59,6 +60,7 @@ class Room:
         """Work until ``scope`` is cancelled."""
         try:
             with self.scope:
+                await _again_and_again(self._begin)
                 async with anyio.create_task_group() as tasks:
                     tasks.start_soon(_again_and_again, self._follow)
                     await self._has_quota.wait()
@@ -101,6 +103,14 @@ class Room:
     def _is_behind(self, source: bytes) -> bool:
         one = (self._history.open if source == MESSAGE else self._states.open).get(self._topic.topic_id)
         return one is not None and one.is_whole and one.store.last > self._cursors.get(source, 0)
+
+    async def _begin(self) -> None:
+        """Forget what was collected with another access, as a keeper's names and files are sealed."""
+        index, topic_id = self._site.index, self._topic.topic_id
+        access = ("public", "private", "keeper").index(self._topic.access.name) + 1
+        if await index.run(index.cursor, topic_id, ACCESS) not in (0, access):
+            await erase(self._site, topic_id)
+        await self._note(ACCESS, [], access)
 
     async def _follow(self) -> None:
         index, topic_id = self._site.index, self._topic.topic_id
@@ -180,7 +190,7 @@ async def _again_and_again(work: Callable[[], Awaitable[None]]) -> None:
     """Start ``work`` anew after a failure of the disk."""
     while True:
         try:
-            await work()
+            return await work()
         except SidecarError as exc:
             _log.warning("the files of a topic cannot be kept now: %s", exc.message)
             await anyio.sleep(RETRY_S)
