@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 import logging
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
 
@@ -21,7 +21,7 @@ from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.room_files.constants import ALPN
 from kukuri_sidecar.node.room_files.shelves import Site
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.wire.blob_request import BUSY, UNAVAILABLE
+from kukuri_sidecar.wire.blob_request import UNAVAILABLE
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
 from kukuri_sidecar.wire.room_files import (
     ANSWER,
@@ -38,6 +38,8 @@ MAX_ANSWERS, MAX_ANSWERS_PER_PEER = 32, 8  # that carry data; further ones wait
 MAX_QUESTION_BYTES = 256
 PATIENCE_S = 30.0
 READ_BYTES = 4 * PIECE_BYTES
+
+Pieces = Generator[bytes, None, None]
 
 _log = logging.getLogger(__name__)
 
@@ -75,7 +77,7 @@ class Answers:
             status = await site.index.run(site.index.status, topic.topic_id, name)
         elif not (wants_data and topic.access.name == "private"):
             return UNAVAILABLE
-        pieces: Iterator[bytes] | None = None
+        pieces: Pieces | None = None
         if wants_data and topic.access.name == "private":
             pieces = _sealed(await site.blobs.transfers.loaded(), topic, name)
         elif wants_data and status is Status.HELD and topic.keys:
@@ -84,8 +86,7 @@ class Answers:
             stream.connection.send(stream.id, ANSWER.pack(status, 0))
         else:
             while self._running[peer] >= MAX_ANSWERS_PER_PEER:
-                if stream.connection.is_closed:
-                    return BUSY
+                await stream.drain(0, PATIENCE_S)  # Raises if the asker has given up, and may ask anew.
                 await anyio.sleep(0.05)
             await self._send(stream, pieces)
         stream.connection.send(stream.id, b"", end=True)
@@ -93,19 +94,20 @@ class Answers:
             await stream.drain(0, PATIENCE_S)
         return 0
 
-    async def _send(self, stream: Stream, pieces: Iterator[bytes]) -> None:
+    async def _send(self, stream: Stream, pieces: Pieces) -> None:
         peer, uploads = stream.connection.peer, self._site.blobs.transfers.uploads
         self._running[peer] += 1
         try:
             async with self._slots:
-                with uploads.counted(peer):
+                with uploads.counted(peer), closing(pieces):
                     while data := await to_thread.run_sync(next, pieces, b""):
                         await uploads.write(stream, data)
         finally:
             self._running -= Counter([peer])
+            await self._site.sealed.remove_postponed()
 
 
-def _stored(open_file: partial[Source]) -> Iterator[bytes]:
+def _stored(open_file: partial[Source]) -> Pieces:
     """Yield a keeper's answer. Each step blocks."""
     with closing(open_file()) as source:
         yield ANSWER.pack(Status.HELD, source.size)
@@ -113,7 +115,7 @@ def _stored(open_file: partial[Source]) -> Iterator[bytes]:
             yield source.read(start, READ_BYTES)
 
 
-def _sealed(store: Store, topic: Topic, sealed_name: bytes) -> Iterator[bytes]:
+def _sealed(store: Store, topic: Topic, sealed_name: bytes) -> Pieces:
     """Yield a member's answer. Each step blocks."""
     sealing, random_bits = Sealing(topic.access), topic.context.rng.getrandbits
     name = sealing.open_name(sealed_name)

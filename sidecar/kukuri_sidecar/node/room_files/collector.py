@@ -85,9 +85,15 @@ class Collector:
 
 
 async def remove(site: Site, gone: Gone) -> None:
-    """Delete files from their shelves."""
+    """Delete files from their shelves. One that fails does not keep the others."""
+    failure = None
     for topic_id, name in gone:
-        await (site.cache if len(name) == NAME_BYTES else site.sealed).remove(topic_id, name)
+        try:
+            await (site.cache if len(name) == NAME_BYTES else site.sealed).remove(topic_id, name)
+        except FileError as exc:
+            failure = exc
+    if failure:
+        raise failure
 
 
 async def erase(site: Site, topic_id: TopicId) -> None:

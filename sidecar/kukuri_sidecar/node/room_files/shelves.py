@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
+import anyio
 from anyio import to_thread
 from msgspec.structs import replace
 
@@ -107,6 +108,8 @@ class SealedShelf:
         self._peers = peers
         self._folder = folder
         self._is_temporary = folder is None
+        self._postponed: dict[Path, None] = {}
+        self._lock = anyio.Lock()  # A postponed deletion must not hit a file that is stored anew.
 
     def path(self, topic_id: TopicId, name: bytes) -> Path:
         """Return where a file lies."""
@@ -155,8 +158,19 @@ class SealedShelf:
     async def remove(self, topic_id: TopicId, name: bytes) -> None:
         """Delete a file."""
         path = self.path(topic_id, name)
+        self._postponed[path] = None
         with typed_errors("write"):
             await to_thread.run_sync(with_retries, lambda: path.unlink(missing_ok=True))
+        self._postponed.pop(path, None)
+
+    async def remove_postponed(self) -> None:
+        """Delete the files that Windows has refused to delete while they were sent."""
+        for path in list(self._postponed):
+            async with self._lock:
+                if path in self._postponed:
+                    with suppress(OSError):
+                        await anyio.Path(path).unlink(missing_ok=True)
+                        self._postponed.pop(path, None)
 
     async def _store(self, path: Path, answer: Answer) -> None:
         new = path.with_suffix(".new")
@@ -177,7 +191,9 @@ class SealedShelf:
                         )
                     await to_thread.run_sync(file.flush)
                     await to_thread.run_sync(os.fsync, file.fileno())
-                await to_thread.run_sync(new.replace, path)
+                async with self._lock:
+                    self._postponed.pop(path, None)
+                    await to_thread.run_sync(with_retries, lambda: new.replace(path))
         finally:
             with suppress(OSError):
                 new.unlink()
