@@ -203,7 +203,7 @@ async def test_a_member_that_is_no_neighbour_proves_itself_when_it_is_named(trio
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("shown_by", ["message", "presence"])
+@pytest.mark.parametrize("shown_by", ["message", "presence", "ticket"])
 async def test_released_members_are_asked_and_served_but_released_keepers_are_not(trio, shown_by):
     ours, options = trio[0], {"presence": {}} if shown_by == "presence" else {}
     async with released.node(commit=released.THIRD) as old, released.node(commit=released.THIRD) as keeper:
@@ -217,7 +217,8 @@ async def test_released_members_are_asked_and_served_but_released_keepers_are_no
         if shown_by == "message":
             await old.publish(topic, theirs["ticket"].encode())
             await ours.wait_messages(topic, 1)
-        await ours.call("blob.get", ticket=ticket(keeper.address, theirs["hash"]), topic_id=topic)
+        named = {"ticket": theirs["ticket"]} if shown_by == "ticket" else {"hash": theirs["hash"]}
+        await ours.call("blob.get", **named, peers=[keeper.address], topic_id=topic)
         await refused(ours, "unknown_blob", "blob.get", hash="ab" * 32, topic_id=topic)
         assert not await was_asked(keeper)
         await old.call("blob.get", ticket=mine["ticket"], topic_id=topic)

@@ -30,6 +30,7 @@ class Providers:
         self._peers = peers = channels.peers
         self._topics = topics
         self._passed = 0
+        self._author = wanted.ticket_peer and wanted.ticket_peer.endpoint_id
         self._has_fallback = wanted.fallback is not None
         for hint in wanted.peers:
             peers.learn(hint, "ticket")
@@ -59,9 +60,9 @@ class Providers:
 
     async def vet(self, peer: EndpointId) -> None:
         """Return once the peer may learn the hash. Raises UnknownBlob and the errors of a dial."""
-        if (topic := self.topic) and not topic.is_member(peer):
+        if (topic := self.topic) and not self._may_learn(topic, peer):
             await self._channels.share(peer, topic.topic_id, partial(self._await_proof, topic, peer))
-            if not topic.is_member(peer):
+            if not self._may_learn(topic, peer):
                 raise UnknownBlob("the provider has not proved to be a member of the private topic")
 
     def require_topic(self) -> None:
@@ -69,13 +70,17 @@ class Providers:
         if self.topic and self._topics.find(self.topic.topic_id) is not self.topic:
             raise UnknownTopic("the topic was left meanwhile")
 
+    def _may_learn(self, topic: Topic, peer: EndpointId) -> bool:
+        """A released sidecar does not say whether it is a keeper, but no keeper makes tickets."""
+        return topic.is_member(peer) or (peer == self._author and topic.roles.get(peer) == "unknown")
+
     async def _await_proof(self, topic: Topic, peer: EndpointId) -> None:
         peers, is_asked = self._peers, False
         peers.leases.hold(peer, self)
         try:
             await peers.dial(peer, topic.context.config.connect.timeout_ms / 1000)
             with anyio.move_on_after(PROOF_S):
-                while topic.is_open and self.is_possible(peer) and not topic.is_member(peer):
+                while topic.is_open and self.is_possible(peer) and not self._may_learn(topic, peer):
                     is_asked = is_asked or topic.part(Joining).ask_for_proof(peer)
                     await anyio.sleep(PROOF_POLL_S)
         finally:
