@@ -20,6 +20,7 @@ from kukuri_sidecar.wire.room_files import ANSWER, Question, Status, encode_ques
 
 ANSWER_S = 5.0  # for a dial and an answer
 STALL_S = 30.0
+SLOWEST_BYTES_PER_S = 2_048  # A peer that trickles must not hold one of the few places for fetches.
 WINDOW_BYTES = 1 << 20
 PARALLEL_QUESTIONS = 8  # to one peer, with data and without
 CREDIT_POLL_S = 0.01
@@ -38,14 +39,17 @@ class Answer:
 
     async def read(self, size: int) -> bytes:
         """Return the next ``size`` bytes. Raises TransferStalled."""
-        unread = self._unread
+        unread, patience_s = self._unread, STALL_S
         with suppress(StreamBroken, TimeoutError):
             while len(unread) < size:
                 await anyio.sleep(self._bandwidth.down_wait_s(anyio.current_time()))
-                with anyio.fail_after(STALL_S):
+                since = anyio.current_time()
+                with anyio.fail_after(patience_s):
                     if not (more := await self._stream.receive()):
                         break
                 unread += more
+                waited_s = anyio.current_time() - since
+                patience_s = min(STALL_S, patience_s - waited_s + len(more) / SLOWEST_BYTES_PER_S)
         if len(unread) < size:
             raise TransferStalled("the peer has stopped sending the file")
         data = bytes(unread[:size])
