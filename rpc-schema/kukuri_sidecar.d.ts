@@ -40,8 +40,12 @@ export interface BandwidthFigures {
 
 /** Params of `blob.add`. Give either `path` or `data_b64`. */
 export interface BlobAddParams {
-  /** Absolute path of a file. It is not copied: it is served while it stays unchanged. Default: null. */
+  /** Absolute path of a file or folder. Without `copy`, it must stay as it is. Default: null. */
   path?: string | null;
+  /** Copy the file into the node's store, so that it may be changed or deleted. Default: false. */
+  copy?: boolean;
+  /** Make a collection of a file and its name, as sendme expects. A folder always is one. Default: false. */
+  collection?: boolean;
   /** Up to 750 KiB in standard base64, which the node stores. Default: null. */
   data_b64?: string | null;
   /** A joined topic. If it is private, only its members can fetch the blob. Default: null. */
@@ -52,10 +56,26 @@ export interface BlobAddParams {
 export interface BlobAddResult {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
-  /** Size of the blob in bytes. */
+  /** Size in bytes: of the blob, or of all files of a collection. */
   size: number;
   /** An iroh blob ticket: the hash, and this node with its addresses. */
   ticket: string;
+  /** How many files a collection has; null for a single blob. */
+  files: number | null;
+  /** How much of a folder was left out: links, devices, empty folders, the profile. */
+  skipped: number;
+}
+
+/** Params of `blob.clear`. */
+export interface BlobClearParams {
+  /** A topic, which need not be joined. */
+  topic_id: string;
+}
+
+/** Result of `blob.clear`. */
+export interface BlobClearResult {
+  /** How many blobs and downloads the topic had. */
+  removed: number;
 }
 
 /** Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`. */
@@ -64,40 +84,54 @@ export interface BlobGetParams {
   ticket?: string | null;
   /** The blob, if there is no ticket. Default: null. */
   hash?: string | null;
+  /** `hash` names a collection. A ticket says so itself. Default: false. */
+  collection?: boolean;
   /** Further peers that may have it. Default: []. */
   peers?: Array<string>;
   /** A joined topic whose members are asked too. The blob of a private topic needs this, and is then served only to that topic. Default: null. */
   topic_id?: string | null;
-  /** Absolute path of the file to write, in a folder that exists. null: the node's store. Default: null. */
+  /** Absolute path of the file or folder to write; its parent exists. null: the store. Default: null. */
   path?: string | null;
-  /** Replace a file at `path`. Default: false. */
+  /** Write a collection into the folder `path`, under its own name. If it has none, or one that begins with a dot, it is named by its hash. Default: false. */
+  keep_name?: boolean;
+  /** Replace a file at `path`. In a folder there, files with other names stay. Default: false. */
   overwrite?: boolean;
-  /** Refuse a larger blob before it is downloaded. Default: 4294967296. */
+  /** Refuse a larger blob or folder before it is downloaded. Default: 4294967296. */
   max_bytes?: number;
   /** Give up after this many milliseconds without progress. Default: 30000. */
   timeout_ms?: number;
+  /** While nobody who has the blob is online, wait for one instead of failing, until the call is cancelled or its topic is left. Default: false. */
+  wait?: boolean;
 }
 
 /** Result of `blob.get`. */
 export interface BlobGetResult {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
-  /** Size of the blob in bytes. */
+  /** Size in bytes: of the blob, or of all files of a collection. */
   size: number;
-  /** The verified file. One in the node's store must not be changed. */
+  /** The verified file or folder. One in the node's store must not be changed. */
   path: string;
   /** The content, if no `path` was given and it has at most 750 KiB. */
   data_b64: string | null;
+  /** How many files a collection has; null for a single blob. */
+  files: number | null;
+  /** What the author of a collection has called the folder, or its only file. */
+  name: string | null;
   /** How much of the blob this call has downloaded. */
   received_bytes: number;
+  /** false: the file is complete, but is not served on, as the store is full or fails. */
+  served: boolean;
 }
 
 /** A blob that this node has added, has fetched or has begun to fetch. */
 export interface BlobInfo {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
-  /** Size of the blob in bytes. */
+  /** Size in bytes: of the blob, or of all files of a collection. */
   size: number;
+  /** How many files a collection has; null for a single blob. */
+  files: number | null;
   /** `complete`: it is served. `changed`: its file was changed, moved or deleted. `partial`: its download is under way or was interrupted. */
   state: "changed" | "complete" | "partial";
   /** The application's file; null if the node stores the data. */
@@ -106,12 +140,36 @@ export interface BlobInfo {
   public: boolean;
   /** The private topics whose members can fetch it. */
   topic_ids: Array<string>;
+  /** The topics, also public ones, in which it was added or fetched. */
+  held_for: Array<string>;
+  /** true: the node has fetched it by itself, and may evict it. */
+  cache: boolean;
   /** An iroh blob ticket: the hash, and this node with its addresses. */
   ticket: string;
 }
 
+/** Params of `blob.kept`. */
+export interface BlobKeptParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** The file's ticket. */
+  ticket: string;
+  /** How long to wait until a keeper has it. 0: ask once. Default: 0. */
+  timeout_ms?: number;
+}
+
+/** Result of `blob.kept`. */
+export interface BlobKeptResult {
+  /** The best that a keeper says. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered. */
+  state: "dropped" | "kept" | "no_keeper" | "unknown" | "wanted";
+  /** Who has said so. */
+  keeper: string | null;
+}
+
 /** Params of `blob.list`. */
 export interface BlobListParams {
+  /** Only the blobs of this topic, which need not be joined. Default: null. */
+  topic_id?: string | null;
   /** Maximum number of entries per page. Default: 64. */
   limit?: number;
   /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. Default: null. */
@@ -133,7 +191,7 @@ export interface BlobProgressEvent {
   task: "add" | "get" | "serve";
   /** `id` of the call; null for `serve`. */
   request_id: string | number | null;
-  /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
+  /** The blob's hash. For `add` it is all zeros until `bytes` equals `size`. */
   hash: string;
   /** How much is through, with what an earlier attempt has left. A download is verified after its last byte, and goes back if a part was false. */
   bytes: number;
@@ -151,12 +209,23 @@ export interface BlobProgressEvent {
 export interface BlobRemoveParams {
   /** The BLAKE3 hash of a blob, as 64 hex digits or in base32. Pasted text is cleaned. */
   hash: string;
+  /** Remove it only from this topic. Its data goes when no other use is left. Default: null. */
+  topic_id?: string | null;
 }
 
 /** Result of `blob.remove`. */
 export interface BlobRemoveResult {
   /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
   hash: string;
+}
+
+/** A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list`, which also has the path, and once an hour. */
+export interface BlobUnavailableEvent {
+  type: "blob.unavailable";
+  /** The BLAKE3 hash of a blob, as 64 lower-case hex digits. */
+  hash: string;
+  /** The topics in which it was added or fetched. */
+  topic_ids: Array<string>;
 }
 
 /** Metrics for the configured `bootstrap_peers`. */
@@ -724,7 +793,7 @@ export interface LimitsConfig {
   handshakes_per_s?: number;
   /** Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network. Default: 8. */
   connections_per_ip?: number;
-  /** Disk space for blobs that were added or fetched without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`. Default: 1073741824. */
+  /** Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`. Default: 1073741824. */
   blob_store_bytes?: number;
   /** Maximum number of DHT queries that wait for an answer at the same time. Default: 64. */
   dht_queries?: number;
@@ -862,6 +931,12 @@ export interface MetricsGetResult {
   limits: Record<string, Level>;
   /** All metrics in the Prometheus text format; null unless `format` is `prometheus`. */
   prometheus: string | null;
+}
+
+/** How much of a topic's files this node fetches by itself. */
+export interface MirrorParams {
+  /** The newest files are held up to this size, outside `limits.blob_store_bytes`. What the application has added or fetched is never evicted. 0 ends the mirror and deletes its files. Default: 1073741824. */
+  max_bytes?: number;
 }
 
 /** A peer is no longer a gossip neighbour in a topic. It may still be a member. */
@@ -1211,6 +1286,10 @@ export interface ProcessFigures {
   rss_bytes: number | null;
   /** Processor time used by all threads, in milliseconds. */
   cpu_ms: number;
+  /** Bytes of files above 16 KiB that were hashed to add them, or to find false data. */
+  hashed_bytes: number;
+  /** Those of `hashed_bytes` that took the fallback, which needs a minute per GB. */
+  hashed_fallback_bytes: number;
   /** Open file descriptors; null on Windows. */
   open_fds: number | null;
   /** Tasks on the event loop. */
@@ -1823,6 +1902,8 @@ export interface TopicJoinParams {
   presence?: PresenceParams | null;
   /** Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic. Default: null. */
   state?: StateParams | null;
+  /** Fetch and serve the files whose tickets stand in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic. Default: null. */
+  mirror?: MirrorParams | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
   password?: string | null;
   /** Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label. Default: null. */
@@ -1871,6 +1952,8 @@ export interface TopicLeaveParams {
   topic_id: string;
   /** true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings. Default: true. */
   forget?: boolean;
+  /** Also remove the topic's files, as `blob.clear` does. Default: false. */
+  remove_blobs?: boolean;
 }
 
 /** Result of `topic.leave`. */
@@ -2208,7 +2291,7 @@ export interface TopicUnfollowParams {
 export type TopicUnfollowResult = Record<string, never>;
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {
@@ -2264,8 +2347,8 @@ export interface ErrorDetails {
   source_changed: { providers?: Record<string, string>; [other: string]: unknown };
   transfer_stalled: { providers?: Record<string, string>; [other: string]: unknown };
   disk_full: { [other: string]: unknown };
-  file_error: { operation: string; reason: string; [other: string]: unknown };
-  file_exists: { [other: string]: unknown };
+  file_error: { operation: string; reason: string; name?: string; [other: string]: unknown };
+  file_exists: { name?: string; [other: string]: unknown };
 }
 
 /** The events of a subscription to the types `T`, such as "topic.message" or "topic.*". */
@@ -2361,14 +2444,18 @@ export interface Methods {
   "topic.respond": { params: TopicRespondParams; result: TopicRespondResult };
   /** Fail a waiting `topic.request` with `cancelled`, for hosts that cannot send `$/cancelRequest`. */
   "topic.cancel": { params: TopicCancelParams; result: TopicCancelResult };
-  /** Offer a file to other peers, and return its hash and a ticket. */
+  /** Offer a file or a folder to other peers, and return its hash and a ticket. */
   "blob.add": { params: BlobAddParams; result: BlobAddResult };
-  /** Download a blob, verify it, and from then on serve it too. */
+  /** Download a blob or a collection, verify it, and from then on serve it too. */
   "blob.get": { params: BlobGetParams; result: BlobGetResult };
+  /** Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online. */
+  "blob.kept": { params: BlobKeptParams; result: BlobKeptResult };
   /** List the blobs that this node serves, and unfinished downloads. */
   "blob.list": { params: BlobListParams; result: BlobListResult };
   /** Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays. */
   "blob.remove": { params: BlobRemoveParams; result: BlobRemoveResult };
+  /** Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use. */
+  "blob.clear": { params: BlobClearParams; result: BlobClearResult };
   /** Report the health of the node's components: network, discovery, peers, topics and messages. */
   "health.get": { params: NoParams; result: HealthGetResult };
   /** Return all counters and gauges, and the current usage of each resource limit. */

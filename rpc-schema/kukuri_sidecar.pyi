@@ -57,7 +57,11 @@ class BandwidthFigures(TypedDict, total=False):
 class BlobAddParams(TypedDict, total=False):
     """Params of `blob.add`. Give either `path` or `data_b64`."""
     path: str | None
-    """Absolute path of a file. It is not copied: it is served while it stays unchanged."""
+    """Absolute path of a file or folder. Without `copy`, it must stay as it is."""
+    copy: bool
+    """Copy the file into the node's store, so that it may be changed or deleted."""
+    collection: bool
+    """Make a collection of a file and its name, as sendme expects. A folder always is one."""
     data_b64: str | None
     """Up to 750 KiB in standard base64, which the node stores."""
     topic_id: str | None
@@ -68,9 +72,23 @@ class BlobAddResult(TypedDict, total=False):
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
     size: Required[int]
-    """Size of the blob in bytes."""
+    """Size in bytes: of the blob, or of all files of a collection."""
     ticket: Required[str]
     """An iroh blob ticket: the hash, and this node with its addresses."""
+    files: Required[int | None]
+    """How many files a collection has; null for a single blob."""
+    skipped: Required[int]
+    """How much of a folder was left out: links, devices, empty folders, the profile."""
+
+class BlobClearParams(TypedDict, total=False):
+    """Params of `blob.clear`."""
+    topic_id: Required[str]
+    """A topic, which need not be joined."""
+
+class BlobClearResult(TypedDict, total=False):
+    """Result of `blob.clear`."""
+    removed: Required[int]
+    """How many blobs and downloads the topic had."""
 
 class BlobGetParams(TypedDict, total=False):
     """Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`."""
@@ -78,38 +96,52 @@ class BlobGetParams(TypedDict, total=False):
     """An iroh blob ticket (`blob…`). Pasted text is cleaned."""
     hash: str | None
     """The blob, if there is no ticket."""
+    collection: bool
+    """`hash` names a collection. A ticket says so itself."""
     peers: list[str]
     """Further peers that may have it."""
     topic_id: str | None
     """A joined topic whose members are asked too. The blob of a private topic needs this, and is then served only to that topic."""
     path: str | None
-    """Absolute path of the file to write, in a folder that exists. null: the node's store."""
+    """Absolute path of the file or folder to write; its parent exists. null: the store."""
+    keep_name: bool
+    """Write a collection into the folder `path`, under its own name. If it has none, or one that begins with a dot, it is named by its hash."""
     overwrite: bool
-    """Replace a file at `path`."""
+    """Replace a file at `path`. In a folder there, files with other names stay."""
     max_bytes: int
-    """Refuse a larger blob before it is downloaded."""
+    """Refuse a larger blob or folder before it is downloaded."""
     timeout_ms: int
     """Give up after this many milliseconds without progress."""
+    wait: bool
+    """While nobody who has the blob is online, wait for one instead of failing, until the call is cancelled or its topic is left."""
 
 class BlobGetResult(TypedDict, total=False):
     """Result of `blob.get`."""
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
     size: Required[int]
-    """Size of the blob in bytes."""
+    """Size in bytes: of the blob, or of all files of a collection."""
     path: Required[str]
-    """The verified file. One in the node's store must not be changed."""
+    """The verified file or folder. One in the node's store must not be changed."""
     data_b64: Required[str | None]
     """The content, if no `path` was given and it has at most 750 KiB."""
+    files: Required[int | None]
+    """How many files a collection has; null for a single blob."""
+    name: Required[str | None]
+    """What the author of a collection has called the folder, or its only file."""
     received_bytes: Required[int]
     """How much of the blob this call has downloaded."""
+    served: Required[bool]
+    """false: the file is complete, but is not served on, as the store is full or fails."""
 
 class BlobInfo(TypedDict, total=False):
     """A blob that this node has added, has fetched or has begun to fetch."""
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
     size: Required[int]
-    """Size of the blob in bytes."""
+    """Size in bytes: of the blob, or of all files of a collection."""
+    files: Required[int | None]
+    """How many files a collection has; null for a single blob."""
     state: Required[Literal["changed", "complete", "partial"]]
     """`complete`: it is served. `changed`: its file was changed, moved or deleted. `partial`: its download is under way or was interrupted."""
     path: Required[str | None]
@@ -118,11 +150,33 @@ class BlobInfo(TypedDict, total=False):
     """true: whoever knows the hash can fetch it."""
     topic_ids: Required[list[str]]
     """The private topics whose members can fetch it."""
+    held_for: Required[list[str]]
+    """The topics, also public ones, in which it was added or fetched."""
+    cache: Required[bool]
+    """true: the node has fetched it by itself, and may evict it."""
     ticket: Required[str]
     """An iroh blob ticket: the hash, and this node with its addresses."""
 
+class BlobKeptParams(TypedDict, total=False):
+    """Params of `blob.kept`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    ticket: Required[str]
+    """The file's ticket."""
+    timeout_ms: int
+    """How long to wait until a keeper has it. 0: ask once."""
+
+class BlobKeptResult(TypedDict, total=False):
+    """Result of `blob.kept`."""
+    state: Required[Literal["dropped", "kept", "no_keeper", "unknown", "wanted"]]
+    """The best that a keeper says. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered."""
+    keeper: Required[str | None]
+    """Who has said so."""
+
 class BlobListParams(TypedDict, total=False):
     """Params of `blob.list`."""
+    topic_id: str | None
+    """Only the blobs of this topic, which need not be joined."""
     limit: int
     """Maximum number of entries per page."""
     cursor: str | None
@@ -143,7 +197,7 @@ class BlobProgressEvent(EventHeader, total=False):
     request_id: Required[str | int | None]
     """`id` of the call; null for `serve`."""
     hash: Required[str]
-    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    """The blob's hash. For `add` it is all zeros until `bytes` equals `size`."""
     bytes: Required[int]
     """How much is through, with what an earlier attempt has left. A download is verified after its last byte, and goes back if a part was false."""
     size: Required[int]
@@ -159,11 +213,21 @@ class BlobRemoveParams(TypedDict, total=False):
     """Params of `blob.remove`."""
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 hex digits or in base32. Pasted text is cleaned."""
+    topic_id: str | None
+    """Remove it only from this topic. Its data goes when no other use is left."""
 
 class BlobRemoveResult(TypedDict, total=False):
     """Result of `blob.remove`."""
     hash: Required[str]
     """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+
+class BlobUnavailableEvent(EventHeader, total=False):
+    """A blob can no longer be served: every file that had its content was changed, moved or deleted. The node notices when a peer asks, at `blob.list`, which also has the path, and once an hour."""
+    type: Required[Literal["blob.unavailable"]]
+    hash: Required[str]
+    """The BLAKE3 hash of a blob, as 64 lower-case hex digits."""
+    topic_ids: Required[list[str]]
+    """The topics in which it was added or fetched."""
 
 class BootstrapFigures(TypedDict, total=False):
     """Metrics for the configured `bootstrap_peers`."""
@@ -679,7 +743,7 @@ class LimitsConfig(TypedDict, total=False):
     connections_per_ip: int
     """Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network."""
     blob_store_bytes: int
-    """Disk space for blobs that were added or fetched without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`."""
+    """Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`."""
     dht_queries: int
     """Maximum number of DHT queries that wait for an answer at the same time."""
 
@@ -805,6 +869,11 @@ class MetricsGetResult(TypedDict, total=False):
     """Usage of every limit, by the name that the error `limit_reached` gives in `limit`."""
     prometheus: Required[str | None]
     """All metrics in the Prometheus text format; null unless `format` is `prometheus`."""
+
+class MirrorParams(TypedDict, total=False):
+    """How much of a topic's files this node fetches by itself."""
+    max_bytes: int
+    """The newest files are held up to this size, outside `limits.blob_store_bytes`. What the application has added or fetched is never evicted. 0 ends the mirror and deletes its files."""
 
 class NeighborDownEvent(EventHeader, total=False):
     """A peer is no longer a gossip neighbour in a topic. It may still be a member."""
@@ -1128,6 +1197,10 @@ class ProcessFigures(TypedDict, total=False):
     """Resident memory in bytes; null except on Linux."""
     cpu_ms: Required[int]
     """Processor time used by all threads, in milliseconds."""
+    hashed_bytes: Required[int]
+    """Bytes of files above 16 KiB that were hashed to add them, or to find false data."""
+    hashed_fallback_bytes: Required[int]
+    """Those of `hashed_bytes` that took the fallback, which needs a minute per GB."""
     open_fds: Required[int | None]
     """Open file descriptors; null on Windows."""
     tasks: Required[int]
@@ -1692,6 +1765,8 @@ class TopicJoinParams(TypedDict, total=False):
     """Be seen by the members, and see them in `topic.members`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
     state: StateParams | None
     """Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
+    mirror: MirrorParams | None
+    """Fetch and serve the files whose tickets stand in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
     key_hex: str | None
@@ -1738,6 +1813,8 @@ class TopicLeaveParams(TypedDict, total=False):
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     forget: bool
     """true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings."""
+    remove_blobs: bool
+    """Also remove the topic's files, as `blob.clear` does."""
 
 class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
@@ -2048,7 +2125,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     pass
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -2270,12 +2347,17 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
     ) -> BlobAddResult:
-        """Offer a file to other peers, and return its hash and a ticket."""
+        """Offer a file or a folder to other peers, and return its hash and a ticket."""
     @overload
     def __call__(
         self, method: Literal["blob.get"], /, *, timeout_s: float = ..., **params: Unpack[BlobGetParams]
     ) -> BlobGetResult:
-        """Download a blob, verify it, and from then on serve it too."""
+        """Download a blob or a collection, verify it, and from then on serve it too."""
+    @overload
+    def __call__(
+        self, method: Literal["blob.kept"], /, *, timeout_s: float = ..., **params: Unpack[BlobKeptParams]
+    ) -> BlobKeptResult:
+        """Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online."""
     @overload
     def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
@@ -2286,6 +2368,11 @@ class Call(Protocol):
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
     ) -> BlobRemoveResult:
         """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
+    @overload
+    def __call__(
+        self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
+    ) -> BlobClearResult:
+        """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
     @overload
     def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
@@ -2527,12 +2614,17 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
     ) -> BlobAddResult:
-        """Offer a file to other peers, and return its hash and a ticket."""
+        """Offer a file or a folder to other peers, and return its hash and a ticket."""
     @overload
     async def __call__(
         self, method: Literal["blob.get"], /, *, timeout_s: float = ..., **params: Unpack[BlobGetParams]
     ) -> BlobGetResult:
-        """Download a blob, verify it, and from then on serve it too."""
+        """Download a blob or a collection, verify it, and from then on serve it too."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.kept"], /, *, timeout_s: float = ..., **params: Unpack[BlobKeptParams]
+    ) -> BlobKeptResult:
+        """Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online."""
     @overload
     async def __call__(
         self, method: Literal["blob.list"], /, *, timeout_s: float = ..., **params: Unpack[BlobListParams]
@@ -2543,6 +2635,11 @@ class AsyncCall(Protocol):
         self, method: Literal["blob.remove"], /, *, timeout_s: float = ..., **params: Unpack[BlobRemoveParams]
     ) -> BlobRemoveResult:
         """Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays."""
+    @overload
+    async def __call__(
+        self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
+    ) -> BlobClearResult:
+        """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
     @overload
     async def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]

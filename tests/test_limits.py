@@ -27,9 +27,9 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
-    node.blobs.transfers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
+    node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
-    rpc.methods.blobs.max_bytes node.blobs.transfers.max_bytes
+    rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes
     node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES proto.direct.limits.MAX_QUEUED_PER_PEER
     node.topics.publisher.MAX_SENT_AT_ONCE proto.delivery.answers.MAX_OPEN_REQUESTS
     proto.delivery.clocks.MAX_ROUTES proto.delivery.cursor.MAX_STEPS proto.delivery.log.MAX_MARKS
@@ -37,7 +37,7 @@ OF_ONE = """
     proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
     proto.history.pull.MAX_OPEN_SURVEYS node.history.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
-    node.storage.profile.MAX_BACKUPS
+    node.storage.profile.MAX_BACKUPS node.room_files.answers.MAX_QUESTION_BYTES
     node.requests.limits.MAX_SERVED_PER_PEER node.requests.limits.MAX_SERVED_BYTES_PER_PEER
     node.requests.limits.MAX_UNSENT_PER_PEER rpc.methods.requests.MAX_NAMES
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
@@ -86,9 +86,10 @@ KEPT_FULL = """
     node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
-    rpc.methods.state.max_bytes
+    rpc.methods.state.max_bytes rpc.methods.kept_files.max_bytes node.room_files.constants.MAX_KEEPERS
+    node.room_files.index.MAX_CURSORS node.room_files.index.MAX_ANCHORS node.room_files.index.MAX_FILES
     rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
-    node.requests.limits.MAX_KNOWN_MEMBERS
+    node.requests.limits.MAX_KNOWN_MEMBERS node.room_files.index.MAX_TOPIC_NAMES
     node.blobs.store.MAX_PARTIALS node.topics.gate.MAX_ROLES node.history.store.MAX_CACHED_SOURCES
 """
 """Limits of caches and saved data, which are normally full."""

@@ -19,6 +19,8 @@ export interface JoinOptions {
   history?: boolean | "forever" | HistoryParams;
   /** Turns on `room.state`. `true` holds up to 256 MiB, and never lowers the room's limit. */
   state?: boolean | { maxBytes?: number };
+  /** Fetches and serves the room's newest files: `true` up to 1 GiB. `false` ends that. It needs `history` or `state`. */
+  mirror?: boolean | { maxBytes?: number };
   /** Left out, it stays as it was. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
@@ -99,6 +101,8 @@ export interface SharedFile {
   size: number;
   hash: string;
   ticket: string;
+  /** Only for a folder: how many files it has. `size` is that of all together. */
+  files?: number;
 }
 
 export interface FetchOptions {
@@ -107,6 +111,8 @@ export interface FetchOptions {
   overwrite?: boolean;
   /** The last call has only `bytes` and `size`, which are then equal. */
   onProgress?: (progress: Pick<BlobProgressEvent, "bytes" | "size"> & Partial<BlobProgressEvent>) => void;
+  /** While nobody who has the file is online, wait for one instead of failing. */
+  wait?: boolean;
   /** Cancels the download. Not in Tauri. */
   signal?: AbortSignal;
 }
@@ -173,6 +179,8 @@ export interface RoomEvents<Value = any> {
   synced: Pick<Synced, "complete" | "older">;
   /** An author, or this node, has taken a message back. A loop with `past` or `after` brings up earlier ones too. */
   retracted: { id: string; author: string };
+  /** This node can no longer serve a file of the room, as it was changed, moved or deleted. */
+  unavailable: { hash: string };
   /** Keys were written, in this order; a deleted one has no `value`. Changes may be missing at `gap` and `rejoin`. */
   state: { entries: RoomEntry<Value | undefined>[] };
   /** `state.full` has changed. */
@@ -214,14 +222,18 @@ export interface Room<Data = any, Value = any> {
   synced(options?: SyncedOptions): Promise<Synced>;
   /** Takes back an own stored message: its text leaves every member's history. */
   retract(id: string): Promise<void>;
-  /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. */
-  share(source: string | Uint8Array, options?: { name?: string; fields?: object }): Promise<SharedFile>;
+  /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. A file that fits the store is copied there, unless `copy` is false. */
+  share(source: string | Uint8Array, options?: { name?: string; fields?: object; copy?: boolean }): Promise<SharedFile>;
+  /** Offers a file as `share` does, but sends nothing. Put the result into the state or into a message. */
+  add(source: string | Uint8Array, options?: { name?: string; copy?: boolean }): Promise<SharedFile>;
+  /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the best that a keeper says. */
+  kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
   /** Returns a string for `join`. That of a private room is a secret. */
   invite(role?: "member" | "keeper"): Promise<string>;
-  /** Leaves for good and deletes the history. To keep it, close the node instead. */
-  leave(): Promise<void>;
+  /** Leaves for good and deletes the history. To keep it, close the node instead. `removeFiles` also frees the room's files in the store. */
+  leave(options?: { removeFiles?: boolean }): Promise<void>;
   /** `await using` ends the loops and deletes nothing. It pauses the topic until the next `join`, unless that is remembered. */
   [Symbol.asyncDispose](): Promise<void>;
 }
@@ -232,7 +244,7 @@ export interface Rooms {
   /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */
   join<Data = any, Value = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data, Value>>;
   /** Returns the rooms that were joined with `remember`, in this run or an earlier one. */
-  remembered<Data = any, Value = any>(options?: Pick<JoinOptions, "history" | "state" | "me" | "params">): Promise<Room<Data, Value>[]>;
+  remembered<Data = any, Value = any>(options?: Pick<JoinOptions, "history" | "state" | "mirror" | "me" | "params">): Promise<Room<Data, Value>[]>;
   close(): Promise<void>;
   /** `await using` closes the node. */
   [Symbol.asyncDispose](): Promise<void>;

@@ -1,15 +1,16 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
+import { clearFiles, mirrorParams } from "./files.mjs";
 import { Joins } from "./joins.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
 import { explainJoin, stateParams } from "./state.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
-const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.progress"];
+const TYPES = ["topic.member", "topic.published", "topic.gap", "blob.*"];
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
-const OPTIONS = ["password", "key", "history", "state", "me", "remember", "peers", "params"];
+const OPTIONS = ["password", "key", "history", "state", "mirror", "me", "remember", "peers", "params"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 /** Returns the events that rooms need of this sidecar. An older one has no cursors. */
@@ -49,7 +50,7 @@ export class Rooms {
   }
 
   async remembered(options = {}) {
-    checkOptions("remembered", options, ["history", "state", "me", "params"]);
+    checkOptions("remembered", options, ["history", "state", "mirror", "me", "params"]);
     const { params, ...wanted } = options;
     return await this.#inTurn(async () => {
       this.#requireOpen();
@@ -99,6 +100,7 @@ export class Rooms {
       const inside = this.#joined.get(event.topic_id)?.inside;
       if (event.type === "lagged") this.#lagged(event.missed);
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));
+      else if (event.type === "blob.unavailable") for (const id of event.topic_ids) await this.#joined.get(id)?.inside.hear(event);
       else if (event.type === "topic.entry") await inside?.loops.hear(event, this.#host.runOf(event));
       else if (event.type.startsWith("state.")) inside?.state.hear(event, this.#host.runOf(event));
       else if (event.type === "node.changed") await this.#checkId(event.endpoint_id);
@@ -288,7 +290,8 @@ export class Rooms {
           this.#progress.add(listener);
           return () => this.#progress.delete(listener);
         },
-        leave: (forget) =>
+        isJoined: () => !this.#isClosed && this.#joined.get(topic_id) === entry,
+        leave: (forget, removeFiles) =>
           this.#inTurn(async () => {
             if (forget && this.#isClosed && !entry.error) warn("leave does nothing after close: leave the room first");
             if (this.#joined.get(topic_id) !== entry) return;
@@ -303,6 +306,7 @@ export class Rooms {
             await this.call("topic.leave", { topic_id, forget }).catch((error) => {
               if (error.kind !== "unknown_topic") throw error;
             });
+            if (removeFiles) await clearFiles(this.call, () => this.#all("blob.list", {}, "blobs"), entry.room);
           }),
       },
       joined,
@@ -361,9 +365,9 @@ function joinParams(which, options, tidyName) {
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));
 }
 
-function settings({ history, state, me }) {
+function settings({ history, state, mirror, me }) {
   const limits = history === "forever" ? { forever: true } : history === true ? {} : history;
-  const kept = { ...(limits && { history: limits }), ...(state && { state: stateParams(state) }) };
+  const kept = { ...(limits && { history: limits }), ...(state && { state: stateParams(state) }), ...mirrorParams(mirror) };
   return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...kept };
 }
 

@@ -720,7 +720,10 @@ class BlobProgressEvent(Event, tag="blob.progress"):
         Meta(description="`add`, `get`: a call of that method. `serve`: a peer is fetching the blob."),
     ]
     request_id: Annotated[str | int | None, Meta(description="`id` of the call; null for `serve`.")]
-    hash: BlobHashHex
+    hash: Annotated[
+        BlobHashHex,
+        Meta(description="The blob's hash. For `add` it is all zeros until `bytes` equals `size`."),
+    ]
     bytes: Annotated[
         int,
         Meta(
@@ -732,6 +735,16 @@ class BlobProgressEvent(Event, tag="blob.progress"):
     bytes_per_s: Annotated[int, Meta(description="The rate since the last event.")]
     endpoint_id: Annotated[EndpointIdHex | None, Meta(description="The other side; null for `add`.")]
     path: Annotated[Path | None, Meta(description="Whether a relay carries the transfer; null for `add`.")]
+
+
+class BlobUnavailableEvent(Event, tag="blob.unavailable"):
+    """A blob can no longer be served: every file that had its content was changed, moved or deleted.
+
+    The node notices when a peer asks, at `blob.list`, which also has the path, and once an hour.
+    """
+
+    hash: BlobHashHex
+    topic_ids: Annotated[list[TopicIdHex], Meta(description="The topics in which it was added or fetched.")]
 
 
 class LogEvent(Event, tag="log"):
@@ -789,6 +802,7 @@ EVENTS: tuple[type[Event], ...] = (
     TopicDirectEvent,
     TopicRequestEndedEvent,
     BlobProgressEvent,
+    BlobUnavailableEvent,
     LogEvent,
     LaggedEvent,
 )

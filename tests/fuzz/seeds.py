@@ -17,12 +17,13 @@ from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
-from kukuri_sidecar.wire import delivery, direct, reconcile, requests
+from kukuri_sidecar.wire import delivery, direct, reconcile, requests, room_files
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.bao import LAST_CHUNK
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.blob_request import Get, encode_blob_ticket, encode_get
+from kukuri_sidecar.wire.collection import encode_names
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.hello_message import DuplicateIdStatus, HelloAnswer, encode_hello
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_at
@@ -88,7 +89,13 @@ _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 _PROVIDER = EndpointAddr(SECRET.endpoint_id, (SocketAddr("192.0.2.1", 1),), ("https://r.example/",))
 SEEDS = {
-    "blob_request": [encode_get(Get(BLOB_HASH, edges)) for edges in ((0,), (1, 2, 16, 33), LAST_CHUNK)],
+    "blob_request": [
+        encode_get(Get(BLOB_HASH, edges, b"", children))
+        for edges in ((0,), (1, 2, 16, 33), LAST_CHUNK)
+        for children in ((), ((1, LAST_CHUNK), (3, (16,))))
+    ],
+    "collection": [b"\x03" + encode_names(["d/a.txt", "d/写真/.b", name]) for name in ("d/c", "d/../nul")],
+    "collection_child": [response(bytes(size), (0,))[:99] for size in (0, 5, BLOB_BYTES)],
     "blob_size": [response(bytes(BLOB_BYTES), LAST_CHUNK)],
     "blob_response": [response(bytes(BLOB_BYTES), (16,))],
     "text_blob_ticket": [encode_blob_ticket(_PROVIDER, BLOB_HASH).encode()],
@@ -134,6 +141,18 @@ SEEDS = {
             reconcile.Get(*head, 1, 4096, ((b"c", b"d"), (b"a", b"b"))),
             reconcile.Entries(*head, True, b"r", (bytes(120), bytes(200))),
         )
+    ],
+    "room_files_frame": [
+        room_files.encode_frame(room_files.Ask(bytes(32), 1)),
+        room_files.encode_frame(
+            room_files.Tell(
+                bytes(32), 2, [room_files.Reference(b"s" * 17, bytes(46), bytes(32), [bytes(73)])]
+            )
+        ),
+    ],
+    "room_files_question": [bytes(82), b"\x01" * 122],
+    "room_files_tickets": [
+        b'{"ticket":"%b"}' % encode_blob_ticket(EndpointAddr(SECRET.endpoint_id, (), ()), bytes(32)).encode()
     ],
     "state": [
         seal_write(TopicAccess(TopicId(bytes(32))), SECRET, changes, 1, int)

@@ -1,5 +1,6 @@
 """Files between a sidecar and real iroh-blobs, directly and through a relay."""
 
+import os
 import random
 from contextlib import AsyncExitStack
 
@@ -7,8 +8,9 @@ import pytest
 
 from blob_kit import hash_of, random_file, tree
 from e2e.hosts import refused, until
+from folder_kit import blobs_of, read_folder, small_files, write_folder
 from kukuri_sidecar.node.blobs.partial import partial_path
-from kukuri_sidecar.node.blobs.store import EVERYBODY
+from kukuri_sidecar.node.blobs.records import EVERYBODY
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
@@ -100,16 +102,26 @@ async def test_fifty_small_blobs_with_a_connection_each(tmp_path):
             assert (await rust.stats())["connections"]["opened"] == 50
 
 
+async def test_rust_fetches_and_verifies_a_whole_folder(tmp_path):
+    files = small_files(600) | {"large": os.urandom(5_000_000), "medium": os.urandom(40_000)}
+    blobs = blobs_of(sorted((f"d/{name}", data) for name, data in files.items()))
+    async with rust_peer(blobs=tmp_path / "store") as rust, node() as ours:
+        added = await ours.call("blob.add", path=str(write_folder(tmp_path / "d", files)))
+        got = await rust.command("blob_get", ticket=added["ticket"], path=str(tmp_path / "hashes"))
+        assert got["payload_bytes"] == sum(map(len, blobs))
+        await ours.call("blob.remove", hash=added["hash"])
+        get = {"hash": added["hash"], "collection": True, "peers": [rust.address]}
+        await ours.call("blob.get", **get, path=str(tmp_path / "back"))
+    assert read_folder(tmp_path / "back") == files
+
+
 async def test_refusals_reach_the_other_side(tmp_path):
     async with rust_peer(blobs=tmp_path / "store") as rust, rust_peer() as gossip_only, node() as ours:
         for peer in (rust, gossip_only):
             await refused(ours, "unknown_blob", "blob.get", hash="ab" * 32, peers=[peer.address])
-        ticket = (await ours.call("blob.add", path=str(random_file(tmp_path / "a", 64))))["ticket"]
+        ticket = (await ours.call("blob.add", path=str(random_file(tmp_path / "a", 65))))["ticket"]
         raw = decode_base32(ticket[4:])
         collection = "blob" + encode_base32(raw[:-33] + b"\x01" + raw[-32:])
-        assert (
-            "collection" in (await refused(ours, "invalid_params", "blob.get", ticket=collection))["reason"]
-        )
         unknown = encode_blob_ticket(decode_blob_ticket(ticket)[0], BlobHash(bytes(32)))
         for false, code in ((collection, 1), (unknown, 3)):
             with pytest.raises(PeerError, match=f"reset by peer: error {code}"):

@@ -23,6 +23,10 @@ VALUES = Values(SHAPES)
 AT_ONCE = 200  # requests: 32 run, 256 are queued
 
 TOPIC, PEER = "5a" * 32, "ab" * 32
+HELLO_TICKET = (
+    "blobacfiry65oqe7dfp5klns2pf2lvzmuzyjx4ozieq36n2iqanub5xvyaaaadvi6fr5wodifes6isi4lzmnjozva3xyyf"
+    "hlpcug5eemkyskm4qa6"
+)
 HELLO = "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f"  # its hash
 # No other node exists; each call is short, because there is nothing to wait for.
 ALONE = {
@@ -68,8 +72,10 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.cancel", {"topic_id": TOPIC, "label": "a"}),
     ("blob.add", {"data_b64": "aGVsbG8="}),
     ("blob.get", {"hash": HELLO}),
+    ("blob.kept", {"topic_id": "68" * 32, "ticket": HELLO_TICKET}),
     ("blob.list", {}),
     ("blob.remove", {"hash": HELLO}),
+    ("blob.clear", {"topic_id": TOPIC}),
     ("discovery.publish", {}),
     ("discovery.resolve", {"endpoint_id": PEER}),
     ("peer.send", {"endpoint_id": PEER, "payload_b64": "aGVsbG8=", "timeout_ms": 1}),
@@ -138,7 +144,7 @@ def edges(method: str, good: Json) -> tuple[list[Json], list[Json]]:
 
 
 def is_quick(method: str, params: Json) -> bool:
-    waits_for_nobody = method == "topic.sync" and params["timeout_ms"] > 1_000
+    waits_for_nobody = method in ("topic.sync", "blob.kept") and params.get("timeout_ms", 0) > 1_000
     return params.get("pow_bits", 0) <= QUICK_BITS and not waits_for_nobody
 
 

@@ -8,11 +8,20 @@ from typing import TYPE_CHECKING
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
-from kukuri_sidecar.node.blobs.constants import ALPN, MAX_BLOBS, MAX_DOWNLOADS, MAX_UPLOADS, MAX_WINDOW_BYTES
+from kukuri_sidecar.node.blobs.constants import (
+    ALPN,
+    MAX_BLOBS,
+    MAX_DOWNLOADS,
+    MAX_FOLDERS,
+    MAX_LISTED_BYTES,
+    MAX_UPLOADS,
+    MAX_WINDOW_BYTES,
+)
 from kukuri_sidecar.node.peers.pool import PeerPool
-from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.service import Fill, NodeContext, Service, Signal
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.net.quic import Connection
@@ -32,6 +41,8 @@ class Blobs(Service):
     def __init__(
         self, context: NodeContext, peers: PeerPool, topics: Topics, profile: Profile | None
     ) -> None:
+        # Fires after each add or get in a topic, also for a cache and for a blob that was there before.
+        self.on_available: Signal[[TopicId, BlobHash]] = Signal()
         self._context = context
         self._peers = peers
         self._topics = topics
@@ -47,7 +58,9 @@ class Blobs(Service):
         if self._transfers is None:
             from kukuri_sidecar.node.blobs.transfers import Transfers
 
-            self._transfers = Transfers(self._context, self._peers, self._topics, self._folder, self._tasks)
+            self._transfers = Transfers(
+                self._context, self._peers, self._topics, self._folder, self._tasks, self.on_available
+            )
         return self._transfers
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -68,11 +81,20 @@ class Blobs(Service):
             if self._transfers:
                 self._transfers.store.close()
 
+    def is_nearly_full(self) -> bool:
+        """Return whether the store has reached 90 % of a limit."""
+        fill = self.fill()
+        limits = (fill[name] for name in ("blobs", "blob_store_bytes", "folders", "folder_listed_bytes"))
+        return any(used and used >= 0.9 * most for used, most in limits)
+
     def fill(self) -> Fill:
         """Return the usage of each limit, as name -> (used, maximum)."""
         blobs, size, downloads, window, uploads = self._transfers.usage() if self._transfers else [0] * 5
+        folders = self._transfers.store.folders if self._transfers else None
         return {
             "blobs": (blobs, MAX_BLOBS),
+            "folders": (len(folders.held) if folders else 0, MAX_FOLDERS),
+            "folder_listed_bytes": (folders.listed_bytes if folders else 0, MAX_LISTED_BYTES),
             "blob_store_bytes": (size, self._context.config.limits.blob_store_bytes),
             "blob_downloads": (downloads, MAX_DOWNLOADS),
             "blob_window_bytes": (window, MAX_WINDOW_BYTES),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -13,6 +14,8 @@ from typing import BinaryIO
 from blake3 import blake3
 
 from kukuri_sidecar.errors import DiskFull, FileError, FileExists, SourceChanged
+from kukuri_sidecar.node.blobs.cv_stack import right_edge
+from kukuri_sidecar.node.blobs.web_mark import mark_as_downloaded
 from kukuri_sidecar.node.storage.profile import with_retries
 from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, Node, pair_offset, tree_of
 from kukuri_sidecar.wire.chaining_values import CHUNK_BYTES, PAIR_BYTES, VALUE_BYTES, chunk_values
@@ -49,8 +52,19 @@ def hash_of(path: Path) -> bytes:
     return hasher.digest()
 
 
+def require_space(folder: Path, size: int) -> None:
+    """Raise DiskFull if the folder's disk is known to lack ``size`` bytes."""
+    try:
+        free = shutil.disk_usage(folder).free
+    except OSError:
+        return
+    if 0 < free < size:  # Some network and FUSE file systems always report 0.
+        raise DiskFull(f"the disk lacks {size - free} bytes for this file: free some space, then call again")
+
+
 def put_in_place(finished: Path, target: Path, *, overwrite: bool) -> None:
-    """Rename a file. Raises FileExists, also if ``target`` has appeared a moment ago."""
+    """Give a download its mark and name. Raises FileExists, also if ``target`` has appeared a moment ago."""
+    mark_as_downloaded(finished)
     if not overwrite:
         try:
             os.link(finished, target)
@@ -73,7 +87,7 @@ class Source:
 
     def __init__(self, path: Path, stamp: Stamp | None = None, tree: Path | None = None) -> None:
         if not stat.S_ISREG(path.stat().st_mode):
-            raise OSError(errno.EINVAL, "it is a folder or a device, and only single files can be sent")
+            raise OSError(errno.EINVAL, "it is not a regular file")
         self._file = open(path, "rb", opener=lambda name, flags: os.open(name, flags | _NONBLOCK))  # noqa: SIM115
         self.stamp = stamp or stamp_of(os.fstat(self._file.fileno()))
         self.size = self.stamp[0]
@@ -103,11 +117,17 @@ class Source:
         data = memoryview(self.read(first * CHUNK_BYTES, groups * GROUP_BYTES))
         parts: list[bytes | memoryview] = []
         values, values_from = b"", 0
+        edge: dict[int, bytes] = {}
+        if any(cut < end and end * CHUNK_BYTES >= self.size for _, cut, end in inner):
+            last = (self.size - 1) // GROUP_BYTES * GROUP_BYTES
+            edge = right_edge(bytes(data[last - first * CHUNK_BYTES :]), last)
         for start, cut, end in nodes:
             if cut == end:
                 parts.append(data[(start - first) * CHUNK_BYTES : (end - first) * CHUNK_BYTES])
             elif end - start > GROUP_CHUNKS:
                 parts.append(self._pair(cut))
+            elif cut in edge:  # sendme asks for the last chunk of every file in a folder.
+                parts.append(edge[cut])
             else:  # The tree has no pairs inside a group.
                 if start >= values_from + len(values) // VALUE_BYTES:
                     chunks = data[(start - first) * CHUNK_BYTES : (end - first) * CHUNK_BYTES]
