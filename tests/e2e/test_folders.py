@@ -69,10 +69,9 @@ async def test_a_folder_arrives_is_served_on_and_survives_a_restart(tmp_path):
                 await host.wait("blob.progress", task=task, hash=added["hash"], bytes=size, size=size)
             await close_stdin(reader)
         await close_stdin(author)
-        assert names(profile / "blobs") == [
+        assert names(profile / "blobs" / "folders-1") == [
             f"{added['hash']}.folder",
             f"{added['hash']}.trees",
-            "partials.json",
         ]
 
         async with node(data_dir=str(profile)) as reader:
@@ -97,7 +96,7 @@ async def test_a_folder_arrives_is_served_on_and_survives_a_restart(tmp_path):
                 len(files),
             )
         await close_stdin(third)
-        assert not stored.parent.exists()
+        assert not stored.parents[1].exists()
 
 
 async def test_the_requests_of_sendme_are_answered(tmp_path):

@@ -31,8 +31,11 @@ from kukuri_sidecar.node.blobs.folder import (
     packed,
 )
 from kukuri_sidecar.node.blobs.records import MAX_PATHS, Held, Use
-from kukuri_sidecar.node.storage.profile import with_retries
+from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, with_retries
 from kukuri_sidecar.wire.ids import BlobHash
+
+# The last release deletes every file in the store that it does not know, but no directory.
+SUBFOLDER = "folders-1"
 
 _RECORD_NAME = re.compile(r"[0-9a-f]{64}" + re.escape(RECORD_SUFFIX))
 _log = logging.getLogger(__name__)
@@ -48,7 +51,8 @@ class FolderStore:
 
     def load(self) -> None:
         """Read the records."""
-        for file in self._directory.files():
+        homes = [one for one in self._directory.files() if one.name == SUBFOLDER and one.is_dir()]
+        for file in sorted(homes[0].iterdir()) if homes else ():
             if not (_RECORD_NAME.fullmatch(file.name) and file.is_file()):
                 continue
             try:
@@ -79,7 +83,9 @@ class FolderStore:
         self, listing: Listing, sizes: Sequence[int], use: Use, place: Place, trees: Path, files: Path | None
     ) -> None:
         """Record a folder at one more place, and move its ``trees`` and any ``files`` into the store."""
-        before, name = self.held.get(listing.hash), listing.hash.hex()
+        before, name = self.held.get(listing.hash), f"{SUBFOLDER}/{listing.hash.hex()}"
+        if not self._directory.file(SUBFOLDER).is_dir():
+            self._directory.make_way(SUBFOLDER).mkdir(DIRECTORY_MODE)
         earlier = [one for one in before.record.places if one.path != place.path] if before else []
         # The store's copy comes first, so that it is never the one to be forgotten.
         places = tuple(sorted([place, *earlier], key=lambda one: one.path is not None)[:MAX_PATHS])
@@ -90,7 +96,7 @@ class FolderStore:
             self._directory.make_way(name + FILES_SUFFIX)
         folder = self._write(Record(*listing.head, packed(sizes), uses, places), listing)
         try:
-            self._directory.take(trees, folder.trees_path.name, is_ours=True)
+            self._directory.take(trees, name + TREES_SUFFIX, is_ours=True)
             if files:
                 delete_tree(folder.stored_path)
                 with_retries(lambda: files.rename(folder.stored_path))
@@ -118,6 +124,8 @@ class FolderStore:
             delete_tree(folder.stored_path)
         delete_tree(folder.trees_path)
         with_retries(lambda: folder.trees_path.with_suffix(RECORD_SUFFIX).unlink(missing_ok=True))
+        with suppress(OSError):  # It goes with the last folder.
+            folder.trees_path.parent.rmdir()
         return True
 
     def _set_uses(self, folder: Folder, uses: Held) -> None:
@@ -125,7 +133,7 @@ class FolderStore:
             self._note(folder.listing.hash, self._write(replace(folder.record, uses=uses), folder.listing))
 
     def _write(self, record: Record, listing: Listing) -> Folder:
-        name = listing.hash.hex() + RECORD_SUFFIX
+        name = f"{SUBFOLDER}/{listing.hash.hex()}{RECORD_SUFFIX}"
         self._directory.write(name, msgspec.msgpack.encode(record), is_ours=listing.hash in self.held)
         return Folder(record, self._directory.file(name), listing)
 
