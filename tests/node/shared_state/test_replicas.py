@@ -88,7 +88,7 @@ async def test_a_neighbour_that_is_far_behind_fetches_instead(village):
         await ada.set({str(number % 6): bytes([number]) * MAX_VALUES_BYTES})
     await anyio.sleep(5)
     assert await ben.map() == await ada.map()
-    assert ada.served == 6
+    assert ada.served < 12, "replaced values are left out"
 
 
 async def test_a_slow_host_holds_up_the_changes_and_loses_none(village):
@@ -229,14 +229,35 @@ async def test_writes_wait_in_order_for_a_checkpoint_up_to_a_bound(village, tmp_
     ada = await device(village, folder=tmp_path)
     database = ada.replica.store.database
     monkeypatch.setattr(replica, "MAX_WAITING_BYTES", 3 * (2 + replica.ENTRY_BYTES))
+
+    async def unlock():
+        await anyio.sleep(1)
+        database.is_locked = False
+        database.on_unlocked()
+
+    await anyio.sleep(5)
     database.is_locked = True
     waiting = [ada.replica.write({b"a": b"%d" % number}) for number in range(3)]
     with pytest.raises(LimitReached):
         await ada.set({"a": b"3"})
-    database.is_locked = False
-    database.on_unlocked()
-    assert [(await one.result()).version for one in waiting] == [1, 2, 3]
-    assert await ada.map() == {"a": b"2"}
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(unlock)
+        assert await ada.map() == {"a": b"2"}
+    assert [entry.value_b64 for event in ada.changes for entry in event.entries] == [b"0", b"1", b"2"]
+    assert len({(await one.result()).stamp for one in waiting}) == 3
+
+
+async def test_in_a_burst_each_write_has_its_own_outcome(village):
+    ada = await device(village, max_bytes=1_000)
+    ben = await device(village, ada)
+    first, *rest = [
+        ada.replica.write({key: bytes(size)}) for key, size in ((b"a", 1), (b"b", 2_000), (b"c", 1))
+    ]
+    with pytest.raises(LimitReached):
+        await rest[0].result()
+    assert (first.version, (await rest[1].result()).version) == (1, 2)
+    await anyio.sleep(1)
+    assert list(await ben.map()) == ["a", "c"]
 
 
 async def test_a_locked_file_refuses_writes_and_then_catches_up(village, tmp_path):

@@ -22,6 +22,7 @@ from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 
 CACHE_KIB = 192  # for each open file; the system's cache holds the rest
 SPARE_PAGES = 1_024  # A file gives back the free pages beyond this many.
+LONG_LOG_PAGES = 2_048  # Truncating a log of this size keeps writers waiting for about 5 ms.
 
 ERRORS = (sqlite3.Error, OSError, StorageError, ValueError)
 # ``rank`` orders evictions, and is NULL for a row that is never evicted.
@@ -68,6 +69,7 @@ class Database:
         self.is_checkpointing = False
         self.is_locked = False  # True while a checkpoint keeps us from writing.
         self.was_used = False
+        self.reuses_log = False  # Whether deleted text may stay in a long log for one more checkpoint.
         self.on_failure: Callable[[], None] = lambda: None
         self.on_unlocked: Callable[[], None] = lambda: None
         self._profile = profile
@@ -138,14 +140,14 @@ class Database:
         return not self._is_exclusive
 
     def checkpoint(self, empties_log: bool) -> bool:
-        """Move the log into the file and wait for the disk; return False if another program prevents it.
+        """Move the log into the file and wait for the disk; return False if the log is not empty yet.
 
         Blocks, and raises ``ERRORS``. Nobody can write while it ``empties_log``.
         """
         if self._is_exclusive:
-            return _checkpoint(self._sql(), empties_log, self._scrubber)
+            return _checkpoint(self._sql(), empties_log, self._scrubber, self.reuses_log)
         with closing(self._connect()) as sql:
-            return _checkpoint(sql, empties_log, self._scrubber)
+            return _checkpoint(sql, empties_log, self._scrubber, self.reuses_log)
 
     def close(self) -> None:
         """Close the file, which also empties its log. The next statement opens it again."""
@@ -208,27 +210,35 @@ def _open(path: str, schema: str, *, is_exclusive: bool) -> sqlite3.Connection:
     return sql
 
 
-def _checkpoint(sql: sqlite3.Connection, empties_log: bool, scrubber: Scrubber | None) -> bool:
+def _checkpoint(
+    sql: sqlite3.Connection, empties_log: bool, scrubber: Scrubber | None, reuses_log: bool
+) -> bool:
     if not empties_log:
-        sql.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+        # Each pass leaves what was written meanwhile, so a second one shortens the time of the lock.
+        if sql.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()[0][1] >= LONG_LOG_PAGES:
+            sql.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
         return True
     try:
         if sql.execute("PRAGMA freelist_count").fetchall()[0][0] > SPARE_PAGES:
             sql.executescript(f"PRAGMA incremental_vacuum({SPARE_PAGES})")
-        if sql.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()[0][0]:
+        is_busy, pages, _ = sql.execute("PRAGMA wal_checkpoint(RESTART)").fetchall()[0]
+        is_reused = reuses_log and pages >= LONG_LOG_PAGES
+        if is_busy or (not is_reused and sql.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()[0][0]):
             return False
         with sql:
             sql.execute("BEGIN IMMEDIATE")
             ((version, page_bytes),) = sql.execute(
                 "SELECT * FROM pragma_user_version, pragma_page_size"
             ).fetchall()
-            if scrubber and scrubber.is_due:
+            if scrubber and scrubber.is_due and not is_reused:
                 scrubber.step(page_bytes)
                 sql.execute("PRAGMA shrink_memory")  # Other connections drop their caches after our write.
+            # This cuts off what a reused log has of earlier rounds.
+            sql.execute(f"PRAGMA journal_size_limit = {pages * page_bytes}")
             # The first write to an empty log waits for the disk, which must not happen on the event loop.
             sql.execute(f"PRAGMA user_version = {version}")
     except sqlite3.OperationalError as exc:
         if classify(exc) is not Trouble.BUSY:
             raise
         return False
-    return True
+    return not is_reused

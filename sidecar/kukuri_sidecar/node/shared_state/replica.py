@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from math import inf
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from kukuri_sidecar.errors import LimitReached, SidecarError, StorageError, Unkn
 from kukuri_sidecar.events import Event, StateChange, StateChangedEvent, StateSyncedEvent, TopicSyncedEvent
 from kukuri_sidecar.node.history.catch_up import CatchUp
 from kukuri_sidecar.node.history.stream import HistorySender, TopicLines
+from kukuri_sidecar.node.history.two_cores import all_pass
 from kukuri_sidecar.node.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM
 from kukuri_sidecar.node.shared_state.merge import Merged
 from kukuri_sidecar.node.shared_state.saver import StateSaver
@@ -24,10 +25,11 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import ReconcileMessage, encode_reconcile
-from kukuri_sidecar.wire.state import next_stamp, parse_write, seal_write, slot_of
+from kukuri_sidecar.wire.state import Write, next_stamp, parse_write, seal_write, slot_of
 
 # Others' writes may fill this much of the limit, as members that are apart each write up to the limit.
 SLACK = 9 / 8
+GROUP_WRITES = 64  # One transaction takes at most this many of our writes.
 EVENT_BYTES = 128 << 10  # An event ends with the write that reaches this size.
 POLL_S, STALLED_POLL_S = 0.002, 0.25  # A frame that is blocked is tried again at a growing interval.
 
@@ -42,7 +44,7 @@ class Written(NamedTuple):
 
 
 class Waiting:
-    """A write of ours that waits for a checkpoint to end."""
+    """A write of ours that waits for a checkpoint to end, or for the others of its burst."""
 
     def __init__(self, changes: Changes) -> None:
         self.changes = changes
@@ -75,11 +77,13 @@ class Replica:
         self.waiting_bytes = 0
         self.is_closed = False
         self.catch_up = CatchUp(topic.topic_id.hex(), self._report)
-        self.exchange = StateExchange(topic.access, store, topic.context.rng, TopicLines(sender, self.wake))
+        lines = TopicLines(sender, self.wake)
+        self.exchange = StateExchange(topic.access, store, topic.context.rng, lines, all_pass=all_pass)
         self._context = topic.context
         self._sender = sender
         self._changed = changed
         self._waiting: deque[Waiting] = deque()
+        self._has_written = False  # in this iteration of the event loop
         self._refused_bytes = inf  # The least growth for which a neighbour's write was refused.
         self._sent_at = anyio.current_time()
         store.database.on_failure = changed
@@ -105,6 +109,7 @@ class Replica:
         """Commit the writes that wait, stop the timers and close the file."""
         self.write_waiting()
         self.is_closed = True
+        self.write_waiting()  # Those that a checkpoint has held up fail.
         self._context.timer_queue.cancel(self)
         self.catch_up.release()
         self.store.database.close()
@@ -119,44 +124,72 @@ class Replica:
         return page
 
     def write(self, changes: Changes) -> Written | Waiting:
-        """Commit and push a write, after those that wait. Raises LimitReached or StorageError."""
-        if not self.store.database.is_locked:
-            return self._write(changes)
+        """Commit and push a write, after those that wait. Raises LimitReached or StorageError.
+
+        The first write of a burst is committed at once, and the rest together in the next iteration.
+        """
         waiting = Waiting(changes)
+        if self.waiting_bytes + waiting.size_bytes > MAX_WAITING_BYTES:
+            self.write_waiting()
         if self.waiting_bytes + waiting.size_bytes > MAX_WAITING_BYTES:
             reason = "too many writes wait for the disk: await each one"
             raise LimitReached(reason, limit="state_waiting_bytes", max=MAX_WAITING_BYTES, retry_at_ms=None)
         self.waiting_bytes += waiting.size_bytes
         self._waiting.append(waiting)
-        return waiting
+        if not self._has_written:
+            self.write_waiting()
+        if isinstance(waiting.outcome, SidecarError):
+            raise waiting.outcome
+        return waiting.outcome or waiting
+
+    def last_waiting(self) -> Waiting | None:
+        """Return the write that a read must wait for, if it is to see all earlier ones."""
+        self.write_waiting()
+        return self._waiting[-1] if self._waiting else None
 
     def write_waiting(self) -> None:
-        """Commit the writes that have waited for a checkpoint."""
-        while self._waiting:
-            waiting = self._waiting.popleft()
-            self.waiting_bytes -= waiting.size_bytes
-            try:
-                waiting.outcome = self._write(waiting.changes)
-            except SidecarError as exc:
-                waiting.outcome = exc
-            waiting.ended.set()
+        """Commit the writes that wait, unless a checkpoint has the file."""
+        while self._waiting and (self.is_closed or not self.store.database.is_locked):
+            group = [self._waiting.popleft() for _ in range(min(GROUP_WRITES, len(self._waiting)))]
+            self.waiting_bytes -= sum(one.size_bytes for one in group)
+            self._commit(group)
+            for one in group:
+                one.ended.set()
 
-    def _write(self, changes: Changes) -> Written:
+    def _commit(self, group: list[Waiting]) -> None:
         context, store, access = self._context, self.store, self.topic.access
-        if self.is_closed:
-            raise UnknownTopic("this topic is not joined")
-        replaced = store.stamp_of(slot_of(access, context.secret.endpoint_id, key) for key in changes)
-        stamp = next_stamp(context.wall_ms(), replaced)
-        content = seal_write(access, context.secret, changes, stamp, context.rng.getrandbits)
-        results = store.merge([parse_write(content)], self.limit_bytes) if self.is_whole else None
+        contents: list[bytes] = []
+
+        def sealed() -> Iterator[Write]:
+            """The store merges each before it asks for the next, whose stamp can depend on it."""
+            for one in group:
+                replaced = store.stamp_of(
+                    slot_of(access, context.secret.endpoint_id, key) for key in one.changes
+                )
+                stamp = next_stamp(context.wall_ms(), replaced)
+                contents.append(
+                    seal_write(access, context.secret, one.changes, stamp, context.rng.getrandbits)
+                )
+                yield parse_write(contents[-1])
+
+        results = store.merge(sealed(), self.limit_bytes) if self.is_whole and not self.is_closed else None
         if results is None:
-            raise self._failure("write")
-        if results[0].outcome == "full":
-            reason = "the state is full: delete entries, or join again with a higher `state.max_bytes`"
-            raise LimitReached(reason, limit="state_bytes", max=self.limit_bytes, retry_at_ms=None)
-        self.exchange.push(content, anyio.current_time())
+            for one in group:
+                one.outcome = (
+                    UnknownTopic("this topic is not joined") if self.is_closed else self._failure("write")
+                )
+            return
+        self._has_written = True
         self._merged(results)
-        return Written(store.version, stamp)
+        for one, content, result in zip(group, contents, results, strict=True):
+            if result.outcome == "full":
+                reason = "the state is full: delete entries, or join again with a higher `state.max_bytes`"
+                one.outcome = LimitReached(
+                    reason, limit="state_bytes", max=self.limit_bytes, retry_at_ms=None
+                )
+            else:
+                one.outcome = Written(store.version, result.write.envelope.ts_ms)
+                self.exchange.push(content, anyio.current_time())
 
     def _failure(self, operation: str) -> StorageError:
         database = self.store.database
@@ -251,6 +284,8 @@ class Replica:
             self._context.timer_queue.set(self, anyio.current_time(), self._poll)
 
     def _poll(self, now: float) -> None:
+        self.write_waiting()
+        self._has_written = False
         exchange, is_whole = self.exchange, self.is_whole
         may_fetch = is_whole and not self.store.database.trouble
         for peer, message in exchange.poll(

@@ -33,9 +33,9 @@ class StateSaver(FileSaver):
     def __init__(self, profile: Profile, store: StateStore, *others: str) -> None:
         super().__init__(profile, store, *others)
         self._store = store
-        if os.path.lexists(
-            profile.path / f"{store.database.name}-wal"
-        ):  # A kill may have cut an erasure short.
+        store.database.reuses_log = True
+        # A kill may have cut an erasure short.
+        if os.path.lexists(profile.path / f"{store.database.name}-wal"):
             store.database.erased()
 
     async def _import_file(self, name: str) -> bool:

@@ -19,7 +19,7 @@ from kukuri_sidecar.wire.reconcile import MAX_ENTRIES, Entries
 from kukuri_sidecar.wire.state import MAX_WRITE_BYTES, is_authentic, last_stamp, parse_write, read_envelope
 
 WRITE = 0  # the one kind of entries
-PUSH_S = 0.004  # Pushes to one neighbour are at least this far apart, so that busy writers fill their frames.
+PUSH_S = 0.006  # Pushes to one neighbour are at least this far apart, so that busy writers fill their frames.
 MAX_PUSH_BYTES = 1 << 20  # A neighbour that is further behind gets an offer, and fetches at its own pace.
 
 

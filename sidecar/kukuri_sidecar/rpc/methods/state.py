@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from asyncio import CancelledError
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from msgspec import Meta
 
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.shared_state.replica import Replica, Waiting
 
 PAGE_ENTRIES = 1_000
+_R = TypeVar("_R")
 _ERRORS = (UnknownTopic, ModeMismatch, StorageError)
 
 Key = Annotated[
@@ -165,17 +166,20 @@ def state_delete(call: Call, params: StateKeyParams) -> StateSetResult | Awaitab
 
 
 @rpc("state.get", errors=_ERRORS)
-def state_get(call: Call, params: StateKeyParams) -> StateGetResult:
+def state_get(call: Call, params: StateKeyParams) -> StateGetResult | Awaitable[StateGetResult]:
     """Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for."""
-    key = _read_key(params.key, "key")
-    entries, _ = _state(call, params.topic_id).entries(key, key + b"\0", 1, reverse=False)
-    for _, value, envelope in entries:
-        return StateGetResult(params.key, value, envelope.author.hex(), envelope.ts_ms)
-    return StateGetResult(params.key, None, None, None)
+    key, state = _read_key(params.key, "key"), _state(call, params.topic_id)
+
+    def read() -> StateGetResult:
+        for _, value, envelope in state.entries(key, key + b"\0", 1, reverse=False)[0]:
+            return StateGetResult(params.key, value, envelope.author.hex(), envelope.ts_ms)
+        return StateGetResult(params.key, None, None, None)
+
+    return _in_turn(state, read)
 
 
 @rpc("state.list", errors=_ERRORS)
-def state_list(call: Call, params: StateListParams) -> StateListResult:
+def state_list(call: Call, params: StateListParams) -> StateListResult | Awaitable[StateListResult]:
     """Read a page of this node's copy of a topic's shared state.
 
     For a view that follows changes: subscribe to `state.changed`, read all pages, and apply the events whose
@@ -187,9 +191,25 @@ def state_list(call: Call, params: StateListParams) -> StateListResult:
         high = min(high, _encode(params.after, "after"))
     elif params.after is not None:
         low = max(low, _encode(params.after, "after") + b"\0")
-    found, has_more = state.entries(low, high, params.limit, reverse=params.reverse)
-    entries = [StateEntry(key.decode(), value, by.author.hex(), by.ts_ms) for key, value, by in found]
-    return StateListResult(entries, entries[-1].key if has_more else None, state.store.version, state.is_full)
+
+    def read() -> StateListResult:
+        found, has_more = state.entries(low, high, params.limit, reverse=params.reverse)
+        entries = [StateEntry(key.decode(), value, by.author.hex(), by.ts_ms) for key, value, by in found]
+        return StateListResult(
+            entries, entries[-1].key if has_more else None, state.store.version, state.is_full
+        )
+
+    return _in_turn(state, read)
+
+
+def _in_turn(state: Replica, read: Callable[[], _R]) -> _R | Awaitable[_R]:
+    """A read sees the writes that were sent before it."""
+
+    async def later(waiting: Waiting) -> _R:
+        await waiting.ended.wait()
+        return read()
+
+    return later(last) if (last := state.last_waiting()) else read()
 
 
 def _state(call: Call, topic_id: str) -> Replica:
