@@ -36,7 +36,9 @@ class Stage:
         # On Windows the files would keep the closed access list of this directory.
         path.mkdir(0o777 if sys.platform == "win32" else DIRECTORY_MODE, exist_ok=True)
         status = path.lstat()
-        owners = (0,) if sys.platform == "win32" else (os.geteuid(), path.parent.stat().st_uid)
+        owners = [path.parent.stat().st_uid]
+        if sys.platform != "win32":
+            owners.append(os.geteuid())
         if not is_folder(status) or status.st_uid not in owners:  # The parent may be shared, as /tmp is.
             raise OSError(errno.EEXIST, "a link or another user's folder has the name of the partial folder")
         if not listing.is_one_file:
