@@ -66,6 +66,8 @@ class Topics:
     def pace_by(self, has_room: object) -> None:
         """Do nothing: this node holds no messages back."""
 
+    filter_by = pace_by
+
     def publish(self, topic_id: TopicId, payload: bytes, **options: Any) -> Any:
         if topic_id not in self.joined:
             raise errors.UnknownTopic("this topic is not joined")

@@ -328,6 +328,7 @@ def test_topics_and_their_events() -> None:
             "remembered": False,
             "history": None,
             "presence": None,
+            "shared_state": None,
             "follow": None,
         }
         state, up = host.event(), host.event()

@@ -46,12 +46,12 @@ VALUES = st.recursive(
 )
 
 
-@given(st.sampled_from(VECTORS["invitations"]), st.integers(0, 13), VALUES)
+@given(st.sampled_from(VECTORS["invitations"]), st.integers(0, 14), VALUES)
 def test_any_item_of_an_invitation_is_read_or_refused(vector, index, value):
     try:
         request = accept(decode_invitation(changed(vector["text"], index, value)), Config())
     except DecodeError:
-        assert index < 13, "later versions may append items"
+        assert index < 14, "later versions may append items"
     else:
         assert (request.keys is None) == (vector["access"] == "public")
 
