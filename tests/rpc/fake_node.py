@@ -95,6 +95,7 @@ class Topics:
                 last_error=None,
                 access="public",
                 roles=("member",),
+                state_bytes=None,
             )
             for topic_id, request in self.joined.items()
             if topic_ids is None or topic_id in topic_ids
