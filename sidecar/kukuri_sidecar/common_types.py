@@ -147,6 +147,8 @@ CheckId = Literal[
 ]
 ProviderKind = Literal["resolve", "publish", "rendezvous", "admission"]
 Role = Literal["member", "keeper", "unknown"]
+GroupRole = Literal["owner", "admin", "member"]
+Standing = Literal["waiting", "active", "removed", "expired", "used", "withdrawn", "full"]
 NeighborDownReason = Literal["evicted", "left", "evicted_us", "connection_lost", "local"]
 LogLevel = Literal["debug", "info", "warning", "error"]
 

@@ -338,6 +338,48 @@ class UnknownMessage(SidecarError):
     kind, code = "unknown_message", 1306
 
 
+class NotAdmitted(SidecarError):
+    """No member has let this device into the group yet. One must be online; `group.wait` waits for that."""
+
+    kind, code, retryable = "not_admitted", 1330, True
+
+
+class InvitationExpired(SidecarError):
+    """The invitation to the group has expired. Ask for a new one."""
+
+    kind, code = "invitation_expired", 1331
+
+
+class InvitationUsed(SidecarError):
+    """The invitation to the group has admitted as many as it allows. Ask for a new one."""
+
+    kind, code = "invitation_used", 1332
+
+
+class InvitationWithdrawn(SidecarError):
+    """The invitation to the group was withdrawn, or its maker is out. Ask for a new one."""
+
+    kind, code = "invitation_withdrawn", 1333
+
+
+class Removed(SidecarError):
+    """This device was removed from the group, or has left. What it has stored can still be read."""
+
+    kind, code = "removed", 1334
+
+
+class NotPermitted(SidecarError):
+    """This device may not do that in the group; `needs` is `admin`, `owner`, `person_key` or `nobody`."""
+
+    kind, code = "not_permitted", 1335
+
+
+class UnknownMember(SidecarError):
+    """The group has no person, device, keeper or invitation with this id."""
+
+    kind, code = "unknown_member", 1336
+
+
 class MemberAbsent(SidecarError):
     """The member cannot be asked; `reason` is `not_in_topic`, `unreachable`, `unsupported` or `gone`.
 

@@ -39,7 +39,7 @@ WITHIN_OTHERS = """
 def _state(data: bytes) -> None:
     write, access = parse_write(data), TopicAccess(TopicId(bytes(32)))
     for item in write.items:
-        open_item(access, write.envelope.author, item)
+        open_item(access, write.envelope, item)
 
 
 def _decoder(decode: Callable[[bytes], object]) -> Target:

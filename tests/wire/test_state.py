@@ -62,11 +62,11 @@ def test_a_keeper_verifies_a_write_with_a_value_cut_out_and_reads_nothing():
     whole = parse_write(content)
     write = parse_write(encode_write(whole.sealed, [whole.items[0]._replace(body=b""), whole.items[1]]))
     assert (write.position, is_authentic(KEEPER, write)) == (whole.position, True)
-    assert [open_item(PRIVATE, ADA.endpoint_id, item) for item in write.items] == [
+    assert [open_item(PRIVATE, write.envelope, item) for item in write.items] == [
         None,
         (b"second key", b"coffee"),
     ]
-    assert open_item(KEEPER, ADA.endpoint_id, write.items[1]) is None
+    assert open_item(KEEPER, write.envelope, write.items[1]) is None
     assert not any(text in content for text in (b"key", b"milk", PUBLIC.tag(b"first key")[:16]))
 
 
@@ -76,15 +76,16 @@ def test_who_lacks_the_key_cannot_write():
 
 def test_anothers_own_key_gets_another_slot_and_no_value():
     key = own_prefix(ADA.endpoint_id) + b"name"
-    (hers,), (his,) = (parse_write(sealed({key: b"x"}, PRIVATE, secret)).items for secret in (ADA, BEN))
-    assert hers.slot != his.slot
-    assert open_item(PRIVATE, ADA.endpoint_id, hers) == (key, b"x")
-    assert open_item(PRIVATE, BEN.endpoint_id, his) is None
+    hers, his = (parse_write(sealed({key: b"x"}, PRIVATE, secret)) for secret in (ADA, BEN))
+    assert hers.items[0].slot != his.items[0].slot
+    assert open_item(PRIVATE, hers.envelope, hers.items[0]) == (key, b"x")
+    assert open_item(PRIVATE, his.envelope, his.items[0]) is None
 
 
 @pytest.mark.parametrize("key", [b"", b"\xff", b"a\nb", b"k" * 1025, b"~"])
 def test_a_key_that_no_host_can_write_has_no_value(key):
-    assert open_item(PUBLIC, ADA.endpoint_id, parse_write(sealed({key: b"x"})).items[0]) is None
+    write = parse_write(sealed({key: b"x"}))
+    assert open_item(PUBLIC, write.envelope, write.items[0]) is None
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])

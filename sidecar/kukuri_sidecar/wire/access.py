@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Literal
 
 from kukuri_sidecar.common_types import Access
-from kukuri_sidecar.wire.envelope import FLAG_SEALED, Envelope, seal, verify_envelope
+from kukuri_sidecar.wire.envelope import FLAG_GROUP, FLAG_SEALED, Envelope, seal, verify_envelope
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.keys import SecretKey, decrypt, encrypt
 from kukuri_sidecar.wire.private_topic import NONCE_BYTES, SEALED_BYTES, TopicKeys, is_by_member
 
 MAX_WRITERS = 4_096  # A private topic remembers this many authors; the one seen first goes first.
+FILES_TAG = b"\0files"  # No key of the shared state has a zero byte.
+
+Objection = Literal["later", "never"]
 
 
 class TopicAccess:
@@ -22,14 +26,36 @@ class TopicAccess:
 
     name: Access = "public"
     overhead_bytes = 0  # What ``seal`` adds to a payload, besides the envelope.
+    has_persons = False
 
     def __init__(self, topic_id: TopicId) -> None:
         self.topic_id = topic_id
         self.writers: dict[EndpointId, None] = {}  # Who has shown a private topic's key in an envelope.
 
+    @property
+    def is_admitted(self) -> bool:
+        """Whether this node is in the topic. Only a group can keep it waiting, or remove it."""
+        return True
+
+    def lets_in(self, peer: EndpointId, *, to_read: bool = False) -> bool:
+        """Return whether a peer that has the topic's secret is entitled to it."""
+        return True
+
+    def person_of(self, device: EndpointId) -> bytes | None:
+        """Return the key of a device's person, in a group."""
+        return None
+
+    def require_writer(self) -> None:
+        """Raise a SidecarError unless ``seal`` can succeed."""
+
+    def objection(self, envelope: Envelope) -> Objection | None:
+        """Return when we can take an envelope that ``admit`` refuses through no fault of its sender."""
+        return None
+
     def admit(self, envelope: Envelope, scope: TopicId | None = None) -> bool:
         """Return whether an envelope is authentic and its author may write."""
-        return verify_envelope(envelope, scope or self.topic_id)
+        names_person = bool(envelope.flags & FLAG_GROUP)
+        return names_person == self.has_persons and verify_envelope(envelope, scope or self.topic_id)
 
     def seal(
         self,
@@ -61,9 +87,18 @@ class TopicAccess:
         """Return what travels outside an envelope in place of ``plain``."""
         return plain
 
-    def reveal(self, author: EndpointId, hidden: bytes) -> bytes | None:
+    def reveal(self, envelope: Envelope, hidden: bytes) -> bytes | None:
         """Reverse ``hide``; None if we cannot read it."""
         return hidden
+
+    def lock(self, plain: bytes, associated: bytes, random_bits: Callable[[int], int]) -> bytes:
+        """Encrypt a piece of a file for a keeper."""
+        nonce = _nonce(random_bits)
+        return nonce + encrypt(self.tag(FILES_TAG), nonce, plain, associated)
+
+    def unlock(self, sealed: bytes, associated: bytes) -> bytes | None:
+        """Reverse ``lock``."""
+        return decrypt(self.tag(FILES_TAG), sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], associated)
 
     def _wrap(
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
@@ -103,9 +138,9 @@ class SharedKeyAccess(TopicAccess):
         """Encrypt."""
         return self._keys.hide(author, plain, _nonce(random_bits))
 
-    def reveal(self, author: EndpointId, hidden: bytes) -> bytes | None:
+    def reveal(self, envelope: Envelope, hidden: bytes) -> bytes | None:
         """Decrypt."""
-        return self._keys.reveal(author, hidden)
+        return self._keys.reveal(envelope.author, hidden)
 
     def _wrap(
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]

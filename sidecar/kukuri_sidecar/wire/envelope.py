@@ -32,10 +32,11 @@ OVERHEAD_BYTES = 115
 FLAG_SEALED = 0x01  # The payload is that of a private topic.
 FLAG_LOGGED = 0x02  # The author keeps its recent messages for repair, and reports its progress.
 FLAG_LIVE_ONLY = 0x04  # No history is to keep the message.
+FLAG_GROUP = 0x08  # The payload is that of a group, which no released sidecar enters.
 
 MAGIC = b"\xf5SG1"
 _CONTEXT = b"iroh-sidecar/gossip-envelope/1\x00"
-_KNOWN_FLAGS = FLAG_SEALED | FLAG_LOGGED | FLAG_LIVE_ONLY
+_KNOWN_FLAGS = FLAG_SEALED | FLAG_LOGGED | FLAG_LIVE_ONLY | FLAG_GROUP
 # Fields: magic, flags, author, timestamp (high 16 bits), timestamp (low 32 bits), session, sequence number.
 _HEADER = struct.Struct(">4sB32sHIII")
 
@@ -58,6 +59,11 @@ class Envelope(NamedTuple):
         """The author's id and the session id, which together name a series of sequence numbers."""
         return self.author + self.session.to_bytes(4)
 
+    @property
+    def person(self) -> bytes | None:
+        """The key of the author's person, in a group."""
+        return self.payload[:32] if self.flags & FLAG_GROUP else None
+
 
 def seal(
     secret: SecretKey,
@@ -76,9 +82,17 @@ def seal(
     """
     if flags & ~_KNOWN_FLAGS or ts_ms >> 48 or session >> 32 or seq >> 32:
         raise LocalProtocolError(f"envelope fields out of range: {flags=} {ts_ms=} {session=} {seq=}")
-    header = _HEADER.pack(MAGIC, flags, secret.endpoint_id, ts_ms >> 32, ts_ms & 0xFFFFFFFF, session, seq)
-    signed = header + payload
+    signed = _head(secret.endpoint_id, flags, ts_ms, session, seq) + payload
     return signed + secret.sign(_CONTEXT + topic_id + signed)
+
+
+def unsigned(author: EndpointId, payload: bytes, *, ts_ms: int, session: int, seq: int, flags: int) -> bytes:
+    """Return an envelope with an empty signature, for a row that something else vouches for."""
+    return _head(author, flags, ts_ms, session, seq) + payload + bytes(SIGNATURE_BYTES)
+
+
+def _head(author: EndpointId, flags: int, ts_ms: int, session: int, seq: int) -> bytes:
+    return _HEADER.pack(MAGIC, flags, author, ts_ms >> 32, ts_ms & 0xFFFFFFFF, session, seq)
 
 
 def parse_envelope(content: bytes) -> Envelope | None:

@@ -1,4 +1,4 @@
-"""Ed25519 keys and signatures (RFC 8032), XChaCha20-Poly1305 and Argon2id. No other module imports PyNaCl.
+"""Ed25519 keys and signatures (RFC 8032), XChaCha20-Poly1305, boxes and Argon2id. Only this imports PyNaCl.
 
 On a 2-core VM, signing a short message takes 20 microseconds, verifying it takes 55, and validating a public
 key takes 44.
@@ -6,15 +6,22 @@ key takes 44.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from contextlib import suppress
 from functools import lru_cache
 
 from nacl.bindings import (
     crypto_aead_xchacha20poly1305_ietf_decrypt,
     crypto_aead_xchacha20poly1305_ietf_encrypt,
+    crypto_box,
+    crypto_box_open,
     crypto_core_ed25519_is_valid_point,
     crypto_pwhash_alg,
     crypto_pwhash_ALG_ARGON2ID13,
+    crypto_scalarmult_base,
     crypto_sign,
+    crypto_sign_ed25519_pk_to_curve25519,
+    crypto_sign_ed25519_sk_to_curve25519,
     crypto_sign_open,
     crypto_sign_seed_keypair,
 )
@@ -30,6 +37,7 @@ SIGNATURE_BYTES = 64
 MAX_CHECKED_IDS = 4_096
 # Part of the wire format. This is the most memory that fits into the program's budget of 100 MB.
 ARGON_PASSES, ARGON_BYTES = 6, 32 << 20
+_BOX_NONCE = bytes(24)
 
 
 class SecretKey:
@@ -61,6 +69,15 @@ class SecretKey:
         """Return the 64-byte signature of ``message``."""
         return crypto_sign(message, self._expanded)[:SIGNATURE_BYTES]
 
+    def open_box(self, sender: bytes, box: bytes) -> bytes | None:
+        """Return what ``seal_boxes`` has sealed for this key, or None."""
+        try:
+            return crypto_box_open(
+                box, _BOX_NONCE, sender, crypto_sign_ed25519_sk_to_curve25519(self._expanded)
+            )
+        except CryptoError:
+            return None
+
     def __repr__(self) -> str:
         return f"SecretKey(of {self._endpoint_id.short()})"
 
@@ -90,6 +107,18 @@ def decrypt(key: bytes, nonce: bytes, ciphertext: bytes, associated: bytes) -> b
         return crypto_aead_xchacha20poly1305_ietf_decrypt(ciphertext, associated, nonce, key)
     except CryptoError:
         return None
+
+
+def seal_boxes(
+    plain: bytes, receivers: Iterable[EndpointId], one_time_key: bytes
+) -> tuple[bytes, dict[EndpointId, bytes]]:
+    """Return the public half of a random X25519 key, and its box for each receiver whose id is usable."""
+    boxes = {}
+    for receiver in receivers:
+        with suppress(CryptoError):
+            public = crypto_sign_ed25519_pk_to_curve25519(receiver)
+            boxes[receiver] = crypto_box(plain, _BOX_NONCE, public, one_time_key)
+    return crypto_scalarmult_base(one_time_key), boxes
 
 
 def stretch(password: bytes, salt: bytes) -> bytes:

@@ -30,6 +30,8 @@ def key_of_password(password: str, named: TopicId) -> bytes:
 class TopicKeys:
     """What a member or a keeper knows of a private topic. ``repr`` shows no secret."""
 
+    is_group = False
+
     def __init__(self, secret: bytes) -> None:
         """``secret`` is the topic's key, or a keeper's ``keeper_secret``. Raises DecodeError otherwise."""
         self.secret = secret

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.wire.access import FILES_TAG, TopicAccess
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 from kukuri_sidecar.wire.keys import decrypt, encrypt
@@ -155,7 +155,7 @@ class Sealing:
 
     def __init__(self, access: TopicAccess) -> None:
         self._access = access
-        self._key = access.tag(b"\0files")  # No key of the shared state has a zero byte.
+        self._key = access.tag(FILES_TAG)
 
     def seal_name(self, name: bytes) -> bytes:
         """Return the same sealed name at every member."""
@@ -164,19 +164,14 @@ class Sealing:
 
     def open_name(self, sealed: bytes) -> bytes | None:
         """Reverse ``seal_name``."""
-        name = self._open(sealed, b"")
+        is_whole = len(sealed) >= SEAL_BYTES
+        name = decrypt(self._key, sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], b"") if is_whole else None
         return name if name and len(name) == NAME_BYTES else None
 
     def seal_piece(self, name: bytes, index: int, piece: bytes, random_bits: Callable[[int], int]) -> bytes:
         """Encrypt one piece of a file. The nonce is random, as a file can change while it is read."""
-        nonce = random_bits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
-        return nonce + encrypt(self._key, nonce, piece, name + index.to_bytes(8))
+        return self._access.lock(piece, name + index.to_bytes(8), random_bits)
 
     def open_piece(self, name: bytes, index: int, sealed: bytes) -> bytes | None:
         """Reverse ``seal_piece``."""
-        return self._open(sealed, name + index.to_bytes(8))
-
-    def _open(self, sealed: bytes, associated: bytes) -> bytes | None:
-        if len(sealed) < SEAL_BYTES:
-            return None
-        return decrypt(self._key, sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], associated)
+        return self._access.unlock(sealed, name + index.to_bytes(8)) if len(sealed) >= SEAL_BYTES else None

@@ -63,14 +63,14 @@ def next_stamp(wall_ms: int, replaced: int) -> int:
     return max(min(wall_ms, _LAST_CLOCK_MS), replaced + 1)
 
 
-def own_prefix(author: EndpointId) -> bytes:
-    """Return the prefix of the keys that only ``author`` can write."""
-    return b"~%b/" % author.hex().encode()
+def own_prefix(owner: bytes) -> bytes:
+    """Return the prefix of the keys that only ``owner`` can write: an endpoint, or in a group a person."""
+    return b"~%b/" % owner.hex().encode()
 
 
-def may_write(author: EndpointId, key: bytes) -> bool:
-    """Return whether a key is everybody's, or the author's own."""
-    return not key.startswith(b"~") or key.startswith(own_prefix(author))
+def may_write(owner: bytes, key: bytes) -> bool:
+    """Return whether a key is everybody's, or the writer's own."""
+    return not key.startswith(b"~") or key.startswith(own_prefix(owner))
 
 
 def fault_of(key: bytes) -> str | None:
@@ -80,9 +80,9 @@ def fault_of(key: bytes) -> str | None:
     return "a key has no control characters" if _CONTROL.search(key) else None
 
 
-def slot_of(access: TopicAccess, author: EndpointId, key: bytes) -> bytes:
-    """Return the slot of a key that ``author`` may write."""
-    return _slot(key.startswith(b"~"), access.tag(key)[:TAG_BYTES], author)
+def slot_of(access: TopicAccess, owner: bytes, key: bytes) -> bytes:
+    """Return the slot of a key that ``owner`` may write."""
+    return _slot(key.startswith(b"~"), access.tag(key)[:TAG_BYTES], owner)
 
 
 def seal_write(
@@ -93,12 +93,27 @@ def seal_write(
     random_bits: Callable[[int], int],
 ) -> bytes:
     """Return the write that gives each key its value; None deletes a key."""
-    author, items = secret.endpoint_id, []
-    for key, value in changes.items():
-        flags = (IS_OWNED if key.startswith(b"~") else 0) | (0 if value is None else HAS_VALUE)
-        body = b"" if value is None else access.hide(author, encode_bytes(key) + value, random_bits)
-        head = bytes([flags]) + access.tag(key)[:TAG_BYTES] + (_digest(body) if body else b"")
-        items.append(Item(head, b"", body))
+    items = [new_item(access, secret.endpoint_id, *change, random_bits) for change in changes.items()]
+    return seal_items(access, secret, items, stamp, random_bits)
+
+
+def new_item(
+    access: TopicAccess,
+    author: EndpointId,
+    key: bytes,
+    value: bytes | None,
+    random_bits: Callable[[int], int],
+) -> Item:
+    """Return one key of a write of ours."""
+    flags = (IS_OWNED if key.startswith(b"~") else 0) | (0 if value is None else HAS_VALUE)
+    body = b"" if value is None else access.hide(author, encode_bytes(key) + value, random_bits)
+    return Item(bytes([flags]) + access.tag(key)[:TAG_BYTES] + (_digest(body) if body else b""), b"", body)
+
+
+def seal_items(
+    access: TopicAccess, secret: SecretKey, items: list[Item], stamp: int, random_bits: Callable[[int], int]
+) -> bytes:
+    """Return our write with these items."""
     scope = _scope(access.topic_id, items)
     return encode_write(
         access.seal(secret, b"", random_bits, ts_ms=stamp, session=0, seq=0, scope=scope), items
@@ -125,7 +140,7 @@ def parse_write(content: bytes) -> Write:
             flags, _ = read_tag(content, offset, 4)
             head, offset = read_exact(content, offset, 1 + TAG_BYTES + (flags & HAS_VALUE) * DIGEST_BYTES)
             body, offset = read_bytes(content, offset) if flags & HAS_VALUE else (b"", offset)
-            slot = _slot(bool(flags & IS_OWNED), head[1 : 1 + TAG_BYTES], envelope.author)
+            slot = _slot(bool(flags & IS_OWNED), head[1 : 1 + TAG_BYTES], envelope.person or envelope.author)
             if slot in items or len(items) == MAX_ITEMS:
                 raise DecodeError("state", offset, "a key twice, or too many")
             items[slot] = Item(head, slot, body)
@@ -142,18 +157,19 @@ def is_authentic(access: TopicAccess, write: Write) -> bool:
     return is_intact and access.admit(write.envelope, _scope(access.topic_id, list(write.items)))
 
 
-def open_item(access: TopicAccess, author: EndpointId, item: Item) -> tuple[bytes, bytes] | None:
+def open_item(access: TopicAccess, envelope: Envelope, item: Item) -> tuple[bytes, bytes] | None:
     """Return (key, value); None for a deletion and for a keeper.
 
     An item whose body does not fit its head counts as a deletion, because keepers replace by the head alone.
     """
-    plain = access.reveal(author, item.body) if item.body else None
+    plain = access.reveal(envelope, item.body) if item.body else None
+    owner = envelope.person or envelope.author
     try:
         key, offset = read_bytes(plain or b"", 0)
         key.decode()
     except (DecodeError, UnicodeError):
         return None
-    is_sound = not fault_of(key) and may_write(author, key) and slot_of(access, author, key) == item.slot
+    is_sound = not fault_of(key) and may_write(owner, key) and slot_of(access, owner, key) == item.slot
     return (key, plain[offset:]) if plain and is_sound else None
 
 
@@ -170,9 +186,9 @@ def _read_head(content: bytes) -> tuple[bytes, Envelope, bytes, int]:
     return sealed, envelope, position, offset
 
 
-def _slot(is_owned: bool, tag: bytes, author: EndpointId) -> bytes:
-    """An owned key's slot depends on the author, so even a keeper lets nobody else replace it."""
-    return tag + author[:TAG_BYTES] if is_owned else tag
+def _slot(is_owned: bool, tag: bytes, owner: bytes) -> bytes:
+    """An owned key's slot depends on its owner, so even a keeper lets nobody else replace it."""
+    return tag + owner[:TAG_BYTES] if is_owned else tag
 
 
 def _digest(body: bytes) -> bytes:

@@ -40,7 +40,7 @@ def in_state(replica: Replica, after: int) -> tuple[list[Noted], int]:
             continue
         for item in write.items:
             if item.body or not item.has_value:
-                _, value = open_item(access, author, item) or (b"", b"")
+                _, value = open_item(access, write.envelope, item) or (b"", b"")
                 news.append(Noted(ENTRY + item.slot, write.position, author, tickets_in(value)))
     return news, rows[-1][0] if rows else store.last if replica.is_whole else after
 

@@ -157,7 +157,7 @@ class Merge:
         self._sql.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?)", values)
         self._changes.append((WRITE, write.position, 1))
         for item, holder in won.items():
-            opened = open_item(self._access, write.envelope.author, item)
+            opened = open_item(self._access, write.envelope, item)
             slots.append((item.slot, totals.last, len(item.body), opened[0] if opened else None))
             if opened:
                 changes.append(opened)

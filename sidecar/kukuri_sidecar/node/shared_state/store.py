@@ -87,7 +87,7 @@ class StateStore:
                     writes[arrival] = write.envelope, {item.slot: item for item in write.items}
                     parsed += len(rows[0][2])
                 envelope, items = writes[arrival]
-                opened = open_item(self._access, envelope.author, items[slot]) if slot in items else None
+                opened = open_item(self._access, envelope, items[slot]) if slot in items else None
                 if opened is None or opened[0] != key:
                     raise sqlite3.DatabaseError("a key without its value")
                 size += 2 * len(key) + len(opened[1]) + ENTRY_BYTES

@@ -1,0 +1,200 @@
+"""Judges, seals and opens the envelopes of a group (docs/wire/groups.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.keyring import EPOCH_BYTES, derive
+from kukuri_sidecar.proto.group.log import Grant
+from kukuri_sidecar.proto.group.roster import Roster
+from kukuri_sidecar.wire.access import Objection, TopicAccess
+from kukuri_sidecar.wire.envelope import FLAG_GROUP, FLAG_SEALED, Envelope, unsigned
+from kukuri_sidecar.wire.group_log import WRITE_MARK_BYTES, Marks, Retract
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.keys import SecretKey, decrypt, encrypt
+from kukuri_sidecar.wire.private_topic import NONCE_BYTES
+
+# A payload begins with the author's person, the start of its grant's id, the epoch and a nonce.
+GRANT_BYTES = 8
+_EPOCH_AT = 32 + GRANT_BYTES
+_NONCE_AT = _EPOCH_AT + EPOCH_BYTES
+_TEXT_AT = _NONCE_AT + NONCE_BYTES
+_FILE_EPOCH_BYTES = 8  # The nonce of a piece of a file begins with this much of its epoch.
+_NO_EPOCH = bytes(EPOCH_BYTES)
+
+
+class _Bounds:
+    """The marks of one end, ready for look-ups."""
+
+    def __init__(self, marks: Marks) -> None:
+        sessions, writes, size = marks.sessions, marks.writes, WRITE_MARK_BYTES
+        self._marks = marks
+        self._last = {sessions[at : at + 4]: sessions[at + 4 : at + 8] for at in range(0, len(sessions), 8)}
+        self._writes = (
+            None if writes is None else {writes[at : at + size] for at in range(0, len(writes), size)}
+        )
+
+    def covers(self, envelope: Envelope) -> bool:
+        marks = self._marks
+        if not envelope.seq:  # A write to the state has no session either, but a record of presence has.
+            is_listed = self._writes is None or envelope.signature[:WRITE_MARK_BYTES] in self._writes
+            return not envelope.session and envelope.ts_ms <= marks.stamp and is_listed
+        is_held = envelope.seq.to_bytes(4) <= self._last.get(envelope.session.to_bytes(4), b"")
+        return envelope.ts_ms < marks.before_ms or (is_held and envelope.ts_ms <= marks.until_ms)
+
+
+class GroupAccess(TopicAccess):
+    """The access of a group's member or keeper. It follows the log, so its answers can change."""
+
+    overhead_bytes = _TEXT_AT + 16
+    has_persons = True
+
+    def __init__(self, group: Group) -> None:
+        super().__init__(group.keys.topic_id)
+        self.name = "keeper" if group.keys.is_keeper else "private"
+        self.has_deferred = False  # Set when an envelope had to wait for a record or a secret.
+        self._group = group
+        self._roster: Roster | None = None
+        # None stands for a device whose admission does not count.
+        self._bounds: dict[Grant, list[_Bounds] | None] = {}
+        self._keys: dict[bytes, bytes] = {}
+
+    @property
+    def is_admitted(self) -> bool:
+        """Whether this device is in the group."""
+        return self._group.is_in
+
+    def lets_in(self, peer: EndpointId, *, to_read: bool = False) -> bool:
+        """Return whether the log has both us and the peer."""
+        grant = self._group.roster.active.get(peer)
+        return grant is not None and self.is_admitted and not (to_read and grant.kind == "keeper")
+
+    def person_of(self, device: EndpointId) -> bytes | None:
+        """Return the key of the person whose device this is or was."""
+        group = self._group
+        grants = [one for one in group.log.by_key.get(device, ()) if one.kind == "device"]
+        grant = group.roster.active.get(device) or (grants[-1] if grants else None)
+        return grant.person.key if grant and grant.kind == "device" else None
+
+    def grant_of(self, envelope: Envelope) -> Grant | None:
+        """Return the grant under which an envelope claims to be written."""
+        payload = envelope.payload
+        for one in self._group.log.by_key.get(envelope.author, ()):
+            if one.kind == "device" and payload.startswith(one.above[0].key + one.id[:GRANT_BYTES]):
+                return one
+        return None
+
+    def is_cut(self, envelope: Envelope) -> bool:
+        """Return whether the log has the author's grant, and does not let this envelope stand."""
+        grant = self.grant_of(envelope)
+        return grant is not None and not self._stands(grant, envelope)
+
+    def objection(self, envelope: Envelope) -> Objection | None:
+        """Refuse what is outside a cut, and defer what needs a record or a secret that we lack."""
+        epoch, grant = envelope.payload[_EPOCH_AT:_NONCE_AT], self.grant_of(envelope)
+        if epoch == _NO_EPOCH or (grant and not self._stands(grant, envelope)):
+            return "never"
+        is_known = epoch in self._group.keyring.epochs if self.name == "keeper" else self._key(epoch, b"read")
+        self.has_deferred |= not (grant and is_known)
+        return None if grant and is_known else "later"
+
+    def admit(self, envelope: Envelope, scope: TopicId | None = None) -> bool:
+        """Also require that the log lets the author write."""
+        is_sealed = len(envelope.payload) >= self.overhead_bytes
+        return is_sealed and not self.objection(envelope) and super().admit(envelope, scope)
+
+    def open(self, envelope: Envelope) -> bytes | None:
+        """Decrypt the payload."""
+        payload = envelope.payload
+        if (epoch := payload[_EPOCH_AT:_NONCE_AT]) == _NO_EPOCH:
+            return payload[_NONCE_AT:]
+        associated = self.topic_id + envelope.author + payload[:_NONCE_AT]
+        return _decrypt(self._key(epoch, b"read"), payload[_NONCE_AT:], associated)
+
+    def retraction(self, body: Retract) -> bytes:
+        """Return the row that takes a retracted message's place. Every device makes it, and none takes it."""
+        grant = self._group.log.grants[body.grant]
+        payload = grant.person.key + grant.id[:GRANT_BYTES] + _NO_EPOCH + body.message_id
+        numbers = {"ts_ms": body.time_ms, "session": body.session, "seq": body.seq}
+        return unsigned(EndpointId(grant.key), payload, flags=FLAG_SEALED | FLAG_GROUP, **numbers)
+
+    def tag(self, name: bytes) -> bytes:
+        """Hash with the group's first secret, so that a name keeps its tag through all epochs."""
+        key = self._key(self.topic_id[:EPOCH_BYTES], b"tags")
+        if key is None:
+            raise self._group.standing_error()
+        return derive(key, name)
+
+    def hide(self, author: EndpointId, plain: bytes, random_bits: Callable[[int], int]) -> bytes:
+        """Encrypt under the epoch that the envelope will name."""
+        return self._encrypt(self._epoch(), b"state", _random(random_bits), plain, self.topic_id + author)
+
+    def reveal(self, envelope: Envelope, hidden: bytes) -> bytes | None:
+        """Decrypt."""
+        key = self._key(envelope.payload[_EPOCH_AT:_NONCE_AT], b"state")
+        return _decrypt(key, hidden, self.topic_id + envelope.author)
+
+    def lock(self, plain: bytes, associated: bytes, random_bits: Callable[[int], int]) -> bytes:
+        """Encrypt under the present epoch, which the nonce names."""
+        epoch = self._epoch()
+        nonce = epoch[:_FILE_EPOCH_BYTES] + _random(random_bits)[_FILE_EPOCH_BYTES:]
+        return self._encrypt(epoch, b"files", nonce, plain, associated)
+
+    def unlock(self, sealed: bytes, associated: bytes) -> bytes | None:
+        """Decrypt."""
+        epochs = (
+            one for one in reversed(self._group.keyring.epochs) if sealed.startswith(one[:_FILE_EPOCH_BYTES])
+        )
+        texts = (_decrypt(self._key(epoch, b"files"), sealed, associated) for epoch in epochs)
+        return next((text for text in texts if text is not None), None)
+
+    def require_writer(self) -> None:
+        """Make the epoch to write under. Raises why this device is not in, or LimitReached."""
+        self._epoch()
+
+    def _wrap(
+        self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
+    ) -> tuple[bytes, int]:
+        epoch, own = self._epoch(), self._group.roster.active[secret.endpoint_id]
+        head = own.person.key + own.id[:GRANT_BYTES] + epoch
+        associated = self.topic_id + secret.endpoint_id + head
+        sealed = self._encrypt(epoch, b"read", _random(random_bits), payload, associated)
+        return head + sealed, flags | FLAG_SEALED | FLAG_GROUP
+
+    def _epoch(self) -> bytes:
+        if not self.is_admitted:
+            raise self._group.standing_error()
+        return self._group.epoch()[:EPOCH_BYTES]
+
+    def _encrypt(self, epoch: bytes, use: bytes, nonce: bytes, plain: bytes, associated: bytes) -> bytes:
+        key = self._key(epoch, use)
+        if key is None:
+            raise self._group.standing_error()
+        return nonce + encrypt(key, nonce, plain, associated)
+
+    def _key(self, epoch: bytes, use: bytes) -> bytes | None:
+        if (key := self._keys.get(epoch + use)) is None:
+            keyring = self._group.keyring
+            if secret := keyring.secrets.get(keyring.epochs.get(epoch, b"")):
+                key = self._keys[epoch + use] = derive(secret, use)
+        return key
+
+    def _stands(self, grant: Grant, envelope: Envelope) -> bool:
+        if (roster := self._group.roster) is not self._roster:
+            self._roster, self._bounds = roster, {}
+        if grant not in self._bounds:
+            marks = [one for _, one in roster.marks_of(grant)]
+            self._bounds[grant] = list(map(_Bounds, marks)) if roster.counts(grant) else None
+        bounds = self._bounds[grant]
+        return bounds is not None and all(one.covers(envelope) for one in bounds)
+
+
+def _random(random_bits: Callable[[int], int]) -> bytes:
+    return random_bits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
+
+
+def _decrypt(key: bytes | None, sealed: bytes, associated: bytes) -> bytes | None:
+    if key is None or len(sealed) < NONCE_BYTES + 16:
+        return None
+    return decrypt(key, sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], associated)

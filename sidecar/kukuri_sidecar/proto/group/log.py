@@ -1,0 +1,305 @@
+"""Stores the records of a group that their own past authorises, and the grants that they make."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import Literal
+
+from msgspec import Struct, field
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.group_log import (
+    Admit,
+    Appoint,
+    Confirm,
+    Create,
+    End,
+    Epoch,
+    Invite,
+    Record,
+    Retract,
+    Share,
+    decode_record,
+    person_grant,
+    record_id,
+)
+
+# The records of one person may take this much memory, and as much again for those made as an admin.
+MEMBER_BYTES, ADMIN_BYTES = 4 << 20, 24 << 20
+ENTRY_BYTES = 1_000  # What a stored record takes besides its encoding.
+MAX_HELD_BYTES = 4 << 20
+
+Kind = Literal["person", "device", "keeper", "office", "invitation", "link"]
+
+
+class Entry(Struct, eq=False):
+    """A stored record. ``index`` is its place in this copy of the log."""
+
+    id: bytes
+    record: Record
+    index: int
+    unseen: int  # A bit for each earlier index that is not in its past; mostly there is none.
+    chain: tuple[Grant, ...] = ()  # All grants under which it was made, the signer's first.
+
+    @property
+    def past(self) -> int:
+        """A bit for each record of its past, and for itself."""
+        return (2 << self.index) - 1 ^ self.unseen
+
+    def sees(self, other: Entry) -> bool:
+        """Return whether ``other`` is this record or in its past."""
+        return other.index <= self.index and not self.unseen >> other.index & 1
+
+    def is_within(self, grants: Iterable[Grant]) -> bool:
+        """Return whether it is in the past of every end of these grants."""
+        return all(end.sees(self) for grant in grants for end in grant.ends)
+
+
+class Grant(Struct, eq=False):
+    """A right to sign with ``key``. It ends together with each grant ``above`` it."""
+
+    id: bytes
+    kind: Kind
+    key: bytes
+    above: tuple[Grant, ...] = ()
+    made: list[Entry] = field(default_factory=list)  # Several members can admit one request.
+    ends: list[Entry] = field(default_factory=list)
+    below: list[Grant] = field(default_factory=list)  # a person's devices and offices; those who were invited
+
+    @property
+    def chain(self) -> tuple[Grant, ...]:
+        """The grant and those above it."""
+        return self, *self.above
+
+    @property
+    def person(self) -> Grant:
+        """The person of a device, an office or a link; otherwise the grant itself."""
+        return self.above[0] if self.kind in ("device", "office", "link") else self
+
+    @property
+    def is_ended(self) -> bool:
+        """Whether it or a grant above it has an end."""
+        return bool(self.ends) or any(grant.ends for grant in self.above)
+
+    def is_live_at(self, entry: Entry) -> bool:
+        """Return whether the past of ``entry`` has this grant, and no end of it."""
+        ends = (end for grant in self.chain for end in grant.ends)
+        return any(map(entry.sees, self.made)) and not any(map(entry.sees, ends))
+
+
+class Log:
+    """One copy of a group's log. Records come after their parents, and never go."""
+
+    def __init__(self, group_id: bytes) -> None:
+        self.group_id = group_id
+        self.entries: list[Entry] = []
+        self.by_id: dict[bytes, Entry] = {}
+        self.heads: dict[bytes, None] = {}  # The records that no other has as a parent.
+        self.grants: dict[bytes, Grant] = {}
+        self.by_key: dict[bytes, list[Grant]] = {}
+        self.owner: Grant | None = None
+        self.spent: Counter[tuple[bytes, bool]] = Counter()  # By person and whether as an admin.
+        # Records beyond their person's quota. They are stored only if another person's record needs them,
+        # so that logs cannot fall apart over which records of a flood each has taken.
+        self._held: dict[bytes, bytes] = {}
+        self._held_bytes = 0
+
+    def add(self, content: bytes, *, is_trusted: bool = False) -> Entry | None:
+        """Store a record; return None if its past is unknown or its signer's quota is spent.
+
+        ``is_trusted`` skips signatures and quotas, for what we have stored before. Raises DecodeError.
+        """
+        name = record_id(content)
+        if name in self.by_id or name in self._held:
+            return self.by_id.get(name)
+        record = decode_record(content)
+        if not all(parent in self.by_id or parent in self._held for parent in record.parents):
+            return None
+        signer = self.grants.get(record.by)
+        needs_held = any(parent in self._held for parent in record.parents)
+        if signer and not (is_trusted or record.is_signed_by(self.group_id, signer.key)):
+            raise DecodeError("group", 0, "bad signature")
+        if is_trusted or (self.has_room(signer, record.office, len(content)) if signer else not needs_held):
+            self._release(record)
+            self._store(name, record, len(content), is_trusted=is_trusted)
+        else:
+            self._hold(name, content)
+        return self.by_id.get(name)
+
+    def has_room(self, signer: Grant, office: bytes, size: int) -> bool:
+        """Return whether a record of this size is within the quota of its signer's person."""
+        spent = self.spent[signer.person.id, bool(office)]
+        return spent + size + ENTRY_BYTES <= (ADMIN_BYTES if office else MEMBER_BYTES)
+
+    def past_of(self, names: Iterable[bytes]) -> int:
+        """Return a bit for each of these records that is stored, and for their past."""
+        bits = 0
+        for name in names:
+            if entry := self.by_id.get(name):
+                bits |= entry.past
+        return bits
+
+    def select(self, bits: int) -> Iterator[Entry]:
+        """Yield the records with these bits, parents first."""
+        while bits:
+            lowest = bits & -bits
+            yield self.entries[lowest.bit_length() - 1]
+            bits ^= lowest
+
+    def offices(self, person: Grant) -> list[Grant]:
+        """Return the grants that make or have made a person an admin."""
+        return [person] if person is self.owner else [one for one in person.below if one.kind == "office"]
+
+    def may_end(self, signer: Grant, target: Grant, entry: Entry) -> bool:
+        """Return whether a record's signer stands above ``target``, or is ``target``."""
+        person = target.person
+        if target is self.owner:
+            return False
+        if signer in (target, person, self.owner):
+            return True
+        is_admins = any(office.is_live_at(entry) for office in self.offices(person))
+        return bool(entry.record.office) and not is_admins
+
+    # --- private methods -----------------------------------------------------------------------------------
+
+    def _hold(self, name: bytes, content: bytes) -> None:
+        self._held[name] = content
+        self._held_bytes += len(content) + ENTRY_BYTES
+        while self._held_bytes > MAX_HELD_BYTES:
+            self._take_held(next(iter(self._held)))
+
+    def _take_held(self, name: bytes) -> bytes:
+        self._held_bytes -= len(self._held[name]) + ENTRY_BYTES
+        return self._held.pop(name)
+
+    def _release(self, record: Record) -> None:
+        """Store the held records in the past of ``record``."""
+        needed, todo = dict[bytes, Record](), list(record.parents)
+        while todo:
+            if (name := todo.pop()) in self._held and name not in needed:
+                needed[name] = decode_record(self._held[name])
+                todo += needed[name].parents
+        for name in [name for name in self._held if name in needed] if needed else ():
+            size, held = len(self._take_held(name)), needed[name]
+            signer = self.grants.get(held.by)
+            if signer and held.is_signed_by(self.group_id, signer.key):
+                self._store(name, held, size, is_trusted=False)
+
+    def _store(self, name: bytes, record: Record, size: int, *, is_trusted: bool) -> None:
+        if not all(parent in self.by_id for parent in record.parents):
+            return
+        index, body = len(self.entries), record.body
+        entry = Entry(name, record, index, (1 << index) - 1 ^ self.past_of(record.parents))
+        if isinstance(body, Create):
+            if name != self.group_id or record.parents or not record.is_signed_by(b"", body.owner):
+                raise DecodeError("group", 0, "the first record of another group")
+            self.owner = self._grant(entry, person_grant(name), "person", body.owner)
+            self._grant(entry, name, "device", body.device, self.owner)
+        else:
+            entry.chain = self._chain(entry)
+            is_forged = isinstance(body, Admit) and not (
+                is_trusted or body.request.is_authentic(self.group_id)
+            )
+            if is_forged or not self._is_authorised(entry, entry.chain[0]):
+                raise DecodeError("group", 0, "a record that its past does not authorise")
+            self._apply(entry, entry.chain[0])
+            self.spent[entry.chain[0].person.id, bool(record.office)] += size + ENTRY_BYTES
+        self.entries.append(entry)
+        self.by_id[name] = entry
+        for parent in record.parents:
+            self.heads.pop(parent, None)
+        self.heads[name] = None
+
+    def _chain(self, entry: Entry) -> tuple[Grant, ...]:
+        signer, office = self._live(entry.record.by, entry), self._live(entry.record.office, entry)
+        if signer is None or (entry.record.office and office not in self.offices(signer.person)):
+            raise DecodeError("group", 0, "a signer that its past does not know, or has ended")
+        return (*signer.chain, office) if office else signer.chain
+
+    def _live(self, name: bytes, entry: Entry) -> Grant | None:
+        grant = self.grants.get(name)
+        return grant if grant and grant.is_live_at(entry) else None
+
+    def _made(self, name: bytes, entry: Entry) -> Grant | None:
+        grant = self.grants.get(name)
+        return grant if grant and any(map(entry.sees, grant.made)) else None
+
+    def _is_authorised(self, entry: Entry, signer: Grant) -> bool:
+        is_device, is_admin = signer.kind == "device", signer.kind == "device" and bool(entry.record.office)
+        match body := entry.record.body:
+            case Invite():
+                return signer.kind == "person" if body.invited_as == "device" else is_admin
+            case Admit():
+                via = self._live(body.via, entry)
+                if via is None or via.key != body.request.key or via.kind in ("device", "keeper", "office"):
+                    return False
+                return is_device and bool(body.request.person) == (invited_as(via) == "member")
+            case Confirm():
+                return is_admin and all(
+                    one in self.by_id and entry.sees(self.by_id[one]) for one in body.admissions
+                )
+            case Appoint():
+                person = self._live(body.person, entry)
+                return signer is self.owner and person is not None and person.kind == "person"
+            case End():
+                targets = [self._made(one, entry) for one in body.grants]
+                can_sign = signer.kind in ("person", "device", "keeper")
+                return can_sign and all(one and self.may_end(signer, one, entry) for one in targets)
+            case Retract():
+                author = self._made(body.grant, entry)
+                return is_device and author is not None and (is_admin or author.person is signer.person)
+            case _:
+                return is_device and isinstance(body, Epoch | Share)
+
+    def _apply(self, entry: Entry, signer: Grant) -> None:
+        match body := entry.record.body:
+            case Invite() if body.invited_as == "device":
+                self._grant(entry, entry.id, "link", body.key, signer)
+            case Invite():
+                self._grant(entry, entry.id, "invitation", body.key).above = entry.chain
+            case Admit():
+                self._admit(entry, body, self.grants[body.via])
+            case Appoint():
+                self._grant(entry, entry.id, "office", b"", self.grants[body.person])
+            case End():
+                for name in dict.fromkeys(body.grants):
+                    self.grants[name].ends.append(entry)
+
+    def _admit(self, entry: Entry, body: Admit, via: Grant) -> None:
+        # Two invitations can have one key, so the id of a grant covers the one that was used.
+        request, name = body.request, device_grant(body)
+        if request.person:
+            person = self._grant(entry, person_grant(name), "person", request.person)
+            grant = self._grant(entry, name, "device", request.device, person)
+        elif invited_as(via) == "keeper":
+            grant = self._grant(entry, name, "keeper", request.device)
+        else:
+            grant = self._grant(entry, name, "device", request.device, via.person)
+        if via.kind != "person" and grant not in via.below:
+            via.below.append(grant)
+
+    def _grant(self, entry: Entry, name: bytes, kind: Kind, key: bytes, person: Grant | None = None) -> Grant:
+        if name not in self.grants:
+            self.grants[name] = Grant(name, kind, key, (person,) if person else ())
+            self.by_key.setdefault(key, []).append(self.grants[name])
+            if person:
+                person.below.append(self.grants[name])
+        self.grants[name].made.append(entry)
+        return self.grants[name]
+
+
+def device_grant(admit: Admit) -> bytes:
+    """Return the id of the grant that an admission makes."""
+    return record_id(admit.via + admit.request.id)
+
+
+def terms_of(grant: Grant) -> Invite | None:
+    """Return the terms of an invitation or a link."""
+    body = grant.made[0].record.body
+    return body if isinstance(body, Invite) else None
+
+
+def invited_as(via: Grant) -> str:
+    """Return what an invitation, a link or a person's own key admits."""
+    return terms.invited_as if (terms := terms_of(via)) else "device"

@@ -1,0 +1,33 @@
+"""What a device keeps of a group besides its log."""
+
+from __future__ import annotations
+
+from kukuri_sidecar.wire.private_topic import TopicKeys
+
+MESSAGE_BYTES = 65_536  # The size limit of every group.
+
+
+class GroupKeys(TopicKeys):
+    """These keep strangers from finding and probing a group. They open nothing: the log has those keys."""
+
+    is_group = True
+
+    def __init__(
+        self, secret: bytes, *, is_keeper: bool, ticket: bytes = b"", person: bytes = b"", nonce: bytes = b""
+    ) -> None:
+        """``secret`` is the group's id and its access key."""
+        super().__init__(secret)
+        self.is_keeper = is_keeper
+        self.ticket = ticket  # The seed of the key with which this device asks to get in.
+        self.person = person  # The seed of a person's key.
+        self.nonce = nonce  # Tells one restoring of a person from an earlier one.
+
+    def renewed(self, new: TopicKeys) -> GroupKeys:
+        """Return the keys after a further invitation. Only restoring replaces a person's key."""
+        is_other = isinstance(new, GroupKeys) and new.ticket not in (b"", self.ticket)
+        if not (isinstance(new, GroupKeys) and is_other and new.is_keeper == self.is_keeper):
+            return self
+        person = new.person if new.nonce else self.person or new.person
+        return GroupKeys(
+            self.secret, is_keeper=self.is_keeper, ticket=new.ticket, person=person, nonce=new.nonce
+        )

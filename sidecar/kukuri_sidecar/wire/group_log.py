@@ -1,0 +1,246 @@
+"""Codec of the records of a group's log, and of the frames that exchange them (docs/wire/groups.md)."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal, TypeAlias
+
+import msgspec
+from msgspec import Meta, Struct
+from msgspec.structs import replace
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.hashes import content_hash
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.keys import SecretKey, verify
+
+FRAME_PREFIX = b"\x01\x03\x00\xe1SG"  # An empty IHave, which other programs ignore, and our magic.
+MAX_RECORD_BYTES = 60_000  # With this, a record fits into a frame of a group.
+MAX_PARENTS = 64
+MAX_NAMED = 256  # A record or a frame names at most this many grants or records.
+MAX_USES = 10_000
+PREFIX_BYTES = 8  # A box names its device by this much of the endpoint id.
+BOX_BYTES = PREFIX_BYTES + 32 + 16
+WRITE_MARK_BYTES = 12
+_CONTEXT = b"kukuri-sidecar/group/1/"
+
+Id = Annotated[bytes, Meta(min_length=32, max_length=32)]
+OptionalId = Annotated[bytes, Meta(max_length=32)]
+Ids = Annotated[tuple[Id, ...], Meta(max_length=MAX_NAMED)]
+Signature = Annotated[bytes, Meta(max_length=64)]
+Time = Annotated[int, Meta(ge=0, lt=1 << 48)]
+InvitedAs = Literal["member", "keeper", "device"]
+Reason = Literal["expired", "used", "withdrawn", "full"]
+
+
+class _Item(Struct, frozen=True, array_like=True):
+    """Travels as an array of its fields."""
+
+
+class Request(_Item, frozen=True):
+    """A device's wish to get in. ``key`` is that of an invitation, or of the person who restores."""
+
+    key: Id
+    device: Id
+    person: OptionalId  # Empty unless a new person comes.
+    nonce: Annotated[bytes, Meta(max_length=16)]
+    signatures: Annotated[tuple[Signature, ...], Meta(max_length=3)] = ()  # by the three keys above
+
+    @property
+    def id(self) -> bytes:
+        """What the signatures cover."""
+        return content_hash(_CONTEXT + b"device" + _encode(replace(self, signatures=())))
+
+    def signed(self, group_id: bytes, *secrets: SecretKey) -> Request:
+        """Return the request with the signatures of its keys, given in the order of the fields."""
+        text = _CONTEXT + b"request" + group_id + self.id
+        return replace(self, signatures=tuple(secret.sign(text) for secret in secrets))
+
+    def is_authentic(self, group_id: bytes) -> bool:
+        """Return whether each of its keys has signed it."""
+        keys, text = [self.key, self.device, *filter(None, [self.person])], _CONTEXT + b"request"
+        return len(keys) == len(self.signatures) and all(
+            len(key) == 32 and verify(EndpointId(key), text + group_id + self.id, signature)
+            for key, signature in zip(keys, self.signatures, strict=True)
+        )
+
+
+class Marks(_Item, frozen=True):
+    """What stays valid of an ended device."""
+
+    grant: Id
+    before_ms: Time  # Every message that is dated earlier.
+    until_ms: Time  # Messages up to this date that are within ``sessions``.
+    sessions: bytes  # session and last number, 4 bytes each
+    stamp: Time  # Writes to the state up to this stamp that are among ``writes``.
+    writes: bytes | None  # How their signatures begin; None stands for all.
+
+
+class Create(_Item, frozen=True, tag=0):
+    """The first record. It commits to the secret that hides the names of entries and files."""
+
+    owner: Id
+    device: Id
+    commitment: Id
+
+
+class Invite(_Item, frozen=True, tag=1):
+    """Lets the holder of ``key`` in."""
+
+    key: Id
+    invited_as: InvitedAs
+    uses: Annotated[int, Meta(ge=1, le=MAX_USES)]
+    expires_ms: Time
+
+
+class Admit(_Item, frozen=True, tag=2):
+    """A member has checked a request against the invitation or person ``via``."""
+
+    via: Id
+    request: Request
+
+
+class Confirm(_Item, frozen=True, tag=3):
+    """An admin makes admissions independent of the members that have signed them."""
+
+    admissions: Ids
+
+
+class Appoint(_Item, frozen=True, tag=4):
+    """The owner makes a person an admin."""
+
+    person: Id
+
+
+class End(_Item, frozen=True, tag=5):
+    """Ends grants for good. ``is_exact`` is False if the signer had not caught up, and so marks by time."""
+
+    grants: Ids
+    marks: Annotated[tuple[Marks, ...], Meta(max_length=MAX_NAMED)]
+    is_exact: bool
+
+
+class Epoch(_Item, frozen=True, tag=6):
+    """A new secret in a box for each device, and under it the secrets of the ``earlier`` epochs."""
+
+    commitment: Id
+    sender: Id
+    boxes: bytes
+    earlier: Ids
+    chain: bytes
+
+
+class Share(_Item, frozen=True, tag=7):
+    """More boxes with the secret of an epoch."""
+
+    epoch: Id
+    sender: Id
+    boxes: bytes
+
+
+class Retract(_Item, frozen=True, tag=8):
+    """An admin, or another device of the author's person, takes a message back."""
+
+    grant: Id  # under which the message was written
+    time_ms: Time
+    session: Annotated[int, Meta(ge=0, lt=1 << 32)]
+    seq: Annotated[int, Meta(ge=1, lt=1 << 32)]
+    message_id: Id
+
+
+Body: TypeAlias = Create | Invite | Admit | Confirm | Appoint | End | Epoch | Share | Retract
+
+
+class Record(_Item, frozen=True):
+    """``by`` is the grant whose key signs, and ``office`` the one that makes its person an admin."""
+
+    parents: Annotated[tuple[Id, ...], Meta(max_length=MAX_PARENTS)]
+    by: OptionalId
+    office: OptionalId
+    body: Body
+    signature: Signature = b""
+
+    def signed(self, group_id: bytes, secret: SecretKey) -> Record:
+        """Return the record with its signature. The first record has no ``group_id`` yet."""
+        return replace(self, signature=secret.sign(self._text(group_id)))
+
+    def is_signed_by(self, group_id: bytes, key: bytes) -> bool:
+        """Return whether the signature is valid."""
+        return verify(EndpointId(key), self._text(group_id), self.signature)
+
+    def _text(self, group_id: bytes) -> bytes:
+        return _CONTEXT + b"record" + group_id + _encode(replace(self, signature=b""))
+
+
+class Hello(_Item, frozen=True, tag=0):
+    """Names some records that the sender has, and epochs whose secrets it lacks."""
+
+    asks: bool  # The sender has not heard our own.
+    have: Ids
+    lacks: Ids
+    requests: Annotated[tuple[Request, ...], Meta(max_length=2)]
+
+
+class Records(_Item, frozen=True, tag=1):
+    """Encoded records, each after its parents. ``is_last`` says that the sender has no more for now."""
+
+    contents: tuple[bytes, ...]
+    is_last: bool
+
+
+class Knock(_Item, frozen=True, tag=2):
+    """A keeper passes on a request that it cannot grant."""
+
+    request: Request
+
+
+class Refusal(_Item, frozen=True, tag=3):
+    """Says why the receiver's request is not granted."""
+
+    reason: Reason
+
+
+Frame: TypeAlias = Hello | Records | Knock | Refusal
+
+_encode = msgspec.msgpack.Encoder().encode
+_records = msgspec.msgpack.Decoder(Record)
+_frames: msgspec.msgpack.Decoder[Frame] = msgspec.msgpack.Decoder(Frame)
+_ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
+
+
+def person_grant(device_grant: bytes) -> bytes:
+    """Return the id of the grant of a person who has come with this device."""
+    return content_hash(_CONTEXT + b"person" + device_grant)
+
+
+def record_id(content: bytes) -> bytes:
+    """Return the id of an encoded record. That of the first one is the group's id."""
+    return content_hash(_CONTEXT + b"id" + content)
+
+
+def encode_record(record: Record) -> bytes:
+    """Encode a record."""
+    return _encode(record)
+
+
+def decode_record(content: bytes) -> Record:
+    """Parse a record, which has only one valid encoding. Raises DecodeError("group")."""
+    try:
+        record = _records.decode(content) if len(content) <= MAX_RECORD_BYTES else None
+    except _ERRORS:
+        record = None
+    if record is None or _encode(record) != content:
+        raise DecodeError("group", 0, "not a record")
+    return record
+
+
+def encode_frame(frame: Frame) -> bytes:
+    """Return the body of a frame on the topic's stream."""
+    return FRAME_PREFIX + _encode(frame)
+
+
+def decode_frame(body: bytes) -> Frame:
+    """Parse a body that begins with ``FRAME_PREFIX``. Raises DecodeError("group")."""
+    try:
+        return _frames.decode(body[len(FRAME_PREFIX) :])
+    except _ERRORS:
+        raise DecodeError("group", 0, "not a frame about the log") from None
