@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -601,6 +601,147 @@ class GossipFigures(TypedDict, total=False):
     prunes: Required[int]
     """Times that a neighbour was asked to send only the ids of new messages."""
 
+class GroupChange(TypedDict, total=False):
+    """One change of a group's members."""
+    change: Required[Literal["device_added", "device_removed", "joined", "keeper_added", "keeper_removed", "removed", "role"]]
+    """The first three concern a person, each of whose devices has a change too."""
+    person: Required[str | None]
+    """The person; null for a keeper."""
+    endpoint_id: Required[str | None]
+    """The device or keeper; null for a person."""
+    role: Required[Literal["admin", "member", "owner"] | None]
+    """The role after `joined` and `role`; otherwise null."""
+
+class GroupChangeResult(TypedDict, total=False):
+    """A change that is saved. Members learn of it as soon as they are reached."""
+    note: Required[str | None]
+    """A warning in English."""
+
+class GroupChangedEvent(EventHeader, total=False):
+    """The result of `group.members` has changed: other people, or this node's own `standing`."""
+    type: Required[Literal["group.changed"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    standing: Required[Literal["active", "expired", "full", "removed", "used", "waiting", "withdrawn"]]
+    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is."""
+    changes: Required[list[GroupChange]]
+    """A newcomer's first event lists everybody."""
+
+class GroupCreateParams(TypedDict, total=False):
+    """Params of `group.create`."""
+    name: Required[str]
+    """A label, which invitations carry. It is no secret."""
+
+class GroupCreateResult(TypedDict, total=False):
+    """Result of `group.create`."""
+    topic_id: Required[str]
+    """Id of the group, for all other calls."""
+    person: Required[str]
+    """This node's person, who is the owner."""
+    remembered: Required[bool]
+    """false: the group ends with this process, see `note`."""
+    note: Required[str | None]
+    """A warning in English."""
+
+class GroupExportParams(TypedDict, total=False):
+    """Params of `group.export`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    forget: bool
+    """true: also erase the key here, so that a thief of this device lacks it. Keep the result of a call without it first."""
+
+class GroupExportResult(TypedDict, total=False):
+    """Result of `group.export`."""
+    recovery: Required[str]
+    """A secret that never expires. Restore it as the `invitation` of `topic.join`."""
+
+class GroupInvitation(TypedDict, total=False):
+    """An invitation or a link. Its string is not kept."""
+    invitation_id: Required[str]
+    """Its id, for `group.withdraw`."""
+    role: Required[Literal["device", "keeper", "member"]]
+    """What it admits."""
+    person: Required[str]
+    """Who has made it."""
+    uses: Required[int]
+    """How many it admits."""
+    used_by: Required[list[str]]
+    """The devices that it has admitted."""
+    expires_at_ms: Required[int]
+    """Unix time in milliseconds at which it expires."""
+    state: Required[Literal["expired", "open", "used", "withdrawn"]]
+    """Only an `open` one admits."""
+
+class GroupInvitationsParams(TypedDict, total=False):
+    """Params of `group.invitations`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    limit: int
+    """Maximum number of entries per page."""
+    cursor: str | None
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+
+class GroupInvitationsResult(TypedDict, total=False):
+    """Result of `group.invitations`."""
+    invitations: Required[list[GroupInvitation]]
+    """One page, ordered by id."""
+    cursor: Required[str | None]
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
+
+class GroupMembersResult(TypedDict, total=False):
+    """Who is in a group, by what this node knows. The lists are empty until it is let in."""
+    standing: Required[Literal["active", "expired", "full", "removed", "used", "waiting", "withdrawn"]]
+    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is."""
+    person: Required[str | None]
+    """This node's person; null: it is out, or a keeper."""
+    role: Required[Literal["admin", "member", "owner"] | None]
+    """The role of that person."""
+    has_person_key: Required[bool]
+    """true: this node can link and end its person's devices, and export the key."""
+    awaits_keys: Required[bool]
+    """true: some messages cannot be read until a member who has their key is online."""
+    people: Required[list[Person]]
+    """The persons, this node's too, ordered by id."""
+    keepers: Required[list[str]]
+    """The keepers."""
+
+class GroupParams(TypedDict, total=False):
+    """Params of the methods that need only the group."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+
+class GroupRemoveParams(TypedDict, total=False):
+    """Params of `group.remove`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: Required[str]
+    """The id of a device, a keeper or a person."""
+    device_only: bool
+    """true: end only this device. false: its person, with all devices."""
+
+class GroupSetRoleParams(TypedDict, total=False):
+    """Params of `group.set_role`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    endpoint_id: Required[str]
+    """The id of a device, a keeper or a person."""
+    role: Required[Literal["admin", "member"]]
+    """The new role of its person."""
+
+class GroupWaitParams(TypedDict, total=False):
+    """Params of `group.wait`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    timeout_ms: int
+    """How long to wait."""
+
+class GroupWithdrawParams(TypedDict, total=False):
+    """Params of `group.withdraw`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    invitation_id: Required[str]
+    """From `topic.invite` or `group.invitations`."""
+
 class HealthChangedEvent(EventHeader, total=False):
     """The health of the node or of one of its components has changed. `health.get` returns the details."""
     type: Required[Literal["health.changed"]]
@@ -636,6 +777,8 @@ class HistoryMessage(TypedDict, total=False):
     """Number of the message in that session, counted from 1."""
     author_time_ms: Required[int]
     """Unix time in milliseconds at which the author signed it, by the author's clock."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
@@ -819,6 +962,8 @@ class Member(TypedDict, total=False):
     """Its endpoint id, proven by a signature."""
     state: Required[dict[str, Any]]
     """What it says of itself."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class MessageHealth(TypedDict, total=False):
     """Message rates, summed over all topics."""
@@ -1159,6 +1304,17 @@ class PeerStateEvent(EventHeader, total=False):
     reason: Required[str | None]
     """Why the peer is disconnected: the error kind of a failed dial, or `closed` (by the peer), `idle` (it stopped answering), `reset` (it was restarted) or `local` (closed by this node). Otherwise null."""
 
+class Person(TypedDict, total=False):
+    """One human in a group."""
+    person: Required[str]
+    """Id of a person in a group."""
+    role: Required[Literal["admin", "member", "owner"]]
+    """Admins invite and remove members; the owner makes admins."""
+    devices: Required[list[str]]
+    """Its devices, whether they are online or not."""
+    excess: Required[bool]
+    """true: its invitation or link was used more often than allowed, by members who could not reach each other. An admin should look who has come."""
+
 class PingResult(TypedDict, total=False):
     """Result of `ping`."""
     uptime_ms: Required[int]
@@ -1413,6 +1569,8 @@ class StateChange(TypedDict, total=False):
     """Who has written it, proven by a signature."""
     time_ms: Required[int]
     """The write's stamp, see `state.set`."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class StateChangedEvent(EventHeader, total=False):
     """Writes of this node or of others have changed a topic's shared state, and are saved."""
@@ -1427,31 +1585,35 @@ class StateChangedEvent(EventHeader, total=False):
 class StateEntry(TypedDict, total=False):
     """A key with its value."""
     key: Required[str]
-    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin with `~<id>/`."""
     value_b64: Required[str]
     """The value, in standard base64 with padding."""
     author: Required[str]
     """Who has written it, proven by a signature."""
     time_ms: Required[int]
     """The write's stamp, see `state.set`."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class StateGetResult(TypedDict, total=False):
     """Result of `state.get`. If the key has no value, all other fields are null."""
     key: Required[str]
-    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin with `~<id>/`."""
     value_b64: Required[str | None]
     """The value, in standard base64 with padding."""
     author: Required[str | None]
     """Who has written it, proven by a signature."""
     time_ms: Required[int | None]
     """The write's stamp, see `state.set`."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class StateKeyParams(TypedDict, total=False):
     """Params of `state.get` and `state.delete`."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     key: Required[str]
-    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin with `~<id>/`."""
 
 class StateListParams(TypedDict, total=False):
     """Params of `state.list`."""
@@ -1513,7 +1675,7 @@ class StateSyncedEvent(EventHeader, total=False):
 class StateWrite(TypedDict, total=False):
     """One key of a write."""
     key: Required[str]
-    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."""
+    """1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin with `~<id>/`."""
     value_b64: Required[str | None]
     """The value in standard base64; null deletes the key."""
 
@@ -1544,6 +1706,8 @@ class TopicDirectEvent(EventHeader, total=False):
     """Id of the message, as the sender's `topic.send` gives it."""
     payload_b64: Required[str]
     """The message, in standard base64 with padding."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class TopicDisclosure(TypedDict, total=False):
     """How members of one topic can find this node."""
@@ -1585,6 +1749,8 @@ class TopicEntryEvent(EventHeader, total=False):
     """As in `topic.message`; null unless it has just come live."""
     round: Required[int | None]
     """As in `topic.message`; null unless it has just come live."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class TopicFollowParams(TypedDict, total=False):
     """Params of `topic.follow`."""
@@ -1708,6 +1874,8 @@ class TopicInfo(TypedDict, total=False):
     """The role of each neighbour by its id, see `topic.neighbor_up`."""
     shared_state: Required[StateParams | None]
     """The limit in use; null: no shared state."""
+    standing: Required[Literal["active", "expired", "full", "removed", "used", "waiting", "withdrawn"] | None]
+    """As in `group.members`; null: it is no group."""
 
 class TopicInvalidEvent(EventHeader, total=False):
     """Messages of a topic were rejected. This event is sent for the first rejection, for every 100th rejection, and for the first rejection with reason `too_large`."""
@@ -1729,13 +1897,21 @@ class TopicInviteParams(TypedDict, total=False):
     """Params of `topic.invite`."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
-    role: Literal["keeper", "member"]
-    """`member`: may read, write and invite. `keeper`: may check, store and forward a private topic's messages, but neither read nor write them. A public topic has only members."""
+    role: Literal["device", "keeper", "member"]
+    """`member`: may read, write and invite. `keeper`: may check, store and forward a private topic's messages, but neither read nor write them. A public topic has only members. `device`, in a group: a link that adds a device to this node's person."""
+    uses: int | None
+    """Only in a group: how many the invitation admits. null: one."""
+    expires_in_ms: int | None
+    """Only in a group: for how long it admits. null: 7 days."""
 
 class TopicInviteResult(TypedDict, total=False):
     """Result of `topic.invite`."""
     invitation: Required[str]
     """The string for `topic.join`. That of a private topic is a secret."""
+    invitation_id: Required[str | None]
+    """For `group.withdraw`; null outside groups."""
+    expires_at_ms: Required[int | None]
+    """Unix time in milliseconds; null outside groups."""
 
 class TopicJoinParams(TypedDict, total=False):
     """Params of `topic.join`. Give `topic`, `topic_id`, `invitation` or `key_hex`."""
@@ -1806,6 +1982,8 @@ class TopicJoinResult(TypedDict, total=False):
     """The limit in use; null: no shared state."""
     follow: Required[TopicFollowResult | None]
     """The cursor; null without `follow`, and for a keeper."""
+    standing: Required[Literal["active", "expired", "full", "removed", "used", "waiting", "withdrawn"] | None]
+    """As in `group.members`; null: it is no group."""
 
 class TopicLeaveParams(TypedDict, total=False):
     """Params of `topic.leave`."""
@@ -1848,6 +2026,8 @@ class TopicMemberEvent(EventHeader, total=False):
     """`joined`: it has come, or was there when this node came. `changed`: it has another state. `left`: it has said so. `timed_out`: it has crashed or is cut off."""
     state: Required[dict[str, Any]]
     """What it says of itself, or has said last."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class TopicMembersParams(TypedDict, total=False):
     """Params of `topic.members`."""
@@ -1894,6 +2074,8 @@ class TopicMessageEvent(EventHeader, total=False):
     """true: the message is not live, and may be out of order. It comes from a neighbour's history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived after its place in the order had passed."""
     author_time_ms: Required[int | None]
     """Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class TopicPublishParams(TypedDict, total=False):
     """Params of `topic.publish`."""
@@ -1970,6 +2152,8 @@ class TopicRequestEvent(EventHeader, total=False):
     """The request, in standard base64 with padding."""
     timeout_ms: Required[int]
     """For how long the member waits."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class TopicRequestParams(TypedDict, total=False):
     """Params of `topic.request`."""
@@ -2028,14 +2212,14 @@ class TopicRetractParams(TypedDict, total=False):
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     message_id: Required[str]
-    """Id of a stored message of this node."""
+    """Id of a stored message."""
 
 class TopicRetractResult(TypedDict, total=False):
     """Result of `topic.retract`."""
     pass
 
 class TopicRetractedEvent(EventHeader, total=False):
-    """Another member has taken a message back, and this node's history has erased it. Remove it from view."""
+    """Another member has taken a message back, and this node's history has erased it. Remove it from view. In a group, that can also be an admin or the author's other device; and a removal takes back what the remover had not received."""
     type: Required[Literal["topic.retracted"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -2047,6 +2231,8 @@ class TopicRetractedEvent(EventHeader, total=False):
     """The session of the message."""
     author_seq: Required[int]
     """Its number in that session."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
 
 class TopicSendParams(TypedDict, total=False):
     """Params of `topic.send`."""
@@ -2125,7 +2311,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     pass
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, GroupChangedEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -2298,6 +2484,46 @@ class Call(Protocol):
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
     ) -> TopicInviteResult:
         """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
+    @overload
+    def __call__(
+        self, method: Literal["group.create"], /, *, timeout_s: float = ..., **params: Unpack[GroupCreateParams]
+    ) -> GroupCreateResult:
+        """Make a group: a private topic whose members are invited and removed one by one. This node owns it."""
+    @overload
+    def __call__(
+        self, method: Literal["group.wait"], /, *, timeout_s: float = ..., **params: Unpack[GroupWaitParams]
+    ) -> GroupMembersResult:
+        """Wait until a member has let this node in. After `timeout_ms`, `standing` is still `waiting`."""
+    @overload
+    def __call__(
+        self, method: Literal["group.members"], /, *, timeout_s: float = ..., **params: Unpack[GroupParams]
+    ) -> GroupMembersResult:
+        """List a group's persons with their devices and roles. `group.changed` events report the changes."""
+    @overload
+    def __call__(
+        self, method: Literal["group.remove"], /, *, timeout_s: float = ..., **params: Unpack[GroupRemoveParams]
+    ) -> GroupChangeResult:
+        """Remove a person, a device or a keeper. With this node's own id, its person or it alone leaves."""
+    @overload
+    def __call__(
+        self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]
+    ) -> GroupChangeResult:
+        """Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`."""
+    @overload
+    def __call__(
+        self, method: Literal["group.invitations"], /, *, timeout_s: float = ..., **params: Unpack[GroupInvitationsParams]
+    ) -> GroupInvitationsResult:
+        """List the invitations and links of a group, whoever has made them."""
+    @overload
+    def __call__(
+        self, method: Literal["group.withdraw"], /, *, timeout_s: float = ..., **params: Unpack[GroupWithdrawParams]
+    ) -> GroupChangeResult:
+        """Withdraw an invitation or a link. Whoever this node knows to have come by it stays."""
+    @overload
+    def __call__(
+        self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
+    ) -> GroupExportResult:
+        """Export the key of this node's person; the owner's is the key of the group."""
     @overload
     def __call__(
         self, method: Literal["state.set"], /, *, timeout_s: float = ..., **params: Unpack[StateSetParams]
@@ -2565,6 +2791,46 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
     ) -> TopicInviteResult:
         """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.create"], /, *, timeout_s: float = ..., **params: Unpack[GroupCreateParams]
+    ) -> GroupCreateResult:
+        """Make a group: a private topic whose members are invited and removed one by one. This node owns it."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.wait"], /, *, timeout_s: float = ..., **params: Unpack[GroupWaitParams]
+    ) -> GroupMembersResult:
+        """Wait until a member has let this node in. After `timeout_ms`, `standing` is still `waiting`."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.members"], /, *, timeout_s: float = ..., **params: Unpack[GroupParams]
+    ) -> GroupMembersResult:
+        """List a group's persons with their devices and roles. `group.changed` events report the changes."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.remove"], /, *, timeout_s: float = ..., **params: Unpack[GroupRemoveParams]
+    ) -> GroupChangeResult:
+        """Remove a person, a device or a keeper. With this node's own id, its person or it alone leaves."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]
+    ) -> GroupChangeResult:
+        """Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.invitations"], /, *, timeout_s: float = ..., **params: Unpack[GroupInvitationsParams]
+    ) -> GroupInvitationsResult:
+        """List the invitations and links of a group, whoever has made them."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.withdraw"], /, *, timeout_s: float = ..., **params: Unpack[GroupWithdrawParams]
+    ) -> GroupChangeResult:
+        """Withdraw an invitation or a link. Whoever this node knows to have come by it stays."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
+    ) -> GroupExportResult:
+        """Export the key of this node's person; the owner's is the key of the group."""
     @overload
     async def __call__(
         self, method: Literal["state.set"], /, *, timeout_s: float = ..., **params: Unpack[StateSetParams]

@@ -149,6 +149,17 @@ ProviderKind = Literal["resolve", "publish", "rendezvous", "admission"]
 Role = Literal["member", "keeper", "unknown"]
 GroupRole = Literal["owner", "admin", "member"]
 Standing = Literal["waiting", "active", "removed", "expired", "used", "withdrawn", "full"]
+StandingField = Annotated[
+    Standing,
+    Meta(
+        description="`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: "
+        "it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is."
+    ),
+]
+PersonHex = Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="Id of a person in a group.")]
+PersonOf = Annotated[
+    PersonHex | None, Meta(description="The person whose device that is; null outside groups.")
+]
 NeighborDownReason = Literal["evicted", "left", "evicted_us", "connection_lost", "local"]
 LogLevel = Literal["debug", "info", "warning", "error"]
 
@@ -177,3 +188,8 @@ class Address(Result):
             "from `net.advertise`. `relay`: reported by a relay."
         ),
     ]
+
+
+def hex_or_none(data: bytes | None) -> str | None:
+    """Return an optional id as hosts see it."""
+    return data.hex() if data else None

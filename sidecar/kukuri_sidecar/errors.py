@@ -333,7 +333,7 @@ class AccessMismatch(SidecarError):
 
 
 class UnknownMessage(SidecarError):
-    """This node's history has no message of its own with that id. Only an author can take one back."""
+    """This node's history has no message with that id, or outside a group none of its own."""
 
     kind, code = "unknown_message", 1306
 
@@ -366,6 +366,9 @@ class Removed(SidecarError):
     """This device was removed from the group, or has left. What it has stored can still be read."""
 
     kind, code = "removed", 1334
+
+
+OUTSIDE_GROUP = (NotAdmitted, InvitationExpired, InvitationUsed, InvitationWithdrawn, Removed)
 
 
 class NotPermitted(SidecarError):

@@ -13,6 +13,7 @@ from kukuri_sidecar.common_types import (
     CheckId,
     CheckStatus,
     EndpointIdHex,
+    GroupRole,
     LogLevel,
     MessageIdHex,
     Nat,
@@ -20,9 +21,12 @@ from kukuri_sidecar.common_types import (
     Online,
     Path,
     PeerState,
+    PersonHex,
+    PersonOf,
     ProviderKind,
     Role,
     Sink,
+    StandingField,
     TopicIdHex,
     TopicState,
 )
@@ -385,6 +389,7 @@ class TopicMemberEvent(Event, tag="topic.member"):
         ),
     ]
     state: Annotated[dict[str, Any], Meta(description="What it says of itself, or has said last.")]
+    person: PersonOf
 
 
 class TopicMessageEvent(Event, tag="topic.message"):
@@ -452,6 +457,7 @@ class TopicMessageEvent(Event, tag="topic.message"):
             "clock; null if the message is not signed."
         ),
     ]
+    person: PersonOf
 
 
 class TopicGapEvent(Event, tag="topic.gap"):
@@ -523,10 +529,15 @@ class TopicEntryEvent(Event, tag="topic.entry"):
     round: Annotated[
         int | None, Meta(description="As in `topic.message`; null unless it has just come live.")
     ]
+    person: PersonOf
 
 
 class TopicRetractedEvent(Event, tag="topic.retracted"):
-    """Another member has taken a message back, and this node's history has erased it. Remove it from view."""
+    """Another member has taken a message back, and this node's history has erased it. Remove it from view.
+
+    In a group, that can also be an admin or the author's other device; and a removal takes back what the
+    remover had not received.
+    """
 
     topic_id: TopicIdHex
     message_id: Annotated[
@@ -536,6 +547,7 @@ class TopicRetractedEvent(Event, tag="topic.retracted"):
     author: Annotated[EndpointIdHex, Meta(description="Its author, proven by a signature.")]
     author_session: Annotated[int, Meta(description="The session of the message.")]
     author_seq: Annotated[int, Meta(description="Its number in that session.")]
+    person: PersonOf
 
 
 class TopicSyncingEvent(Event, tag="topic.syncing"):
@@ -563,6 +575,28 @@ class TopicSyncedEvent(Event, tag="topic.synced"):
     older: Annotated[bool, Meta(description="true: they hold more than the limits of `history` take.")]
 
 
+class GroupChange(Struct):
+    """One change of a group's members."""
+
+    change: Annotated[
+        Literal[
+            "joined", "role", "removed", "device_added", "device_removed", "keeper_added", "keeper_removed"
+        ],
+        Meta(description="The first three concern a person, each of whose devices has a change too."),
+    ]
+    person: Annotated[PersonHex | None, Meta(description="The person; null for a keeper.")]
+    endpoint_id: Annotated[EndpointIdHex | None, Meta(description="The device or keeper; null for a person.")]
+    role: Annotated[GroupRole | None, Meta(description="The role after `joined` and `role`; otherwise null.")]
+
+
+class GroupChangedEvent(Event, tag="group.changed"):
+    """The result of `group.members` has changed: other people, or this node's own `standing`."""
+
+    topic_id: TopicIdHex
+    standing: StandingField
+    changes: Annotated[list[GroupChange], Meta(description="A newcomer's first event lists everybody.")]
+
+
 class StateChange(Struct):
     """The new value of a key."""
 
@@ -570,6 +604,7 @@ class StateChange(Struct):
     value_b64: Annotated[bytes | None, Meta(description="Its value in standard base64; null: it is deleted.")]
     author: Annotated[EndpointIdHex, Meta(description="Who has written it, proven by a signature.")]
     time_ms: Annotated[int, Meta(description="The write's stamp, see `state.set`.")]
+    person: PersonOf
 
 
 class StateChangedEvent(Event, tag="state.changed"):
@@ -679,6 +714,7 @@ class TopicRequestEvent(Event, tag="topic.request"):
     name: Annotated[str, Meta(description="Name of the request.")]
     payload_b64: Annotated[bytes, Meta(description="The request, in standard base64 with padding.")]
     timeout_ms: Annotated[int, Meta(description="For how long the member waits.")]
+    person: PersonOf
 
 
 class TopicDirectEvent(Event, tag="topic.direct"):
@@ -690,6 +726,7 @@ class TopicDirectEvent(Event, tag="topic.direct"):
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The member, authenticated by the connection.")]
     message_id: Annotated[str, Meta(description="Id of the message, as the sender's `topic.send` gives it.")]
     payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
+    person: PersonOf
 
 
 RequestEnd = Literal["cancelled", "timeout", "left"]
@@ -794,6 +831,7 @@ EVENTS: tuple[type[Event], ...] = (
     TopicRetractedEvent,
     TopicSyncingEvent,
     TopicSyncedEvent,
+    GroupChangedEvent,
     StateChangedEvent,
     StateSyncedEvent,
     TopicInvalidEvent,

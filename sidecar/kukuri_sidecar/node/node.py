@@ -15,6 +15,7 @@ from kukuri_sidecar.node.dht.dht_service import DhtService
 from kukuri_sidecar.node.direct.direct import DirectMessages
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.discovery.rechecks import Rechecks
+from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.insight import Insight
 from kukuri_sidecar.node.live_config import LiveConfig
@@ -86,6 +87,7 @@ class Node:
         self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
         self.history = add(History(context, peers, topics, state.profile))
         self.shared_states = add(SharedStates(context, peers, topics, self.history))
+        self.groups = add(Groups(context, peers, topics, self.history, self.shared_states))
         add(topics)
         self.direct = add(DirectMessages(context, peers))
         self.direct.roles_of = topics.roles_of

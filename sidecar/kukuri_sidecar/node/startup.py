@@ -66,7 +66,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     files = Memory(profile) if profile else None
     memory = files if config.persist_peers else None
     saved_topics = files.topics() if files else []
-    topics = saved_topics if memory else []
+    topics = [topic for topic in saved_topics if memory or topic.group]
     traces = _traces(profile, files, saved_topics) if profile and files else Traces()
     peers = memory.peers(wall_ms(), members_of(topics)) if memory else []
     hints = memory.hints() if memory else []

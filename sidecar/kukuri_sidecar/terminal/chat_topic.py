@@ -57,7 +57,7 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
 
 def _invited(pasted: str, label: str, history: Json | None) -> ChatTopic:
     # Imported late, because it loads libsodium and much of the node.
-    from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
+    from kukuri_sidecar.node.topics.invitation import Invitation, decode_invitation, encode_invitation
 
     try:
         invitation = decode_invitation(pasted)
@@ -66,7 +66,7 @@ def _invited(pasted: str, label: str, history: Json | None) -> ChatTopic:
     if invitation.access == "keeper":
         raise UnusableInput(KEEPERS_INVITATION)
     params = {"invitation": encode_invitation(invitation)}
-    if invitation.history and not history:
+    if isinstance(invitation, Invitation) and invitation.history and not history:
         return ChatTopic(params, has_history=True)
     return ChatTopic({**params, "history": history}, history is not None)
 

@@ -5,12 +5,15 @@ from __future__ import annotations
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
 MESSAGE_BYTES = 65_536  # The size limit of every group.
+MAX_DEVICES = 256  # with the keepers; an epoch has a box for each
 
 
 class GroupKeys(TopicKeys):
     """These keep strangers from finding and probing a group. They open nothing: the log has those keys."""
 
     is_group = True
+    expires_ms = 0  # When the ticket expires, if that is known.
+    is_saved = True  # False from reading an invitation until the disk has these keys.
 
     def __init__(
         self, secret: bytes, *, is_keeper: bool, ticket: bytes = b"", person: bytes = b"", nonce: bytes = b""
@@ -22,12 +25,24 @@ class GroupKeys(TopicKeys):
         self.person = person  # The seed of a person's key.
         self.nonce = nonce  # Tells one restoring of a person from an earlier one.
 
+    def with_person(self, person: bytes) -> GroupKeys:
+        """Return the keys with another person's key or none, of which no copy stays as the ticket."""
+        ticket = b"" if self.ticket == self.person != person else self.ticket
+        return GroupKeys(
+            self.secret, is_keeper=self.is_keeper, ticket=ticket, person=person, nonce=self.nonce
+        )
+
     def renewed(self, new: TopicKeys) -> GroupKeys:
         """Return the keys after a further invitation. Only restoring replaces a person's key."""
-        is_other = isinstance(new, GroupKeys) and new.ticket not in (b"", self.ticket)
-        if not (isinstance(new, GroupKeys) and is_other and new.is_keeper == self.is_keeper):
+        if (
+            not isinstance(new, GroupKeys)
+            or new.ticket in (b"", self.ticket)
+            or new.is_keeper != self.is_keeper
+        ):
             return self
         person = new.person if new.nonce else self.person or new.person
-        return GroupKeys(
+        keys = GroupKeys(
             self.secret, is_keeper=self.is_keeper, ticket=new.ticket, person=person, nonce=new.nonce
         )
+        keys.is_saved = False
+        return keys

@@ -120,7 +120,7 @@ class Uploads:
     def _is_in(self, audience: str, connection: Connection, get: Get) -> bool:
         if audience == EVERYBODY:
             return True
-        keys = self._topics.keys_of(TopicId.from_hex(audience))
+        keys = self._topics.keys_of(TopicId.from_hex(audience), connection.peer)
         proof = keys and keys.blob_proof(get.hash, connection.binding, connection.peer)
         return bool(proof and hmac.compare_digest(proof, get.proof))
 

@@ -15,6 +15,7 @@ import anyio
 from msgspec import Struct
 from msgspec.structs import replace
 
+from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history.ledger import HEARD, LATE, SORTED
@@ -288,6 +289,7 @@ class TopicCursors(Watcher):
             stored=is_stored,
             delivered_from=heard.sender.hex() if heard.sender else None,
             round=heard.round,
+            person=hex_or_none(envelope.person) if envelope else None,
         )
 
     def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:

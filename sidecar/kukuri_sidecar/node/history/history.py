@@ -36,6 +36,7 @@ from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.retraction import RetractOther
     from kukuri_sidecar.node.history.saver import Saver
     from kukuri_sidecar.node.history.store import HistoryStore
     from kukuri_sidecar.node.history.topic_history import TopicHistory
@@ -170,11 +171,13 @@ class History(Service, StreamHandler):
             return history
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
 
-    async def retract(self, history: TopicHistory, name: MessageId) -> None:
-        """Take one of our messages back, and erase its text. Raises UnknownMessage or StorageError."""
+    async def retract(
+        self, history: TopicHistory, name: MessageId, of_other: RetractOther | None = None
+    ) -> None:
+        """Take a message back, and erase its text. Raises UnknownMessage or StorageError."""
         from kukuri_sidecar.node.history.retraction import retract
 
-        await retract(history, name)
+        await retract(history, name, of_other)
         await self._save(history)
         trouble = self._profile and self._profile.troubles.get(history.store.database.name)
         if isinstance(trouble, Trouble) and history.store.database.trouble:

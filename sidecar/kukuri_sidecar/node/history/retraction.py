@@ -1,13 +1,15 @@
-"""Takes one of our own messages back."""
+"""Takes a message back."""
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 import anyio
 
 from kukuri_sidecar.errors import UnknownMessage
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import Row
-from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import TIME_BYTES, retraction_scope
 from kukuri_sidecar.wire.ids import MessageId
@@ -16,17 +18,22 @@ from kukuri_sidecar.wire.reconcile import Kind
 # An index of ids would cost every message a random write, so we search from the newest, this many at a time.
 SEARCHED_ROWS = 2_000
 
+RetractOther = Callable[[Envelope, MessageId], None]
 
-async def retract(history: TopicHistory, name: MessageId) -> None:
+
+async def retract(history: TopicHistory, name: MessageId, of_other: RetractOther | None) -> None:
     """Replace a stored message by a retraction, and offer that. Raises UnknownMessage."""
     topic, secret = history.topic, history.topic.context.secret
     row = await _find(history, name)
     message = parse_envelope(row.content) if row else None
     if row is None or message is None:
         raise UnknownMessage("the history of this node has no message with this id")
-    if message.author != secret.endpoint_id:
-        raise UnknownMessage("this message has another author, and only its author can take it back")
     if row.kind == Kind.RETRACTION:
+        return
+    if message.author != secret.endpoint_id:
+        if of_other is None:
+            raise UnknownMessage("this message has another author, and only its author can take it back")
+        of_other(message, name)
         return
     content = topic.access.seal(
         *(secret, bytes(name), topic.context.rng.getrandbits),
@@ -35,10 +42,8 @@ async def retract(history: TopicHistory, name: MessageId) -> None:
         seq=message.seq,
         scope=retraction_scope(topic.topic_id),
     )
-    if envelope := parse_envelope(content):
-        topic.queue.withdraw(name, "failed")
-        history.add_retraction(envelope, content)
-        history.offer()
+    history.replace(content, tells_host=False)
+    history.offer()
 
 
 async def _find(history: TopicHistory, name: MessageId) -> Row | None:
@@ -50,7 +55,8 @@ async def _find(history: TopicHistory, name: MessageId) -> Row | None:
             if row.kind == Kind.MESSAGE and message_id(row.content) == name:
                 return row
             is_ours = row.position[TIME_BYTES:].startswith(history.topic.context.secret.endpoint_id)
-            envelope = parse_envelope(row.content) if row.kind == Kind.RETRACTION and is_ours else None
+            may_be = row.kind == Kind.RETRACTION and (is_ours or history.topic.access.has_persons)
+            envelope = parse_envelope(row.content) if may_be else None
             if envelope and history.topic.access.open(envelope) == name:
                 return row
         if not before or history.is_closed:

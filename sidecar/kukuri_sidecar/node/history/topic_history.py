@@ -8,6 +8,7 @@ from math import inf
 
 import anyio
 
+from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicPublishedEvent, TopicRetractedEvent
 from kukuri_sidecar.node.history.catch_up import CatchUp
 from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES
@@ -22,7 +23,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import REPEAT_S, HistoryExchange, HistoryMessage, Synced
 from kukuri_sidecar.proto.history.limits import MS_PER_HOUR, HistoryLimits
 from kukuri_sidecar.proto.history.store import Row
-from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope
+from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_of
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
@@ -170,6 +171,29 @@ class TopicHistory:
             self.watcher.retracted(row)
         return name if row and is_known else None
 
+    def replace(self, retraction: bytes, *, tells_host: bool) -> None:
+        """Add a retraction that this node has made."""
+        if envelope := parse_envelope(retraction):
+            name = self.add_retraction(envelope, retraction)
+            if name:
+                self.topic.queue.withdraw(MessageId(name), "failed")
+            if name and tells_host:
+                self._report_retracted(envelope, name)
+
+    def remove(self, retraction: bytes) -> None:
+        """Erase a message that does not count, and tell the host. The ``retraction`` is not stored."""
+        envelope = parse_envelope(retraction)
+        if envelope and (name := self.topic.access.open(envelope)):
+            self.store.remove(position_of(envelope))
+            self._book_save(anyio.current_time())
+            self._report_retracted(envelope, name)
+            if self.watcher:
+                self.watcher.retracted(Row(0, Kind.RETRACTION, position_of(envelope), 0, retraction))
+
+    def _report_retracted(self, envelope: Envelope, name: bytes) -> None:
+        author = (envelope.author.hex(), envelope.session, envelope.seq, hex_or_none(envelope.person))
+        self._context.emit(TopicRetractedEvent(self.topic.topic_id.hex(), name.hex(), *author))
+
     # --- neighbours ----------------------------------------------------------------------------------------
 
     def neighbor_up(self, peer: EndpointId) -> None:
@@ -212,8 +236,7 @@ class TopicHistory:
             return False
         if kind == Kind.RETRACTION:
             if name := self.add_retraction(envelope, content):
-                numbers = (envelope.author.hex(), envelope.session, envelope.seq)
-                self._context.emit(TopicRetractedEvent(topic.topic_id.hex(), name.hex(), *numbers))
+                self._report_retracted(envelope, name)
             return True
         if envelope.flags & FLAG_LIVE_ONLY:  # Released sidecars store these all the same.
             self.store.bury([position])

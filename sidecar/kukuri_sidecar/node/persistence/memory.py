@@ -36,6 +36,7 @@ from kukuri_sidecar.wire.relay_url import canonical_relay_url
 TOPICS_FILE = "topics.json"
 # Older versions would take a private topic in ``TOPICS_FILE`` for a public one.
 PRIVATE_TOPICS_FILE = "private-topics.json"
+GROUPS_FILE = "groups.json"  # And they would take a group's member for a private topic's keeper.
 TRACES_FILE = "topic-traces.json"
 PEERS_FILE = "peers.json"
 HINTS_FILE = "peer-hints.json"
@@ -278,14 +279,17 @@ class _RecordsFile(Struct):
 class Memory(StateFiles):
     """Loads and saves the node's state files, such as its topics, known peers and bans."""
 
-    _has_private_file = _has_traces_file = False
+    _has_traces_file = False
+    _secret_files: frozenset[str] = frozenset()  # Those that exist.
 
     def topics(self) -> list[RememberedTopic]:
         """Return the remembered topics."""
         file = self.load(TOPICS_FILE, _TopicsFile)
-        private_file = self.load(PRIVATE_TOPICS_FILE, _PrivateTopicsFile)
-        self._has_private_file = private_file is not None
-        topics = [*(file.topics if file else ()), *(private_file.topics if private_file else ())]
+        topics = list(file.topics if file else ())
+        for name in (PRIVATE_TOPICS_FILE, GROUPS_FILE):
+            if secret_file := self.load(name, _PrivateTopicsFile):
+                self._secret_files |= {name}
+                topics += secret_file.topics
         return list({topic.topic_id: topic for topic in topics}.values())[:MAX_TOPICS]
 
     def traces(self) -> list[Trace]:
@@ -326,20 +330,21 @@ class Memory(StateFiles):
 
     def save_topics(self, topics: Iterable[RememberedTopic]) -> None:
         """Replace the remembered topics. Raises StorageError when the write fails."""
-        public, private = [], []
-        for topic in topics:
-            if topic.private:
-                private.append(_PrivateTopic(*astuple(topic)))
-            else:
-                public.append(topic)
-        if private or self._has_private_file:
-            self._has_private_file = True
-            self.save(PRIVATE_TOPICS_FILE, _PrivateTopicsFile(VERSION, private))
-        self.save(TOPICS_FILE, _TopicsFile(VERSION, public))
+        topics = list(topics)
+        for name, are_groups in ((GROUPS_FILE, True), (PRIVATE_TOPICS_FILE, False)):
+            chosen = [
+                _PrivateTopic(*astuple(one))
+                for one in topics
+                if one.private and bool(one.group) == are_groups
+            ]
+            if chosen or name in self._secret_files:
+                self._secret_files |= {name}
+                self.save(name, _PrivateTopicsFile(VERSION, chosen))
+        self.save(TOPICS_FILE, _TopicsFile(VERSION, [topic for topic in topics if not topic.private]))
 
     def scrub_topics(self, secrets: Sequence[str]) -> None:
         """Remove these secrets from the backups of damaged topic files. Raises StorageError."""
-        for name in (PRIVATE_TOPICS_FILE, TOPICS_FILE):
+        for name in (GROUPS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE):
             self.scrub(name, secrets)
 
     def save_traces(self, traces: Sequence[Trace]) -> None:

@@ -23,7 +23,7 @@ class SavedTopics:
     """Owns the entries of the topic files. One that was not restored stays until its topic is left."""
 
     def __init__(self, memory: Memory, topics: Topics, entries: Iterable[RememberedTopic]) -> None:
-        self.is_on = True  # While False, entries are only removed.
+        self.is_on = True  # While False, entries are only removed, except those of groups.
         self.is_running = False  # Before the start and after the stop, the node's topics are incomplete.
         self.topics = topics
         self.entries = {entry.topic_id: entry for entry in entries}
@@ -59,10 +59,10 @@ class SavedTopics:
         async with self._lock:
             if not self.is_running:
                 return
-            if self.is_on:
-                self.entries |= {entry.topic_id: entry for entry in self.topics.remembered()}
+            current = {one.topic_id: one for one in self.topics.remembered() if self.is_on or one.group}
+            self.entries |= current
             entries, traces, dropped = list(self.entries.values()), list(self.topics.traces), self._dropped[:]
-            if self.is_on or dropped:
+            if self.is_on or current or dropped:
                 await anyio.to_thread.run_sync(self._memory.save_topics, entries)
             if dropped:
                 await anyio.to_thread.run_sync(self._memory.scrub_topics, _secrets(dropped))
@@ -90,7 +90,7 @@ class Saving(Part):
         if is_changed or trace != self._trace or topic.unsaved:
             error = await files.try_write()
             self._trace, topic.unsaved = trace, trouble_of(error).value if error else None
-        if is_remembered and not files.is_on:
+        if is_remembered and not files.is_on and not (topic.keys and topic.keys.is_group):
             topic.unsaved = "persist_peers is off: turn it on in the configuration"
 
     async def erase(self) -> None:
@@ -105,6 +105,8 @@ def _secrets(entries: Iterable[RememberedTopic]) -> list[str]:
     for entry in entries:
         if entry.private:
             secrets.append(entry.private.secret_hex)
+        if entry.group:
+            secrets += filter(None, (entry.group.ticket_hex, entry.group.person_hex))
         if entry.rendezvous and entry.rendezvous.secret_b64:
             secrets.append(b64encode(entry.rendezvous.secret_b64).decode())
     return secrets

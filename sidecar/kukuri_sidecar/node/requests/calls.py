@@ -97,6 +97,7 @@ class Calls:
         """Begin a call. Raises MessageTooLarge, PeerBlocked or LimitReached."""
         if len(payload) > desk.topic.max_payload_bytes:
             raise too_large(len(payload), desk.topic.max_payload_bytes)
+        desk.topic.access.require_writer()
         self._peers.reputation.require_welcome(peer)
         advice = "await or cancel some requests and messages to members first"
         if len(self.open) >= MAX_CALLS:

@@ -70,6 +70,9 @@ class Post:
         topic, own_id = desk.topic, self._peers.own_id
         tag = member_tag(topic.topic_id, topic.keys, own_id, peer)
         note = MemberNote(kind, tag, call_id, topic.max_payload_bytes, round(1000 * timeout_s), name, payload)
+        if not topic.access.lets_in(peer, to_read=True):
+            then(NotDelivered("it is not in the group", reason="not_listening"))
+            return None
         if peer == own_id:
             is_taken = self._take(desk, peer, note) is DirectStatus.DELIVERED
             then(None if is_taken else NotDelivered("too many calls are open", reason="busy"))
@@ -104,6 +107,8 @@ class Post:
                 for topic_id, desk in self._service.desks.items()
             }
         desk = tags.get(note.tag)
+        if desk and not desk.topic.access.lets_in(peer, to_read=True):
+            return None
         if links := self._peers.links.of(peer):  # The last frames may be read after their link has closed.
             self._tags[peer] = tags
             if desk:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import anyio
 from msgspec import Struct
 
-from kukuri_sidecar.common_types import MAX_TIMEOUT_MS
+from kukuri_sidecar.common_types import MAX_TIMEOUT_MS, hex_or_none
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import (
     Event,
@@ -149,12 +149,13 @@ class Served:
         note, errand.note = errand.note, errand.note._replace(payload=b"")
         owners = errand.desk.owners_of(note.name)
         head = errand.desk.topic.topic_id.hex(), errand.request_id, owners, errand.peer.hex()
+        person = hex_or_none(errand.desk.topic.access.person_of(errand.peer))
         event: Event
         if note.name:
             left_ms = max(0, round(1000 * (errand.deadline - anyio.current_time())))
-            event = TopicRequestEvent(*head, note.name, note.payload, left_ms)
+            event = TopicRequestEvent(*head, note.name, note.payload, left_ms, person)
         else:
-            event = TopicDirectEvent(*head, note.call_id.hex(), note.payload)
+            event = TopicDirectEvent(*head, note.call_id.hex(), note.payload, person)
         if owners and not self._service.peers.reputation.refuses(errand.peer) and self._service.ask(event):
             errand.owners = len(owners)
         else:

@@ -60,7 +60,8 @@ class Answers:
                 question = decode_question(await stream.receive_all(MAX_QUESTION_BYTES))
             topic = self._site.by_hint(question.hint)
             proof = topic and topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
-            if topic and proof and hmac.compare_digest(proof, question.proof):
+            is_in = topic and topic.access.lets_in(connection.peer)
+            if topic and is_in and proof and hmac.compare_digest(proof, question.proof):
                 leases.hold(connection.peer, stream, ALPN)
                 code = await self._answer(stream, topic, question.name, wants_data=question.wants_data)
         except (StreamBroken, TimeoutError, SidecarError, OSError) as exc:

@@ -182,7 +182,7 @@ class Room:
 
     def _send(self, peer: EndpointId, message: Ask | Tell) -> None:
         peers = self._site.peers
-        if (link := peers.links.get(peer)) and peers.is_sidecar(peer):
+        if (link := peers.links.get(peer)) and peers.is_sidecar(peer) and self._topic.access.lets_in(peer):
             link.write(FILES_STREAM, encode_frame(message))
 
 

@@ -152,7 +152,9 @@ class Rooms:
         named = [peer for peer in (*topic.bootstrap, *topic.join.named) if peer not in topic.roles]
         others = [peer for peer in named if peer not in topic.join.neighbors]
         known = dict.fromkeys([*self._keepers.get(topic.topic_id, ()), *proven, *others])
-        return [peer for peer in known if peer != self.peers.own_id][:MAX_KEEPERS]
+        return [peer for peer in known if peer != self.peers.own_id and topic.access.lets_in(peer)][
+            :MAX_KEEPERS
+        ]
 
     def _room(self, topic: Topic) -> Room:
         owner = self._owner

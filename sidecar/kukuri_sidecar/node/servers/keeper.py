@@ -13,7 +13,12 @@ from kukuri_sidecar.errors import DecodeError, InvalidConfig, LimitReached, Side
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.invitation import Invitation, decode_invitation, is_invitation
+from kukuri_sidecar.node.topics.invitation import (
+    GroupInvitation,
+    Invitation,
+    decode_invitation,
+    is_invitation,
+)
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, HistoryLimits
@@ -32,7 +37,7 @@ class KeptTopic:
 
     label: str = field(compare=False)
     topic_id: TopicId
-    source: Invitation | JoinRequest
+    source: Invitation | GroupInvitation | JoinRequest
 
 
 class TopicSource(Protocol):
@@ -144,7 +149,7 @@ class Keeper:
 
     def _request(self, topic: KeptTopic) -> JoinRequest:
         source, trace = topic.source, self._node.topics.traces.of(topic.topic_id)
-        request = accept(source, self._node.context.config) if isinstance(source, Invitation) else source
+        request = source if isinstance(source, JoinRequest) else accept(source, self._node.context.config)
         wished = (request.invited and request.invited.history) or DEFAULT_LIMITS
         state_bytes, most_bytes = (
             request.invited and request.invited.state_bytes,

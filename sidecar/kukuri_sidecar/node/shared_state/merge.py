@@ -124,6 +124,17 @@ class Merge:
             self._replace(holders)
         return Merged("taken", write, self._insert(write, content, won))
 
+    def delete(self, arrivals: Sequence[int]) -> None:
+        """Delete writes and free their slots, so that older ones can win these again."""
+        for arrival in arrivals:
+            if row := self._sql.execute(WRITE_OF, (arrival,)).fetchone():
+                slots = [(item.slot, arrival) for item in stored_write(row).items]
+                self._sql.executemany("DELETE FROM slots WHERE slot = ? AND arrival = ?", slots)
+                self._sql.execute("DELETE FROM entries WHERE arrival = ?", (arrival,))
+                self._changes.append((WRITE, row[0], -1))
+                self.totals.size_bytes -= len(row[2])
+                self.has_replaced = True
+
     def close(self) -> None:
         """Write the summaries."""
         if self._changes:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from math import inf
 from typing import NamedTuple
 
 import anyio
 
+from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import LimitReached, SidecarError, StorageError, UnknownTopic
 from kukuri_sidecar.events import Event, StateChange, StateChangedEvent, StateSyncedEvent, TopicSyncedEvent
 from kukuri_sidecar.node.history.catch_up import CatchUp
 from kukuri_sidecar.node.history.stream import HistorySender, TopicLines
 from kukuri_sidecar.node.history.two_cores import all_pass
+from kukuri_sidecar.node.shared_state import undo
 from kukuri_sidecar.node.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM
 from kukuri_sidecar.node.shared_state.merge import Merged
 from kukuri_sidecar.node.shared_state.saver import StateSaver
@@ -100,6 +103,12 @@ class Replica:
             self.saver and (self.saver.is_importing or self.saver.has_unread)
         )
 
+    @property
+    def owner(self) -> bytes:
+        """Whose own keys this node writes."""
+        own_id = self._context.secret.endpoint_id
+        return self.topic.access.person_of(own_id) or own_id
+
     def limit(self, max_bytes: int) -> None:
         """Change the limit. A lower one deletes nothing."""
         self.limit_bytes = max_bytes
@@ -163,21 +172,22 @@ class Replica:
         def sealed() -> Iterator[Write]:
             """The store merges each before it asks for the next, whose stamp can depend on it."""
             for one in group:
-                replaced = store.stamp_of(
-                    slot_of(access, context.secret.endpoint_id, key) for key in one.changes
-                )
+                replaced = store.stamp_of(slot_of(access, self.owner, key) for key in one.changes)
                 stamp = next_stamp(context.wall_ms(), replaced)
                 contents.append(
                     seal_write(access, context.secret, one.changes, stamp, context.rng.getrandbits)
                 )
                 yield parse_write(contents[-1])
 
-        results = store.merge(sealed(), self.limit_bytes) if self.is_whole and not self.is_closed else None
-        if results is None:
+        try:
+            if self.is_closed:
+                raise UnknownTopic("this topic is not joined")
+            access.require_writer()
+            if (results := store.merge(sealed(), self.limit_bytes) if self.is_whole else None) is None:
+                raise self._failure("write")
+        except SidecarError as error:
             for one in group:
-                one.outcome = (
-                    UnknownTopic("this topic is not joined") if self.is_closed else self._failure("write")
-                )
+                one.outcome = error.to_keep()
             return
         self._has_written = True
         self._merged(results)
@@ -239,6 +249,24 @@ class Replica:
                 exchange.retry(peer, now)
         self._merged(results)
 
+    def drop(self, arrivals: Sequence[int]) -> bool:
+        """Take out writes that do not count, and fetch what they had replaced. Return False to try again."""
+        store, access, context = self.store, self.topic.access, self._context
+        if store.database.is_locked:
+            return False
+        others, copies = undo.bereft(store, arrivals), list[Write | None]()
+        with suppress(SidecarError):  # Without an epoch to write under we do as a keeper does.
+            if access.name != "keeper":
+                copies = [
+                    undo.copy_of(store, one, access, context.secret, context.rng.getrandbits)
+                    for one in others
+                ]
+        if store.merge(filter(None, copies), inf, without=[*arrivals, *others]) is None:
+            return False
+        self._changed()
+        self.recovered(is_replaced=True)
+        return True
+
     def recovered(self, *, is_replaced: bool) -> None:
         """Fetch what a failure has cost. If the file ``is_replaced``, the host must list again."""
         if is_replaced:
@@ -254,8 +282,9 @@ class Replica:
         size = 0
         for one in results:
             author, stamp = one.write.envelope.author.hex(), one.write.envelope.ts_ms
+            person = hex_or_none(one.write.envelope.person)
             for key, value in one.changes:
-                entries.append(StateChange(key.decode(), value, author, stamp))
+                entries.append(StateChange(key.decode(), value, author, stamp, person))
                 size += 2 * len(key) + len(value or b"") + ENTRY_BYTES
             if entries and (size >= EVENT_BYTES or one is results[-1]):
                 self._tell(entries)

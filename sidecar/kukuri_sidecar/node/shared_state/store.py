@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from copy import copy
 from typing import NamedTuple
 
@@ -25,7 +25,7 @@ from kukuri_sidecar.node.shared_state.merge import (
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.access import TopicAccess
-from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.envelope import MAGIC, Envelope
 from kukuri_sidecar.wire.history import SeqRange, time_of
 from kukuri_sidecar.wire.state import Item, Write, last_stamp, open_item
 
@@ -113,6 +113,19 @@ class StateStore:
             self._fail(exc)
         return rows
 
+    def written_by(self, authors: Container[bytes]) -> Iterator[tuple[int, Envelope] | None]:
+        """Yield the arrival numbers and envelopes of these authors' writes, and None where to pause."""
+        read, after = (
+            "SELECT arrival, substr(write, 1, 40) FROM entries WHERE arrival > ? ORDER BY 1 LIMIT 512",
+            0,
+        )
+        while rows := self._query(read, (after,)):
+            for after, head in rows:
+                at = head.find(MAGIC) + len(MAGIC) + 1
+                if head[at : at + 32] in authors:
+                    yield from ((after, write.envelope) for _, write in self.arrived(after - 1, 1))
+            yield None
+
     def position_of(self, slot: bytes) -> bytes:
         """Return the position of the write that holds a slot, or nothing."""
         return next((row[1] for row in self._query(HOLDER, (slot,))), b"")
@@ -122,14 +135,20 @@ class StateStore:
         return time_of(max(map(self.position_of, slots)))
 
     def merge(
-        self, writes: Iterable[Write], most_bytes: float, *, is_salvaged: bool = False
+        self,
+        writes: Iterable[Write],
+        most_bytes: float,
+        *,
+        is_salvaged: bool = False,
+        without: Sequence[int] = (),
     ) -> list[Merged] | None:
-        """Commit what verified writes change; return None if the disk has failed."""
+        """Commit what verified writes change, after deleting some; return None if the disk has failed."""
         if self.database.trouble or not self.is_readable:
             return None
         try:
             with self.database.transaction() as sql:
                 merge = Merge(sql, copy(self.totals), self._access)
+                merge.delete(without)
                 results = [merge.add(write, most_bytes, is_salvaged=is_salvaged) for write in writes]
                 merge.close()
         except (*ERRORS, TypeError) as exc:

@@ -8,6 +8,7 @@ from math import inf
 import anyio
 from msgspec import Struct
 
+from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicGapEvent, TopicInvalidEvent, TopicMessageEvent, TopicRestoredEvent
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.envelopes import Mode
@@ -179,6 +180,7 @@ class DeliveryDriver:
                 envelope.seq if envelope else None,
                 message.is_late,
                 envelope.ts_ms if envelope else None,
+                hex_or_none(envelope.person) if envelope else None,
             )
         )
 

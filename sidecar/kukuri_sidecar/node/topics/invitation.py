@@ -24,10 +24,10 @@ from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
 PREFIX = "kukuritopic"
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
-# An invitation begins with an array of 12 to 14 items and its access, which shows even without the prefix.
+# An invitation begins with an array, its version and its access, which shows even without the prefix.
 _MARKS = tuple(
     mark
-    for head in (b"\x9c\x01", b"\x9d\x01", b"\x9e\x01")
+    for head in (b"\x9c\x01", b"\x9d\x01", b"\x9e\x01", b"\x99\x02")
     for mark in (
         PREFIX + encode_base32(head)[:3],
         *(encode_base32(head + msgspec.msgpack.encode(one))[:14] for one in ("private", "keeper")),
@@ -69,7 +69,7 @@ class Invitation(Struct, frozen=True, array_like=True):
     @property
     def hints(self) -> tuple[PeerHint, ...]:
         """The members to dial. Raises DecodeError."""
-        return tuple(parse_peer(TICKET_PREFIX + encode_base32(member)) for member in self.members)
+        return _hints(self.members)
 
     @property
     def true_name(self) -> str | None:
@@ -85,20 +85,48 @@ class Invitation(Struct, frozen=True, array_like=True):
         return None
 
 
+class GroupInvitation(Struct, frozen=True, array_like=True):
+    """An invitation, a link or a person's key (docs/wire/groups.md). Released sidecars refuse its version."""
+
+    version: Literal[2]
+    access: Literal["private", "keeper"]
+    topic: Annotated[bytes, Meta(min_length=64, max_length=64)]  # the group's id and its access key
+    name: Annotated[str, Meta(min_length=1, max_length=256)] | None
+    role: Literal["member", "keeper", "device", "person"]
+    seed: Annotated[bytes, Meta(min_length=32, max_length=32)]
+    expires_ms: Annotated[int, Meta(ge=0)]
+    schemes: Annotated[list[Scheme], Meta(max_length=3)] | None
+    members: Annotated[list[bytes], Meta(max_length=16)]
+
+    def __repr__(self) -> str:
+        return f"GroupInvitation({self.role})"
+
+    @property
+    def hints(self) -> tuple[PeerHint, ...]:
+        """The members to dial. Raises DecodeError."""
+        return _hints(self.members)
+
+
+def _hints(members: list[bytes]) -> tuple[PeerHint, ...]:
+    return tuple(parse_peer(TICKET_PREFIX + encode_base32(member)) for member in members)
+
+
 def member_of(ticket: str) -> bytes:
     """Return a ticket in the form of ``Invitation.members``."""
     return decode_base32(ticket.removeprefix(TICKET_PREFIX))
 
 
-def encode_invitation(invitation: Invitation) -> str:
+def encode_invitation(invitation: Invitation | GroupInvitation) -> str:
     """Return the string that people pass on."""
     items = msgspec.structs.astuple(invitation)
-    unused = 0 if invitation.state_bytes else 1 if invitation.forever_bytes else 2
+    unused = 0
+    if isinstance(invitation, Invitation) and not invitation.state_bytes:
+        unused = 1 if invitation.forever_bytes else 2
     body = msgspec.msgpack.encode(items[: len(items) - unused])
     return PREFIX + encode_base32(body + _checksum(body))
 
 
-def decode_invitation(pasted: str) -> Invitation:
+def decode_invitation(pasted: str) -> Invitation | GroupInvitation:
     """Read an invitation as people paste it. Raises DecodeError("invitation"), which never quotes it."""
     _, *texts = clean_id(pasted).lower().split(PREFIX)
     if len(texts) != 1:
@@ -112,9 +140,14 @@ def decode_invitation(pasted: str) -> Invitation:
     if check != _checksum(body):
         raise DecodeError("invitation", 0, "cut short or altered: copy all of it, and nothing behind it")
     try:
-        invitation = msgspec.msgpack.decode(body, type=Invitation)
-        is_keeper = invitation.access == "keeper"
-        is_sound = len(invitation.topic) == (64 if is_keeper else 32) and invitation.hints is not None
+        invitation: Invitation | GroupInvitation
+        if body[1:2] == b"\x02":
+            invitation = msgspec.msgpack.decode(body, type=GroupInvitation)
+            is_sound = (invitation.access == "keeper") == (invitation.role == "keeper")
+        else:
+            invitation = msgspec.msgpack.decode(body, type=Invitation)
+            is_sound = len(invitation.topic) == (64 if invitation.access == "keeper" else 32)
+        is_sound = is_sound and invitation.hints is not None
     except (msgspec.MsgspecError, UnicodeError, RecursionError, DecodeError):
         is_sound = False
     if not is_sound:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+from typing import Literal
+
 import msgspec
 
 from kukuri_sidecar.errors import DecodeError, ModeMismatch
@@ -10,11 +13,18 @@ from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.invitation import MEMBERS, Invitation, encode_invitation, member_of
+from kukuri_sidecar.node.topics.invitation import (
+    MEMBERS,
+    GroupInvitation,
+    Invitation,
+    encode_invitation,
+    member_of,
+)
 from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.proto.history.limits import STATE_BYTES, HistoryLimits
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.group_keys import MESSAGE_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
 
@@ -31,15 +41,6 @@ def invite(topic: Topic, own_ticket: str, peers: PeerPool, *, for_keeper: bool) 
     )
     if keys and keys.is_keeper and not for_keeper:
         raise ModeMismatch("a keeper has no key to pass on: it can invite only another keeper")
-    # Peers that the host named come first, because a keeper among them is the most likely to be there.
-    named = [peer for peer in topic.bootstrap if peer in topic.join.neighbors]
-    others = [
-        peer
-        for peer in dict.fromkeys([*named, *topic.join.neighbors, *topic.bootstrap, *reversed(topic.roles)])
-        if (keys is None or peer in topic.roles)
-        and peer != peers.own_id
-        and not peers.reputation.refuses(peer)
-    ]
     return encode_invitation(
         Invitation(
             version=1,
@@ -57,18 +58,42 @@ def invite(topic: Topic, own_ticket: str, peers: PeerPool, *, for_keeper: bool) 
             author_per_s=settings.author_per_s,
             schemes=list(plan.schemes) if plan else None,
             rendezvous_secret=plan.secret if plan else None,
-            members=[
-                member_of(own_ticket),
-                *(member_of(_ticket(one, peers.book)) for one in others[: MEMBERS - 1]),
-            ],
+            members=_members(topic, own_ticket, peers),
             forever_bytes=limits.forever_bytes if limits else 0,
             state_bytes=settings.state_bytes or 0,
         )
     )
 
 
-def accept(invitation: Invitation, config: Config) -> JoinRequest:
+def invite_to_group(
+    topic: Topic,
+    own_ticket: str,
+    peers: PeerPool,
+    role: Literal["member", "keeper", "device", "person"],
+    seed: bytes,
+    expires_ms: int,
+) -> str:
+    """Return the string that carries ``seed``, which the group's log knows."""
+    settings, is_keeper = topic.settings, role == "keeper"
+    return encode_invitation(
+        GroupInvitation(
+            version=2,
+            access="keeper" if is_keeper else "private",
+            topic=topic.keys.secret if topic.keys else b"",
+            name=None if is_keeper else settings.name,
+            role=role,
+            seed=seed,
+            expires_ms=expires_ms,
+            schemes=list(settings.rendezvous.schemes) if settings.rendezvous else None,
+            members=_members(topic, own_ticket, peers),
+        )
+    )
+
+
+def accept(invitation: Invitation | GroupInvitation, config: Config) -> JoinRequest:
     """Return how to join the topic. Raises DecodeError if the settings do not fit together."""
+    if isinstance(invitation, GroupInvitation):
+        return _accept_group(invitation, config)
     keys, limits, plan = invitation.keys, None, None
     if invitation.history:
         try:
@@ -102,6 +127,42 @@ def accept(invitation: Invitation, config: Config) -> JoinRequest:
     return JoinRequest(
         settings.topic_id, settings.name, invitation.hints, None, None, keys=keys, invited=settings
     )
+
+
+def _accept_group(invitation: GroupInvitation, config: Config) -> JoinRequest:
+    role, seed, schemes = invitation.role, invitation.seed, invitation.schemes
+    keys = GroupKeys(
+        invitation.topic,
+        is_keeper=role == "keeper",
+        ticket=seed,
+        person=seed if role == "person" else os.urandom(32) if role == "member" else b"",
+        nonce=os.urandom(8) if role == "person" else b"",
+    )
+    keys.expires_ms, keys.is_saved = invitation.expires_ms, False
+    plan = None if schemes is None else Plan(tuple(schemes if config.rendezvous.schemes else ()), None)
+    settings = TopicSettings(
+        *(keys.topic_id, invitation.name, Mode.SIGNED, MESSAGE_BYTES, keys),
+        rendezvous=plan,
+        history=HistoryLimits.forever(),
+        state_bytes=STATE_BYTES,
+    )
+    return JoinRequest(
+        keys.topic_id, settings.name, invitation.hints, None, None, keys=keys, invited=settings
+    )
+
+
+def _members(topic: Topic, own_ticket: str, peers: PeerPool) -> list[bytes]:
+    # Peers that the host named come first, because a keeper among them is the most likely to be there.
+    named = [peer for peer in topic.bootstrap if peer in topic.join.neighbors]
+    others = [
+        peer
+        for peer in dict.fromkeys([*named, *topic.join.neighbors, *topic.bootstrap, *reversed(topic.roles)])
+        if (topic.keys is None or peer in topic.roles)
+        and peer != peers.own_id
+        and not peers.reputation.refuses(peer)
+    ]
+    tickets = [own_ticket, *(_ticket(one, peers.book) for one in others[: MEMBERS - 1])]
+    return list(map(member_of, tickets))
 
 
 def _ticket(peer: EndpointId, book: AddressBook) -> str:

@@ -200,6 +200,11 @@ class JoinSupervisor:
             self._asked.discard(peer)
             self._remove(peer)
 
+    def drop(self, peer: EndpointId) -> None:
+        """Remove a candidate that may no longer be in the topic, even if the application has named it."""
+        self._asked.discard(peer)
+        self._remove(peer)
+
     def on_deadline(self, now: float) -> list[EndpointId]:
         """Handle the join timer, and return the peers to which the caller must now send a gossip Join."""
         if now < self.deadline:

@@ -66,7 +66,9 @@ class Joining(Part):
         before, topic.join = topic.join, JoinSupervisor(self._peers.own_id, self._context.rng)
         topic.join.recall(before.likeliest(MAX_CANDIDATES)[::-1], before.named, anyio.current_time())
         topic.last_error = self._shown = None
-        gate = Gate(topic.keys, topic.roles, self._peers.own_id, self._peers.links) if topic.keys else None
+        gate = topic.new_gate() if topic.new_gate else None
+        if topic.keys and not gate:
+            gate = Gate(topic.keys, topic.roles, self._peers.own_id, self._peers.links)
         self._swarm.streams.open(topic.topic_id, settings.max_message_bytes, gate)
         self._swarm.handle(JoinTopic(topic.topic_id, (), settings.max_message_bytes))
 
@@ -159,6 +161,11 @@ class Joining(Part):
             if len(topic.join.neighbors) < FEW_NEIGHBORS:
                 self._swarm.handle(JoinTopic(topic.topic_id, (peer,)))
         self.supervise(now)
+
+    def call(self, peer: EndpointId) -> None:
+        """Send a member a Join at once."""
+        self._peers.end_backoff(peer)
+        self._swarm.handle(JoinTopic(self.topic.topic_id, (peer,)))
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Record a failed dial, if the peer is a candidate."""

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Literal
 
 import anyio
 import msgspec
 
-from kukuri_sidecar.common_types import NeighborDownReason
+from kukuri_sidecar.common_types import NeighborDownReason, hex_or_none
+from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.events import TopicMemberEvent
 from kukuri_sidecar.node.service import Fill
 from kukuri_sidecar.node.topics.envelopes import Mode
@@ -50,7 +52,7 @@ class Presence(Part):
     def open(self) -> None:
         """Start passing a signed topic's records on."""
         context = self._context
-        if self.topic.settings.mode is Mode.SIGNED:
+        if self.topic.settings.mode is Mode.SIGNED and self.topic.access.is_admitted:
             self._roll = Roll(self.topic.access, context.secret, context.rng, context.wall_ms)
 
     def apply(self, before: TopicSettings | None) -> None:
@@ -60,13 +62,27 @@ class Presence(Part):
             roll.show(state, anyio.current_time())
             self._report(roll, (Change(*member) for member in roll.members().items()))
 
+    def access_changed(self) -> None:
+        """Begin once this node is let in, and take those who are out off the list."""
+        roll, access = self._roll, self.topic.access
+        if roll is None:
+            self.open()
+            self.apply(None)
+            for peer in self.topic.join.neighbors:
+                self.neighbor_up(peer)
+            return
+        self._report(roll, roll.expel(access.lets_in))
+        if not access.is_admitted:
+            self.close()
+
     def close(self) -> None:
         """Say that we leave."""
         roll, self._roll, self.members = self._roll, None, {}
         self._announced.clear()
         if roll is not None:
             self._context.timer_queue.cancel(self)
-            self._send(roll.leave(anyio.current_time()))
+            with suppress(SidecarError):  # A device that is out of its group cannot sign.
+                self._send(roll.leave(anyio.current_time()))
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Start the exchange with a neighbour."""
@@ -90,7 +106,11 @@ class Presence(Part):
             self._report(roll, roll.receive(peer, message, anyio.current_time()))
 
     def _on_deadline(self, roll: Roll, now: float) -> None:
-        gone, messages = roll.on_deadline(now, self._is_ready)
+        try:
+            gone, messages = roll.on_deadline(now, self._is_ready)
+        except SidecarError:  # We can make no epoch to sign under; the group's next change starts us again.
+            self.close()
+            return
         self._send(messages)
         self._report(roll, gone)
 
@@ -126,7 +146,8 @@ class Presence(Part):
             what = "joined" if before is None else "changed"
             if state == before:
                 return
-        self._context.emit(TopicMemberEvent(self.topic.topic_id.hex(), change.member.hex(), what, state))
+        topic, person = self.topic, hex_or_none(self.topic.access.person_of(change.member))
+        self._context.emit(TopicMemberEvent(topic.topic_id.hex(), change.member.hex(), what, state, person))
 
 
 def state_of(state: bytes) -> State:

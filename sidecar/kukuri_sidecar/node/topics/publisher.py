@@ -95,6 +95,7 @@ class Publisher:
         """Send or queue a message. ``Topics.publish`` documents the result and the errors."""
         now, payload = anyio.current_time(), message.payload
         check_size(topic, payload)
+        topic.access.require_writer()
         if not topic.join.neighbors:
             return self._enqueue(topic, message, now)
         if topic.queue and (wait_s := self.send_queue(topic, now)):

@@ -15,6 +15,7 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.limits import MOST_STATE_BYTES, HistoryLimits
+from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
@@ -56,6 +57,21 @@ class RememberedKey(Struct, frozen=True):
         return "RememberedKey()"
 
 
+_Seed = Annotated[str, Meta(pattern=r"^([0-9a-f]{64})?\Z")]
+
+
+class RememberedGroup(Struct, frozen=True):
+    """What ``GroupKeys`` has besides the secret."""
+
+    is_keeper: bool
+    ticket_hex: _Seed
+    person_hex: _Seed
+    nonce_hex: Annotated[str, Meta(pattern=r"^([0-9a-f]{2}){0,16}\Z")]
+
+    def __repr__(self) -> str:
+        return "RememberedGroup()"
+
+
 class RememberedTopic(Entry, frozen=True):
     """A saved topic and its last known members, used to rejoin the topic after a restart."""
 
@@ -75,11 +91,12 @@ class RememberedTopic(Entry, frozen=True):
     named: list[HexId] | msgspec.UnsetType = msgspec.UNSET  # the members that the host named
     state_bytes: Annotated[int, Meta(ge=1, le=MOST_STATE_BYTES)] | msgspec.UnsetType = msgspec.UNSET
     mirror_bytes: Annotated[int, Meta(ge=1)] | msgspec.UnsetType = msgspec.UNSET
+    group: RememberedGroup | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
         """Convert a topic to the format that is saved to disk."""
-        settings = topic.settings
+        settings, keys = topic.settings, topic.keys
         members = topic.join.likeliest(MAX_MEMBERS_PER_TOPIC)[::-1]
         return cls(
             topic_id=topic.topic_id.hex(),
@@ -97,6 +114,9 @@ class RememberedTopic(Entry, frozen=True):
             state_bytes=settings.state_bytes or msgspec.UNSET,
             mirror_bytes=settings.mirror_bytes or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
+            group=RememberedGroup(keys.is_keeper, keys.ticket.hex(), keys.person.hex(), keys.nonce.hex())
+            if isinstance(keys, GroupKeys)
+            else msgspec.UNSET,
         )
 
     def settings(self, *, remember: bool = True) -> TopicSettings:
@@ -121,6 +141,14 @@ class RememberedTopic(Entry, frozen=True):
     @property
     def keys(self) -> TopicKeys | None:
         """The keys of a private topic."""
+        if self.private and (group := self.group):
+            return GroupKeys(
+                bytes.fromhex(self.private.secret_hex),
+                is_keeper=group.is_keeper,
+                ticket=bytes.fromhex(group.ticket_hex),
+                person=bytes.fromhex(group.person_hex),
+                nonce=bytes.fromhex(group.nonce_hex),
+            )
         return TopicKeys(bytes.fromhex(self.private.secret_hex)) if self.private else None
 
     @property

@@ -21,6 +21,7 @@ from kukuri_sidecar.proto.history.limits import (
     HistoryLimits,
 )
 from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.group_keys import MESSAGE_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
@@ -114,12 +115,24 @@ def settle(
     )
     if request.keys and (base.keys is None or base.keys.is_keeper > request.keys.is_keeper):
         raise ModeMismatch(f"the topic is joined with access {base.access}: leave it first")
+    if isinstance(base.keys, GroupKeys):
+        after = _of_group(after, base.keys.renewed(request.keys or base.keys), base.history)
     _check(after)
     if is_running and after.mode is not base.mode:
         raise ModeMismatch(f"the topic is joined in mode {base.mode}")
     if is_running and after.max_message_bytes != base.max_message_bytes:
         raise ModeMismatch(f"the topic is joined with {base.max_message_bytes} bytes per message")
     return after
+
+
+def _of_group(settings: TopicSettings, keys: GroupKeys, history: HistoryLimits | None) -> TopicSettings:
+    """A member remembers its group, and keeps its history for ever. Only a keeper may keep less."""
+    state_bytes = settings.state_bytes or STATE_BYTES
+    settings = replace(settings, keys=keys, max_message_bytes=MESSAGE_BYTES, state_bytes=state_bytes)
+    if keys.is_keeper:
+        return settings
+    lasting = [one for one in (settings.history, history) if one and one.forever_bytes]
+    return replace(settings, remember=True, history=lasting[0] if lasting else HistoryLimits.forever())
 
 
 def _history(

@@ -12,13 +12,14 @@ from msgspec import Struct
 from kukuri_sidecar.common_types import NeighborDownReason, Role
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
+from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.join import JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import Queue
 from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.streams import Told
 from kukuri_sidecar.proto.buckets import TokenBucket
-from kukuri_sidecar.wire.access import access_to
+from kukuri_sidecar.wire.access import TopicAccess, access_to
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
@@ -76,6 +77,12 @@ class Part:
     async def save(self) -> None:
         """Write what must be on the disk before a join or a pause is answered."""
 
+    def access_changed(self) -> None:
+        """Handle a change of whom ``topic.access`` lets in, which may be this node."""
+
+    def farewell(self) -> None:
+        """Say what others must hear, as the topic is about to be left for good."""
+
     def close(self) -> None:
         """Stop, because the topic is paused or left. It still has its neighbours."""
 
@@ -111,6 +118,7 @@ class Topic:
         self.topic_id = settings.topic_id
         self.context = context
         self.access = access_to(settings.topic_id, settings.keys)
+        self.new_gate: Callable[[], Gate] | None = None  # Replaces the gate of a private topic.
         self.is_open = False
         self.is_left = False  # True once the topic is being left for good, which a pause is not.
         self.is_forgotten = False  # True if the latest join has said ``remember: false``.
@@ -154,6 +162,17 @@ class Topic:
         """Return the part of this class."""
         return cast(_PartT, self._by_type[type_])
 
+    def use(self, access: TopicAccess, new_gate: Callable[[], Gate]) -> None:
+        """Take another kind of access. Call it before the other parts load."""
+        self.access, self.new_gate = access, new_gate
+        self._adopt(self.settings)
+
+    def refresh(self) -> None:
+        """Start each exchange with the neighbours again, as we can now take what we had to refuse."""
+        for peer in list(self.join.neighbors):
+            for part in self.parts:
+                part.reconnected(peer)
+
     def open(self, settings: TopicSettings) -> None:
         """Take on ``settings``, and start the parts unless they run."""
         before = self.settings if self.is_open else None
@@ -166,6 +185,8 @@ class Topic:
 
     def close(self) -> None:
         """Stop the parts."""
+        for part in self.parts if self.is_left else ():
+            part.farewell()
         self.is_open = False
         for part in reversed(self.parts):
             part.close()

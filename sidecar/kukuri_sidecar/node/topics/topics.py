@@ -283,10 +283,10 @@ class Topics(Service):
             return topic
         raise UnknownTopic("this topic is not joined")
 
-    def keys_of(self, topic_id: TopicId) -> TopicKeys | None:
-        """Return the keys of a joined or paused topic, if it is private."""
+    def keys_of(self, topic_id: TopicId, reader: EndpointId | None = None) -> TopicKeys | None:
+        """Return the keys of a joined or paused private topic, unless ``reader`` is shut out of it."""
         topic = self.find(topic_id)
-        return topic.keys if topic else None
+        return topic.keys if topic and (not reader or topic.access.lets_in(reader, to_read=True)) else None
 
     def roles_of(self, peer: EndpointId) -> dict[str, Role]:
         """Return what a peer has proved to be in our private topics, by topic id in hex."""
@@ -296,7 +296,7 @@ class Topics(Service):
     def observable(self) -> Sequence[str]:
         """Say what private topics do not hide and what presence shows, if we use them."""
         topics = self._topics.values()
-        private = PRIVATE_TOPICS_SHOW if any(topic.keys for topic in topics) else ()
+        private = PRIVATE_TOPICS_SHOW if any(one.keys and not one.keys.is_group for one in topics) else ()
         return (*private, PRESENCE_SHOWS) if any(topic.settings.presence for topic in topics) else private
 
     def pace_by(self, has_room: Callable[[str], bool]) -> None:

@@ -24,7 +24,7 @@ class Undecided:
     """The type of ``UNDECIDED``."""
 
 
-UNDECIDED = Undecided()  # The verdict on a message that waits for its author's clock.
+UNDECIDED = Undecided()  # The verdict on a message that waits for its author's clock, or for a group's log.
 Verdict = Flaw | Undecided | None
 # A fetched message was delivered before, is delivered in its turn, or is delivered at once as late.
 Standing = Literal["heard", "due", "late"]
@@ -44,7 +44,7 @@ class Intake:
         if not envelope.seq or (session and self._has(session, envelope.seq, message)):
             return Flaw.REPLAYED
         if not topic.access.admit(envelope):
-            return Flaw.BAD_SIGNATURE
+            return UNDECIDED if topic.access.objection(envelope) else Flaw.BAD_SIGNATURE
         session = session or topic.log.session(topic.topic_id, key)
         if not session.top:
             _note_flags(session, envelope)

@@ -21,7 +21,7 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.group.keyring import Keyring, derive, random_bytes
 from kukuri_sidecar.proto.group.log import ADMIN_BYTES, MEMBER_BYTES, Entry, Grant, Log, invited_as, terms_of
 from kukuri_sidecar.proto.group.roster import Roster
-from kukuri_sidecar.wire.group_keys import GroupKeys
+from kukuri_sidecar.wire.group_keys import MAX_DEVICES, GroupKeys
 from kukuri_sidecar.wire.group_log import (
     MAX_NAMED,
     MAX_PARENTS,
@@ -42,8 +42,6 @@ from kukuri_sidecar.wire.group_log import (
     record_id,
 )
 from kukuri_sidecar.wire.keys import SecretKey
-
-MAX_DEVICES = 256  # with the keepers; an epoch has a box for each
 
 MarksOf = Callable[[Sequence[Grant]], tuple[Sequence[Marks], bool]]
 """Returns what this device holds of other devices, and whether it has caught up."""

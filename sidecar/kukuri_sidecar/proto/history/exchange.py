@@ -257,7 +257,8 @@ class HistoryExchange(Struct):
             if pull.is_done and pull.is_too_large:
                 yield self._request(partner, wall_ms)
             elif pull.is_done or pull.is_exhausted:
-                self._end(peer, partner, Synced(pull.is_done, pull.is_done and pull.has_older()), now)
+                is_complete = pull.is_done and not pull.has_deferred
+                self._end(peer, partner, Synced(is_complete, pull.is_done and pull.has_older()), now)
             elif partner.has_helped and now >= partner.started_at + TURN_S and self._is_awaited(peer, now):
                 self._end(peer, partner, None, now)
         if partner.is_fetching and partner.result is None and now >= partner.heard_at + SILENCE_S:

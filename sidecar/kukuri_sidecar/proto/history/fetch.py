@@ -25,7 +25,8 @@ class Fetch:
 
     def check(self, page: HistoryPage) -> list[tuple[Envelope, bytes]]:
         """Return (parsed envelope, raw bytes) for each message. Raises DecodeError if any is invalid."""
-        return [(self._check(content), content) for content in page.contents]
+        checked = [(self._check(content), content) for content in page.contents]
+        return [one for one in checked if not self._access.objection(one[0])]
 
     def _check(self, content: bytes) -> Envelope:
         request = self.request
@@ -39,7 +40,7 @@ class Fetch:
         position = position_of(envelope)
         if not request.after < position < self._before:
             raise DecodeError("history", 0, "out of order, or outside the requested time")
-        if not self._access.admit(envelope):
+        if not (self._access.objection(envelope) or self._access.admit(envelope)):
             raise DecodeError("history", 0, "bad signature")
         self._before = position
         return envelope

@@ -51,6 +51,7 @@ class Pull:
         self, store: Store, access: TopicAccess, rng: Rng, until_ms: int, largest_bytes: int
     ) -> None:
         self.is_too_large = False  # The neighbour has more messages than we take, so they are left out.
+        self.has_deferred = False  # We could not judge or read some entries yet.
         self.steps = 0
         self.expected = 0  # An estimate of the entries that are still to come.
         self._store = store
@@ -147,7 +148,12 @@ class Pull:
             if index == len(asked) or not page.rest <= position < min(below, asked[index].high):
                 raise DecodeError("history", 0, "out of order, or outside the requested range")
             below = position
-            if self._store.wants(kind, position):
+            if not self._store.wants(kind, position):
+                continue
+            if objection := self._access.objection(envelope):
+                self._their_count -= 1
+                self.has_deferred |= objection == "later"
+            else:
                 news.append((kind, envelope, content))
         if not all_pass(lambda at: self._admit(*news[at]), len(news)):
             raise DecodeError("history", 0, "bad signature")

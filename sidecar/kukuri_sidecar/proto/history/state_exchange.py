@@ -99,7 +99,7 @@ class StateExchange(HistoryExchange):
         news = []
         for content in message.contents if isinstance(message, Entries) else ():
             envelope, position = read_envelope(content)
-            if self.store.wants(WRITE, position):
+            if self.store.wants(WRITE, position) and not self.access.objection(envelope):
                 if not is_authentic(self.access, parse_write(content)):
                     raise DecodeError("state", 0, "bad signature")
                 news.append((WRITE, envelope, content))

@@ -71,9 +71,14 @@ class Signer:
         )
         return Record(self.version, content, state, life_s >= LASTING_S, state is None, now, now + life_s)
 
-    def verify(self, content: bytes, left_s: int, now: float) -> Record:
-        """Return a record that is said to have ``left_s`` to live. Raises DecodeError if it is forged."""
+    def verify(self, content: bytes, left_s: int, now: float) -> Record | None:
+        """Return a record that is said to have ``left_s`` to live, or None if we cannot take it now.
+
+        Raises DecodeError if it is forged.
+        """
         envelope = parse_envelope(content)
+        if envelope and (self._access.objection(envelope) or not self._access.lets_in(envelope.author)):
+            return None
         if (
             envelope is None
             or len(envelope.payload) > MAX_STATE_BYTES + self._access.overhead_bytes

@@ -91,6 +91,15 @@ class Roll:
         farewell = Present(((life_s, self._signer.sign(None, life_s, now).content),))
         return [(peer, farewell) for peer in self._neighbors]
 
+    def expel(self, may_stay: Callable[[EndpointId], bool]) -> list[Change]:
+        """Forget the members that may not stay, as if they had left."""
+        gone = []
+        for member in [member for member in self._records if not may_stay(member)]:
+            self._timers.cancel(member)
+            if self._records.pop(member).state is not None and member != self._own:
+                gone.append(Change(member, None))
+        return gone
+
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
         """Greet a new neighbour, or one on a new connection, and send it all records."""
         self._notice_sleep(now)
@@ -182,7 +191,8 @@ class Roll:
             return None
         if not (known or is_ours or len(self._records) < MAX_MEMBERS) or not sender.checks.take(now):
             return None
-        record = self._signer.verify(content, left_s, now)
+        if (record := self._signer.verify(content, left_s, now)) is None:
+            return None
         if member == self._own:  # It is from an earlier run, and would hide ours if that had a later clock.
             self._signer.version = max(self._signer.version, version)
             if is_ours:

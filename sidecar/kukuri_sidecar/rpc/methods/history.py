@@ -12,10 +12,20 @@ from kukuri_sidecar.common_types import (
     EndpointIdHex,
     MessageIdHex,
     Params,
+    PersonOf,
     Result,
     TopicIdText,
+    hex_or_none,
 )
-from kukuri_sidecar.errors import DecodeError, ModeMismatch, StorageError, UnknownMessage, UnknownTopic
+from kukuri_sidecar.errors import (
+    DecodeError,
+    ModeMismatch,
+    NotPermitted,
+    Removed,
+    StorageError,
+    UnknownMessage,
+    UnknownTopic,
+)
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_FOREVER_BYTES, MAX_MESSAGES, HistoryLimits
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, read_topic_id
@@ -105,6 +115,7 @@ class HistoryMessage(Result):
         int,
         Meta(description="Unix time in milliseconds at which the author signed it, by the author's clock."),
     ]
+    person: PersonOf
 
 
 class TopicHistoryResult(Result):
@@ -147,7 +158,7 @@ class TopicRetractParams(Params):
     """Params of `topic.retract`."""
 
     topic_id: TopicIdText
-    message_id: Annotated[str, Meta(max_length=256, description="Id of a stored message of this node.")]
+    message_id: Annotated[str, Meta(max_length=256, description="Id of a stored message.")]
 
 
 class TopicRetractResult(Result):
@@ -184,7 +195,15 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
             if one and (payload := access.open(one)) is not None:
                 name = message_id(row.content).hex()
                 messages.append(
-                    HistoryMessage(name, payload, one.author.hex(), one.session, one.seq, one.ts_ms)
+                    HistoryMessage(
+                        name,
+                        payload,
+                        one.author.hex(),
+                        one.session,
+                        one.seq,
+                        one.ts_ms,
+                        hex_or_none(one.person),
+                    )
                 )
     return TopicHistoryResult(messages, None)
 
@@ -224,12 +243,16 @@ def _catching_up(node: Node, topic_id: TopicId) -> list[CatchUp]:
     return [node.history.of(topic_id).catch_up, *([state.catch_up] if state else ())]
 
 
-@rpc("topic.retract", errors=(UnknownTopic, ModeMismatch, UnknownMessage, StorageError))
+@rpc(
+    "topic.retract", errors=(UnknownTopic, ModeMismatch, UnknownMessage, StorageError, NotPermitted, Removed)
+)
 async def topic_retract(call: Call, params: TopicRetractParams) -> TopicRetractResult:
     """Take back a stored message of this node. It works alone too, and repeating it does no harm.
 
     The text is erased here before the answer. Members and keepers with `history` erase it when they next have
     a neighbour that knows, and their hosts get `topic.retracted`. Sidecars from before this method keep it.
+
+    In a group, a person's other devices and admins can take a message back too.
     """
     from kukuri_sidecar.wire.ids import MessageId
     from kukuri_sidecar.wire.pasted import clean_id
@@ -238,7 +261,9 @@ async def topic_retract(call: Call, params: TopicRetractParams) -> TopicRetractR
         name = MessageId.from_hex(clean_id(params.message_id))
     except DecodeError:
         raise invalid("message_id", "64 hex digits expected: copy all of it") from None
-    await call.server.node.history.retract(_readable(call, params.topic_id), name)
+    node, history = call.server.node, _readable(call, params.topic_id)
+    membership = node.groups.open.get(history.topic.topic_id)
+    await node.history.retract(history, name, membership.retract if membership else None)
     return TopicRetractResult()
 
 

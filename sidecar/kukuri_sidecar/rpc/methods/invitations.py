@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from msgspec import Meta
 
 from kukuri_sidecar.common_types import Params, Result, TopicIdText
-from kukuri_sidecar.errors import DecodeError, ModeMismatch, UnknownTopic
+from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
+    DecodeError,
+    ModeMismatch,
+    NotPermitted,
+    StorageError,
+    UnknownTopic,
+)
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
@@ -20,6 +27,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.wire.private_topic import TopicKeys
 
 _stretching = asyncio.Lock()  # One password at a time, because each takes 32 MiB.
+WEEK_MS, LONGEST_MS = 7 * 86_400_000, 3_650 * 86_400_000
 
 
 class TopicInviteParams(Params):
@@ -27,12 +35,21 @@ class TopicInviteParams(Params):
 
     topic_id: TopicIdText
     role: Annotated[
-        Literal["member", "keeper"],
+        Literal["member", "keeper", "device"],
         Meta(
             description="`member`: may read, write and invite. `keeper`: may check, store and forward a "
-            "private topic's messages, but neither read nor write them. A public topic has only members."
+            "private topic's messages, but neither read nor write them. A public topic has only members. "
+            "`device`, in a group: a link that adds a device to this node's person."
         ),
     ] = "member"
+    uses: Annotated[
+        Annotated[int, Meta(ge=1, le=10_000)] | None,
+        Meta(description="Only in a group: how many the invitation admits. null: one."),
+    ] = None
+    expires_in_ms: Annotated[
+        Annotated[int, Meta(ge=1, le=LONGEST_MS)] | None,
+        Meta(description="Only in a group: for how long it admits. null: 7 days."),
+    ] = None
 
 
 class TopicInviteResult(Result):
@@ -41,24 +58,44 @@ class TopicInviteResult(Result):
     invitation: Annotated[
         str, Meta(description="The string for `topic.join`. That of a private topic is a secret.")
     ]
+    invitation_id: Annotated[str | None, Meta(description="For `group.withdraw`; null outside groups.")]
+    expires_at_ms: Annotated[int | None, Meta(description="Unix time in milliseconds; null outside groups.")]
 
 
-@rpc("topic.invite", errors=(UnknownTopic, ModeMismatch))
+@rpc("topic.invite", errors=(UnknownTopic, ModeMismatch, NotPermitted, StorageError, *OUTSIDE_GROUP))
 def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult:
     """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial.
 
-    An invitation does not expire and cannot be withdrawn. It names this node and up to three other members
-    with their present addresses; if none of them answers, the topic's rendezvous finds others. A keeper can
-    invite only keepers, otherwise the error is `mode_mismatch`.
+    It names this node and up to three other members with their present addresses; if none of them answers,
+    the topic's rendezvous finds others. A keeper can invite only keepers, otherwise the error is
+    `mode_mismatch`.
+
+    Only an invitation to a group expires, can be withdrawn and holds no key to read with. Admins make them,
+    and any member who is online lets the newcomer in.
     """
-    from kukuri_sidecar.node.topics.inviting import invite
+    from kukuri_sidecar.node.topics.inviting import invite, invite_to_group
+
+    node = call.server.node
+    topic = node.topics.require(read_topic_id(params.topic_id, "topic_id"))
+    if membership := node.groups.open.get(topic.topic_id):
+        expires_ms = node.context.wall_ms() + (params.expires_in_ms or WEEK_MS)
+        name, seed = membership.group.invite(params.role, params.uses or 1, expires_ms)
+        membership.commit()
+        text = invite_to_group(topic, own_ticket(call), node.peers, params.role, seed, expires_ms)
+        return TopicInviteResult(text, name.hex(), expires_ms)
+    if params.role == "device" or params.uses or params.expires_in_ms:
+        raise ModeMismatch("only a group has links, and invitations that end: make one with group.create")
+    text = invite(topic, own_ticket(call), node.peers, for_keeper=params.role == "keeper")
+    return TopicInviteResult(text, None, None)
+
+
+def own_ticket(call: Call) -> str:
+    """Return this node's ticket, even before it knows an address."""
     from kukuri_sidecar.wire.addr import EndpointAddr
     from kukuri_sidecar.wire.ticket import encode_ticket
 
     node = call.server.node
-    topic = node.topics.require(read_topic_id(params.topic_id, "topic_id"))
-    ticket = node.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(node.endpoint_id, (), ()))
-    return TopicInviteResult(invite(topic, ticket, node.peers, for_keeper=params.role == "keeper"))
+    return node.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(node.endpoint_id, (), ()))
 
 
 def read_invitation(text: str, config: Config, path: str) -> JoinRequest:

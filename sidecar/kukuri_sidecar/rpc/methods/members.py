@@ -7,7 +7,17 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta
 
-from kukuri_sidecar.common_types import PAGE_LIMIT, Cursor, EndpointIdHex, Limit, Params, Result, TopicIdText
+from kukuri_sidecar.common_types import (
+    PAGE_LIMIT,
+    Cursor,
+    EndpointIdHex,
+    Limit,
+    Params,
+    PersonOf,
+    Result,
+    TopicIdText,
+    hex_or_none,
+)
 from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import invalid, page_of, read_topic_id
@@ -49,6 +59,7 @@ class Member(Result):
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="Its endpoint id, proven by a signature.")]
     state: Annotated[dict[str, Any], Meta(description="What it says of itself.")]
+    person: PersonOf
 
 
 class TopicMembersResult(Result):
@@ -74,4 +85,5 @@ def topic_members(call: Call, params: TopicMembersParams) -> TopicMembersResult:
     presence = topic.part(Presence)
     members = presence.members
     page, cursor = page_of(list(members), bytes, params.limit, params.cursor)
-    return TopicMembersResult([Member(one.hex(), members[one]) for one in page], cursor, presence.is_full)
+    listed = [Member(one.hex(), members[one], hex_or_none(topic.access.person_of(one))) for one in page]
+    return TopicMembersResult(listed, cursor, presence.is_full)

@@ -8,7 +8,7 @@ from msgspec import Meta
 from msgspec.structs import asdict
 
 from kukuri_sidecar.common_types import EndpointIdHex, Params, Result
-from kukuri_sidecar.errors import HostIdentity, StorageError
+from kukuri_sidecar.errors import HostIdentity, ModeMismatch, StorageError
 from kukuri_sidecar.events import NodeStatus
 from kukuri_sidecar.node.identity_rotation import find_key, require_own_key
 from kukuri_sidecar.rpc.call import Call
@@ -89,7 +89,7 @@ def node_ticket(call: Call, params: NodeTicketParams) -> NodeTicketResult:
     return NodeTicketResult(ticket=ticket, reason=reason)
 
 
-@rpc("identity.rotate", errors=(HostIdentity, StorageError))
+@rpc("identity.rotate", errors=(HostIdentity, StorageError, ModeMismatch))
 async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityRotateResult:
     """Replace the node's key, and with it its endpoint id. This cannot be undone.
 
@@ -101,9 +101,11 @@ async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityR
     the two ids by their IP address.
 
     If the application supplied the key as `secret_key_hex`, the call fails with `host_identity`. Start a new
-    process with another key instead.
+    process with another key instead. In a group, whose log names the key, it fails with `mode_mismatch`.
     """
     require_own_key(call.server.node)
+    if call.server.node.groups.open:
+        raise ModeMismatch("a new key would lock this node out of its groups: leave them first")
     before = call.server.node.endpoint_id
     node = await call.server.rotate(call, await find_key(params.pow_bits))
     return IdentityRotateResult(endpoint_id=node.endpoint_id.hex(), previous_endpoint_id=before.hex())

@@ -9,6 +9,7 @@ from msgspec import Meta, field
 
 from kukuri_sidecar.common_types import MAX_TIMEOUT_MS, EndpointIdText, Params, Result, TopicIdText
 from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
     HandlerFailed,
     MemberAbsent,
     MessageTooLarge,
@@ -36,7 +37,15 @@ Payload = Annotated[
 Timeout = Annotated[
     int, Meta(ge=1, le=MAX_TIMEOUT_MS, description="Time limit in milliseconds, including the dial.")
 ]
-_REFUSALS = (UnknownTopic, ModeMismatch, MessageTooLarge, PeerBlocked, MemberAbsent, NotDelivered)
+_REFUSALS = (
+    *OUTSIDE_GROUP,
+    UnknownTopic,
+    ModeMismatch,
+    MessageTooLarge,
+    PeerBlocked,
+    MemberAbsent,
+    NotDelivered,
+)
 
 
 class TopicHandleParams(Params):

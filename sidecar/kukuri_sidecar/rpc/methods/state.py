@@ -9,8 +9,15 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from msgspec import Meta
 
-from kukuri_sidecar.common_types import EndpointIdHex, Params, Result, TopicIdText
-from kukuri_sidecar.errors import MessageTooLarge, ModeMismatch, NotOwner, StorageError, UnknownTopic
+from kukuri_sidecar.common_types import EndpointIdHex, Params, PersonOf, Result, TopicIdText, hex_or_none
+from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
+    MessageTooLarge,
+    ModeMismatch,
+    NotOwner,
+    StorageError,
+    UnknownTopic,
+)
 from kukuri_sidecar.proto.history.limits import MOST_STATE_BYTES
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
@@ -27,7 +34,8 @@ Key = Annotated[
     str,
     Meta(
         description="1 to 1,024 bytes of UTF-8 without control characters, compared and ordered by those "
-        "bytes. Only the endpoint `<id>` can write the keys that begin with `~<id>/`."
+        "bytes. Only the endpoint `<id>`, or in a group the person `<id>`, can write the keys that begin "
+        "with `~<id>/`."
     ),
 ]
 Version = Annotated[
@@ -105,6 +113,7 @@ class StateGetResult(Result):
     value_b64: Annotated[bytes | None, Meta(description="The value, in standard base64 with padding.")]
     author: Annotated[EndpointIdHex | None, Meta(description="Who has written it, proven by a signature.")]
     time_ms: Annotated[int | None, Meta(description="The write's stamp, see `state.set`.")]
+    person: PersonOf
 
 
 class StateListParams(Params):
@@ -129,6 +138,7 @@ class StateEntry(Result):
     value_b64: Annotated[bytes, Meta(description="The value, in standard base64 with padding.")]
     author: Annotated[EndpointIdHex, Meta(description="Who has written it, proven by a signature.")]
     time_ms: Annotated[int, Meta(description="The write's stamp, see `state.set`.")]
+    person: PersonOf
 
 
 class StateListResult(Result):
@@ -140,7 +150,7 @@ class StateListResult(Result):
     full: Annotated[bool, Meta(description="true: this node lacks writes because of its `max_bytes`.")]
 
 
-@rpc("state.set", errors=(*_ERRORS, NotOwner, MessageTooLarge))
+@rpc("state.set", errors=(*_ERRORS, NotOwner, MessageTooLarge, *OUTSIDE_GROUP))
 def state_set(call: Call, params: StateSetParams) -> StateSetResult | Awaitable[StateSetResult]:
     """Set keys of a topic's shared state. It also works alone, and in a paused topic.
 
@@ -156,7 +166,7 @@ def state_set(call: Call, params: StateSetParams) -> StateSetResult | Awaitable[
     return _write(call, params.topic_id, writes)
 
 
-@rpc("state.delete", errors=(*_ERRORS, NotOwner))
+@rpc("state.delete", errors=(*_ERRORS, NotOwner, *OUTSIDE_GROUP))
 def state_delete(call: Call, params: StateKeyParams) -> StateSetResult | Awaitable[StateSetResult]:
     """Delete a key, as `state.set` sets one. Its name and value leave the disk of each member that hears it.
 
@@ -172,8 +182,10 @@ def state_get(call: Call, params: StateKeyParams) -> StateGetResult | Awaitable[
 
     def read() -> StateGetResult:
         for _, value, envelope in state.entries(key, key + b"\0", 1, reverse=False)[0]:
-            return StateGetResult(params.key, value, envelope.author.hex(), envelope.ts_ms)
-        return StateGetResult(params.key, None, None, None)
+            return StateGetResult(
+                params.key, value, envelope.author.hex(), envelope.ts_ms, hex_or_none(envelope.person)
+            )
+        return StateGetResult(params.key, None, None, None, None)
 
     return _in_turn(state, read)
 
@@ -194,7 +206,10 @@ def state_list(call: Call, params: StateListParams) -> StateListResult | Awaitab
 
     def read() -> StateListResult:
         found, has_more = state.entries(low, high, params.limit, reverse=params.reverse)
-        entries = [StateEntry(key.decode(), value, by.author.hex(), by.ts_ms) for key, value, by in found]
+        entries = [
+            StateEntry(key.decode(), value, by.author.hex(), by.ts_ms, hex_or_none(by.person))
+            for key, value, by in found
+        ]
         return StateListResult(
             entries, entries[-1].key if has_more else None, state.store.version, state.is_full
         )
@@ -222,10 +237,11 @@ def _write(
     """``writes`` has each key and value under the path of its param."""
     from kukuri_sidecar.wire.state import MAX_KEYS_BYTES, MAX_VALUES_BYTES, may_write, own_prefix
 
-    state, own_id = _state(call, topic_id), call.server.node.endpoint_id
+    state = _state(call, topic_id)
+    state.topic.access.require_writer()
     changes = {_read_key(key, path): value for path, (key, value) in writes.items()}
-    if not all(may_write(own_id, key) for key in changes):
-        prefix = own_prefix(own_id).decode()
+    if not all(may_write(state.owner, key) for key in changes):
+        prefix = own_prefix(state.owner).decode()
         raise NotOwner(
             f"of the keys that begin with ~, this node can write those below {prefix}", prefix=prefix
         )

@@ -16,6 +16,7 @@ from kukuri_sidecar.common_types import (
     PeerText,
     Result,
     Scheme,
+    StandingField,
     TopicIdHex,
     TopicIdText,
     TopicState,
@@ -24,7 +25,9 @@ from kukuri_sidecar.errors import (
     AccessMismatch,
     DecodeError,
     InvalidPeer,
+    InvitationExpired,
     ModeMismatch,
+    NotPermitted,
 )
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.cursors import FollowParams, TopicFollowResult, follow
@@ -251,9 +254,12 @@ class TopicJoinResult(Result):
     follow: Annotated[
         TopicFollowResult | None, Meta(description="The cursor; null without `follow`, and for a keeper.")
     ]
+    standing: Annotated[
+        StandingField | None, Meta(description="As in `group.members`; null: it is no group.")
+    ]
 
 
-@rpc("topic.join", errors=(InvalidPeer, ModeMismatch, AccessMismatch))
+@rpc("topic.join", errors=(InvalidPeer, ModeMismatch, AccessMismatch, InvitationExpired, NotPermitted))
 async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     """Join a topic, or update the options of a joined topic.
 
@@ -268,6 +274,9 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
 
     With `password` or `key_hex` the topic is private: only who has the key gets in or can read. Its mode is
     `signed`. Keep the key or pass `remember`: after a restart, its id alone fails with `access_mismatch`.
+
+    With an invitation to a group, `standing` is `waiting` until a member has let this node in; `group.wait`
+    waits for that. A group is always remembered and keeps its history for ever.
     """
     from kukuri_sidecar.node.topics.envelopes import Mode
     from kukuri_sidecar.node.topics.presence import state_of
@@ -316,6 +325,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         presence=PresenceParams(state_of(settings.presence)) if settings.presence else None,
         shared_state=StateParams(settings.state_bytes) if settings.state_bytes else None,
         follow=cursors[0] if cursors else None,
+        standing=node.groups.standing(settings.topic_id),
     )
 
 

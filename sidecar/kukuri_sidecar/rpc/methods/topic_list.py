@@ -16,6 +16,8 @@ from kukuri_sidecar.common_types import (
     Params,
     Result,
     Role,
+    Standing,
+    StandingField,
     TopicIdHex,
     TopicIdText,
     TopicPath,
@@ -124,6 +126,9 @@ class TopicInfo(Result):
         dict[str, Role], Meta(description="The role of each neighbour by its id, see `topic.neighbor_up`.")
     ]
     shared_state: Annotated[StateParams | None, Meta(description="The limit in use; null: no shared state.")]
+    standing: Annotated[
+        StandingField | None, Meta(description="As in `group.members`; null: it is no group.")
+    ]
 
 
 class TopicListResult(Result):
@@ -140,12 +145,19 @@ def topic_list(call: Call, params: TopicListParams) -> TopicListResult:
     topics = call.server.node.topics.list(wanted)
     page, cursor = page_of(topics, lambda topic: topic.topic_id, params.limit, params.cursor)
     return TopicListResult(
-        topics=[_topic_info(topic, call.server.feed.missed_of(topic.topic_id.hex())) for topic in page],
+        topics=[
+            _topic_info(
+                topic,
+                call.server.feed.missed_of(topic.topic_id.hex()),
+                call.server.node.groups.standing(topic.topic_id),
+            )
+            for topic in page
+        ],
         cursor=cursor,
     )
 
 
-def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
+def _topic_info(topic: topic_info.TopicStatus, lagged: int, standing: Standing | None) -> TopicInfo:
     return TopicInfo(
         topic_id=topic.topic_id.hex(),
         name=topic.name,
@@ -168,4 +180,5 @@ def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
         access=topic.access,
         roles={peer.hex(): role for peer, role in zip(topic.neighbors, topic.roles, strict=True)},
         shared_state=StateParams(topic.state_bytes) if topic.state_bytes else None,
+        standing=standing,
     )

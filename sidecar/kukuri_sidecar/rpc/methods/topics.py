@@ -18,6 +18,7 @@ from kukuri_sidecar.common_types import (
     TopicState,
 )
 from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
     DiskFull,
     DuplicateMessage,
     FileError,
@@ -142,6 +143,8 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 
     Leaving for good has erased the topic's key and history when the call is answered. That also works for a
     private topic or a history of an earlier run that is not joined now.
+
+    In a group it also ends this device, and with the last one its person, unless that is the owner.
     """
     topic_id = read_topic_id(params.topic_id, "topic_id")
     state = await call.server.node.topics.leave(topic_id, forget=params.forget)
@@ -152,7 +155,15 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 
 @rpc(
     "topic.publish",
-    errors=(UnknownTopic, MessageTooLarge, NoNeighbors, DuplicateMessage, RateLimited, ModeMismatch),
+    errors=(
+        UnknownTopic,
+        MessageTooLarge,
+        NoNeighbors,
+        DuplicateMessage,
+        RateLimited,
+        ModeMismatch,
+        *OUTSIDE_GROUP,
+    ),
 )
 def topic_publish(
     call: Call, params: TopicPublishParams

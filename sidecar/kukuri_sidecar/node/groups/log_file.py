@@ -1,0 +1,81 @@
+"""A group's log on the disk: records one after the other, each with its length and a checksum."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
+from kukuri_sidecar.wire.group_log import MAX_RECORD_BYTES
+from kukuri_sidecar.wire.hashes import content_hash
+
+HEADER = b"kukuri-sidecar group log 1\n"
+SWEPT = b""  # This entry says that history and state agree with the records before it.
+_LENGTH_BYTES, _CHECK_BYTES = 2, 6
+
+
+class LogFile:
+    """Appends and never rewrites. Both methods block."""
+
+    def __init__(self, profile: Profile, name: str) -> None:
+        self._profile = profile
+        self._name = name
+        self._path = profile.path / name
+
+    def read(self) -> Iterator[bytes]:
+        """Yield the entries up to the first damage, and cut the file there. Members have the rest."""
+        try:
+            with self._path.open("rb") as file:
+                end = len(HEADER) if file.read(len(HEADER)) == HEADER else 0
+                while end and (head := file.read(_LENGTH_BYTES)):
+                    content = file.read(int.from_bytes(head))
+                    if file.read(_CHECK_BYTES) != _checksum(content):
+                        break
+                    yield content
+                    end = file.tell()
+                rest = os.fstat(file.fileno()).st_size - end
+            if rest:
+                self._cut(end, is_torn=bool(end) and rest <= MAX_RECORD_BYTES)
+        except FileNotFoundError:
+            return
+        except (OSError, StorageError) as exc:
+            self._profile.report(self._name, trouble_of(exc))
+
+    def append(self, contents: Sequence[bytes]) -> Trouble | None:
+        """Put entries on the disk itself; return why that has failed."""
+        data = b"".join(len(one).to_bytes(_LENGTH_BYTES) + one + _checksum(one) for one in contents)
+        trouble = None
+        try:
+            if not os.path.lexists(self._path):
+                self._profile.write(self._name, HEADER)
+            with self._path.open("ab", buffering=0) as file:
+                size = os.fstat(file.fileno()).st_size
+                try:
+                    while data:
+                        data = data[file.write(data) :]
+                    os.fsync(file.fileno())
+                except OSError:
+                    with suppress(OSError):
+                        file.truncate(size)
+                    raise
+        except (OSError, StorageError) as exc:
+            trouble = trouble_of(exc)
+        self._profile.report(self._name, trouble)
+        return trouble
+
+    def _cut(self, end: int, *, is_torn: bool) -> None:
+        if not is_torn:
+            from shutil import copy
+
+            copy(self._path, self._path.with_name(f"{self._name}.corrupt"))
+        if end:
+            os.truncate(self._path, end)
+        else:
+            self._profile.remove(self._name)
+
+
+def _checksum(content: bytes) -> bytes:
+    return content_hash(content)[:_CHECK_BYTES]

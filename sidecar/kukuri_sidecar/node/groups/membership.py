@@ -1,0 +1,329 @@
+"""Connects one group's core to the disk, the connections, the topic's other parts and the host."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from math import inf
+
+import anyio
+from msgspec.structs import replace
+
+from kukuri_sidecar.errors import DecodeError, InvitationExpired, NotPermitted, SidecarError, StorageError
+from kukuri_sidecar.node.groups.gate import GroupGate
+from kukuri_sidecar.node.groups.log_file import SWEPT, LogFile
+from kukuri_sidecar.node.groups.people import People
+from kukuri_sidecar.node.groups.service import Groups, log_name
+from kukuri_sidecar.node.groups.sweep import Sweep
+from kukuri_sidecar.node.history.stream import BUSY_BYTES
+from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.node.storage.trouble import Trouble
+from kukuri_sidecar.node.topics.joining import Joining
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.core import sample
+from kukuri_sidecar.proto.gossip.events import Received
+from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.proto.group.exchange import Exchange
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.gossip_messages import Disconnect
+from kukuri_sidecar.wire.group_keys import GroupKeys
+from kukuri_sidecar.wire.group_log import decode_frame, encode_frame, encode_record
+from kukuri_sidecar.wire.ids import EndpointId, MessageId
+from kukuri_sidecar.wire.keys import SecretKey
+
+POLL_S = 0.005  # A frame that has no room is tried again at this interval.
+RETRY_S = 5.0  # And a failing disk, or a chore that waits for catching up, at this one.
+# Chores wait a random part of this time for each device, so that mostly one device does them.
+CHORE_S_PER_DEVICE = 0.05
+CANDIDATES = 32  # So many devices of the log are dialled when nobody else is known.
+
+_log = logging.getLogger(__name__)
+
+
+class Membership:
+    """This node's place in one group. After changing ``group``, call ``commit``."""
+
+    def __init__(self, service: Groups, topic: Topic, group: Group, file: LogFile | None) -> None:
+        self.group, self.access = group, GroupAccess(group)
+        self.people = People(group)
+        self.sweep = Sweep(topic, group, self.access, service.history, service.states, self._swept)
+        self.changed = anyio.Event()  # Set, and replaced, after each event for the host.
+        self.topic, self._context = topic, topic.context
+        self._peers, self._swarm = service.peers, service.topics.swarm
+        self._file = file
+        self._saved = len(group.log.entries)
+        self._trouble: Trouble | None = None
+        self._exchange, self._gate = Exchange(group), self._new_gate()
+        self._links: dict[EndpointId, Link] = {}  # The connection on which each session writes.
+        self._is_released = self._is_busy = self._has_chores = self._awaits_keeper = False
+        self._known = (0, 0)  # The numbers of records and secrets that the other parts have heard of.
+        group.wrote = self._wrote
+        topic.use(self.access, self._new_gate)
+
+    @classmethod
+    async def load(cls, service: Groups, topic: Topic, keys: GroupKeys) -> Membership:
+        """Read a group's log. Raises InvitationExpired, or StorageError if a new group cannot be saved."""
+        context, profile = service.context, service.history.disk.profile
+        group = Group(keys, context.secret, context.rng, context.wall_ms)
+        file = LogFile(profile, log_name(topic.topic_id)) if profile else None
+        founded = service.founded.get(topic.topic_id, [])
+        if file and founded and (trouble := await anyio.to_thread.run_sync(file.append, founded)):
+            raise StorageError(f"the group was not created, as {trouble}", operation="write")
+        swept = await anyio.to_thread.run_sync(_read, group, file, founded)
+        if not group.log.entries and 0 < keys.expires_ms < context.wall_ms():
+            raise InvitationExpired("by this device's clock the invitation has expired: ask for a new one")
+        membership = cls(service, topic, group, file)
+        membership.sweep.resume(swept)
+        return membership
+
+    # --- for the topic's part ------------------------------------------------------------------------------
+
+    def check(self, keys: GroupKeys) -> None:
+        """Raise NotPermitted if a restored key would replace that of this device's person."""
+        own, is_restored = (
+            self.group.own,
+            keys.nonce and keys.person and keys.person != self.group.keys.person,
+        )
+        if own and is_restored and SecretKey(keys.person).endpoint_id != own.person.key:
+            raise NotPermitted("this is another person's key: restore it in another profile", needs="nobody")
+
+    def apply(self) -> None:
+        """Follow the keys of the latest join."""
+        group, keys = self.group, self.topic.keys
+        if isinstance(keys, GroupKeys) and keys is not group.keys:
+            # A device that is in must not keep a ticket with which it would return after its removal.
+            self.use_keys(group.keys.with_person(keys.person) if group.own else keys)
+            group.refusal = None
+        if self.topic.is_open:
+            devices = [EndpointId(one) for one in group.roster.active]
+            self._seek(sample(self._context.rng, devices, CANDIDATES))
+            self._seek(self.people.keepers)
+        self._book(0.0)
+
+    def keys_saved(self) -> None:
+        """Go on after a join has saved the keys."""
+        self.group.keys.is_saved = True
+        self._book(0.0)
+
+    def use_keys(self, keys: GroupKeys) -> None:
+        """Replace the keys; ``Topic.save`` writes them."""
+        self.group.keys = keys
+        self.topic.settings = replace(self.topic.settings, keys=keys)
+
+    def farewell(self) -> None:
+        """End this device, and with the last one its person."""
+        group, own = self.group, self.group.own
+        if own and self.topic.is_open:
+            self._swarm.pump()  # Our last messages go first.
+            is_last = sum(one.person is own.person for one in group.roster.active.values()) == 1
+            ends_person = is_last and group.person_key and own.person is not group.log.owner
+            with suppress(SidecarError):
+                group.end([own.person if ends_person else own], self.sweep.marks_of)
+
+    def close(self) -> None:
+        """End all sessions."""
+        for peer in list(self._links):
+            self._end(peer)
+        self.topic.roles.clear()
+
+    def release(self) -> None:
+        """Stop the timers."""
+        self._is_released = True
+        for key in (self, (self, "chores"), self.sweep):
+            self._context.timer_queue.cancel(key)
+        self.changed.set()
+
+    # --- for the host --------------------------------------------------------------------------------------
+
+    def commit(self) -> None:
+        """Act on a change at once. Raises StorageError if it is not on the disk."""
+        self._pump(anyio.current_time())
+        if self._trouble:
+            text = f"the change holds here, but is neither saved nor sent while {self._trouble}"
+            raise StorageError(text, operation="write")
+
+    def retract(self, envelope: Envelope, name: MessageId) -> None:
+        """Take back another device's message. Raises NotPermitted, Removed or StorageError."""
+        self.sweep.retract(envelope, name)
+        self.commit()
+
+    # --- connections ---------------------------------------------------------------------------------------
+
+    def _new_gate(self) -> GroupGate:
+        self._gate = GroupGate(self.group.keys, self._peers.own_id, self._peers.links, self._heard)
+        return self._gate
+
+    def _heard(self, link: Link, bodies: Sequence[bytes]) -> None:
+        peer = link.peer
+        self._attend(peer)
+        try:
+            for body in bodies:
+                self._exchange.receive(peer, decode_frame(body))
+        except DecodeError as exc:
+            _log.info("peer %s: %s", peer.short(), exc)
+            self._peers.reputation.report(peer, Fault.MALFORMED)
+        if peer in self._links:
+            self._lease(peer)
+        self._pump(anyio.current_time())
+
+    def _attend(self, peer: EndpointId) -> None:
+        """Keep the peer's session on the connection that we write to."""
+        link = self._peers.links.get(peer)
+        if link is None or link not in self._gate.keyed:
+            self._end(peer)
+        elif self._links.get(peer) is not link:
+            self._links[peer] = link
+            self._exchange.start(peer)
+
+    def _end(self, peer: EndpointId) -> None:
+        if self._links.pop(peer, None):
+            self._exchange.end(peer)
+            self._peers.leases.release(peer, self, lingers=False)
+
+    def _lease(self, peer: EndpointId) -> None:
+        """A log may take longer than gossip waits, and a newcomer stays until it is let in."""
+        leases = self._peers.leases
+        leases.hold(peer, self)
+        if self.group.standing != "waiting":
+            leases.release(peer, self)
+
+    def _may_send(self, peer: EndpointId) -> bool:
+        connection = self._links[peer].connection
+        # Records go ahead of the messages that need them, so only a long log waits for room.
+        return not connection.is_closed and connection.backlog() < 8 * BUSY_BYTES
+
+    # --- acting on changes ---------------------------------------------------------------------------------
+
+    def _wrote(self) -> None:
+        """An epoch can be made in the middle of sealing, so the other parts hear of it later."""
+        if not self._is_busy:
+            self._send(anyio.current_time())
+            self._book(0.0)
+
+    def _book(self, wait_s: float) -> None:
+        if not self._is_released:
+            self._context.timer_queue.set(self, anyio.current_time() + wait_s, self._pump)
+
+    def _pump(self, now: float) -> None:
+        if self._is_busy:
+            return self._book(0.0)
+        self._is_busy = True
+        try:
+            for peer in list(self._links):
+                self._attend(peer)
+            self._exchange.advance(now)
+            self._send(now)
+        finally:
+            self._is_busy = False
+        wait_s = (
+            POLL_S
+            if self.group.keys.is_saved and self._exchange.is_blocked(self._saved)
+            else RETRY_S
+            if self._trouble
+            else inf
+        )
+        self._book(min(wait_s, self._exchange.deadline() - now))
+        opened = self._adjust_gate()
+        self._tell_parts()
+        for link in opened:
+            self._welcome(link)
+        return self._call_keepers()
+
+    def _send(self, now: float) -> None:
+        entries = self.group.log.entries
+        if self._saved < len(entries):
+            fresh = [encode_record(entry.record) for entry in entries[self._saved :]]
+            self._trouble = self._file.append(fresh) if self._file else None
+            self._saved = self._saved if self._trouble else len(entries)
+        if self.group.keys.is_saved:  # An admission would be for keys that a kill loses.
+            for peer, frame in self._exchange.poll(now, self._saved, self._may_send):
+                self._links[peer].write(self.topic.topic_id, encode_frame(frame))
+
+    def _adjust_gate(self) -> list[Link]:
+        """Let in whom the exchange lets in, and return the connections for which that is new."""
+        gate, topic, active = self._gate, self.topic, self.group.roster.active
+        opened = [one for one in gate.keyed if self._exchange.is_open(one.peer) and one not in gate.proven]
+        for link in list(gate.proven):
+            if not self.access.lets_in(link.peer):
+                gate.proven.discard(link)
+        for peer in [peer for peer in topic.roles if not self.access.lets_in(peer)]:
+            del topic.roles[peer]
+            if peer in topic.join.neighbors:
+                self._swarm.handle(Received(peer, topic.topic_id, Disconnect(alive=False)))
+        for link in opened:
+            gate.proven.add(link)
+            topic.roles[link.peer] = "keeper" if active[link.peer].kind == "keeper" else "member"
+        return sorted(opened, key=lambda link: link.peer)
+
+    def _welcome(self, link: Link) -> None:
+        def release_frames(_: float) -> None:
+            if self.topic.is_open and not link.connection.is_closed:
+                self._swarm.frames(link, self.topic.topic_id, [])
+                self.topic.part(Joining).offer(link.peer)
+
+        self._lease(link.peer)
+        self._context.timer_queue.set((self, link), anyio.current_time(), release_frames)
+
+    def _call_keepers(self) -> None:
+        was_waiting, self._awaits_keeper = self._awaits_keeper, self._exchange.awaits_keeper
+        if self._awaits_keeper and not was_waiting and self.topic.is_open:
+            for keeper in self.people.keepers:
+                self.topic.part(Joining).call(keeper)
+
+    def _tell_parts(self) -> None:
+        group, topic = self.group, self.topic
+        before, self._known = self._known, (len(group.log.entries), len(group.keyring.secrets))
+        if before == self._known and self.people.standing == group.standing:
+            return
+        keepers = self.people.keepers
+        if event := self.people.update(topic.topic_id):
+            for change in event.changes:
+                if change.change in ("device_removed", "keeper_removed") and change.endpoint_id:
+                    topic.join.drop(EndpointId.from_hex(change.endpoint_id))
+            self._seek([one for one in self.people.keepers if one not in keepers])
+            for part in topic.parts if topic.is_open else ():
+                part.access_changed()
+            self._context.emit(event)
+            changed, self.changed = self.changed, anyio.Event()
+            changed.set()
+        if self.access.has_deferred:
+            self.access.has_deferred = False
+            topic.refresh()
+        self.sweep.start()
+        self._book_chores(CHORE_S_PER_DEVICE * len(group.roster.active) * self._context.rng.random())
+
+    def _seek(self, peers: Sequence[EndpointId]) -> None:
+        are_keepers = bool(peers) and all(peer in self.people.keepers for peer in peers)
+        self.topic.join.add(peers, anyio.current_time(), by_host=are_keepers)
+
+    def _book_chores(self, wait_s: float) -> None:
+        def do(now: float) -> None:
+            self._has_chores = False
+            if self.topic.join.neighbors:  # Somebody else may have done them.
+                self.group.do_chores(self.sweep.marks_of)
+                self._pump(now)
+            self._book_chores(RETRY_S)
+
+        if not self._has_chores and self.group.has_chores():
+            self._has_chores = True
+            self._context.timer_queue.set((self, "chores"), anyio.current_time() + wait_s, do)
+
+    def _swept(self, size: int) -> None:
+        if self._file and size == self._saved:
+            self._file.append([SWEPT])
+
+
+def _read(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> int:
+    """Fill the log, and return for how many of its records history and state have been swept."""
+    swept = 0
+    for content in file.read() if file else founded:
+        if content == SWEPT:
+            swept = len(group.log.entries)
+        else:
+            with suppress(DecodeError):
+                group.log.add(content, is_trusted=True)
+    _ = group.roster
+    return swept

@@ -1,0 +1,142 @@
+"""Creates groups, and gives each its access and gate. It imports the implementation on first use."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+import anyio
+
+from kukuri_sidecar.common_types import Standing
+from kukuri_sidecar.errors import ModeMismatch
+from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.shared_state.service import SharedStates
+from kukuri_sidecar.node.storage.profile import backup_names
+from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
+from kukuri_sidecar.node.topics.topic import Part, Topic
+from kukuri_sidecar.node.topics.topics import Joined, Topics
+from kukuri_sidecar.wire.group_keys import MAX_DEVICES, GroupKeys
+from kukuri_sidecar.wire.ids import TopicId
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.groups.membership import Membership
+
+GROUPS_SHOW = (
+    "a group's members and keepers see its devices, persons, roles and invitations; a newcomer reads all "
+    "earlier messages; a removed member keeps what it had, and can still find the addresses of the others"
+)
+
+
+def log_name(topic_id: TopicId) -> str:
+    """Return the name of a group's log in the profile."""
+    return f"group-{topic_id.hex()}.log"
+
+
+class Groups(Service):
+    """Holds the membership of each joined or paused group."""
+
+    def __init__(
+        self, context: NodeContext, peers: PeerPool, topics: Topics, history: History, states: SharedStates
+    ) -> None:
+        self.context, self.peers, self.topics = context, peers, topics
+        self.history, self.states = history, states
+        self.open: dict[TopicId, Membership] = {}
+        self.founded: dict[TopicId, list[bytes]] = {}  # The first records of a group that is being created.
+        # The other parts need the access when they load.
+        topics.parts.insert(0, partial(GroupPart, service=self))
+
+    async def create(self, name: str) -> Joined:
+        """Make a group and join it. Raises LimitReached or StorageError."""
+        await anyio.to_thread.run_sync(_import_modules)
+        from kukuri_sidecar.proto.group.group import Group
+        from kukuri_sidecar.wire.group_log import encode_record
+
+        group = Group.create(self.context.secret, self.context.rng, self.context.wall_ms)
+        topic_id = group.keys.topic_id
+        self.founded[topic_id] = [encode_record(entry.record) for entry in group.log.entries]
+        try:
+            return await self.topics.join(JoinRequest(topic_id, name, (), None, None, keys=group.keys))
+        finally:
+            del self.founded[topic_id]
+
+    def of(self, topic_id: TopicId) -> Membership:
+        """Return the membership of a joined or paused group. Raises UnknownTopic or ModeMismatch."""
+        self.topics.require(topic_id)
+        if membership := self.open.get(topic_id):
+            return membership
+        raise ModeMismatch("this topic is no group: make one with group.create")
+
+    def standing(self, topic_id: TopicId) -> Standing | None:
+        """Return whether this node is in a group; None for other topics."""
+        membership = self.open.get(topic_id)
+        return membership.group.standing if membership else None
+
+    def fill(self) -> Fill:
+        """Return the devices of the largest group."""
+        devices = max((len(one.group.roster.active) for one in self.open.values()), default=0)
+        return {"group_devices": (min(devices, MAX_DEVICES), MAX_DEVICES)}
+
+    def observable(self) -> Sequence[str]:
+        """Say what groups do not hide, if we are in one."""
+        return [GROUPS_SHOW] if self.open else []
+
+
+class GroupPart(Part):
+    """Does nothing unless the topic is a group."""
+
+    def __init__(self, topic: Topic, service: Groups) -> None:
+        super().__init__(topic)
+        self._service = service
+        self._membership: Membership | None = None
+
+    async def load(self, settings: TopicSettings) -> None:
+        """Read the log. Raises InvitationExpired, or NotPermitted for the key of another person."""
+        if not isinstance(settings.keys, GroupKeys):
+            return
+        if self._membership is None:
+            await anyio.to_thread.run_sync(_import_modules)
+            from kukuri_sidecar.node.groups.membership import Membership
+
+            self._membership = await Membership.load(self._service, self.topic, settings.keys)
+        self._membership.check(settings.keys)
+
+    def apply(self, before: TopicSettings | None) -> None:
+        """Take the keys of a further invitation, and look for the members."""
+        if self._membership:
+            self._service.open[self.topic.topic_id] = self._membership
+            self._membership.apply()
+
+    async def save(self) -> None:
+        """Ask to be let in, now that the disk has the keys that an admission would be for."""
+        if self._membership:
+            self._membership.keys_saved()
+
+    def farewell(self) -> None:
+        """Tell the members that this device leaves."""
+        if self._membership:
+            self._membership.farewell()
+
+    def close(self) -> None:
+        """End the exchanges."""
+        if self._membership:
+            self._membership.close()
+
+    async def release(self) -> None:
+        """Stop the timers."""
+        if membership := self._service.open.pop(self.topic.topic_id, None):
+            membership.release()
+
+    async def erase(self) -> None:
+        """Delete the log, also one of an earlier run."""
+        await self.release()
+        name, profile = log_name(self.topic.topic_id), self._service.history.disk.profile
+        if profile and self.topic.keys:
+            profile.report(name, None)
+            await anyio.to_thread.run_sync(profile.remove, name, *backup_names(name))
+
+
+def _import_modules() -> None:
+    import kukuri_sidecar.node.groups.membership  # noqa: F401

@@ -1,0 +1,385 @@
+"""The methods that make and manage groups."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from msgspec import Meta
+
+from kukuri_sidecar.common_types import (
+    PAGE_LIMIT,
+    Cursor,
+    EndpointIdHex,
+    GroupRole,
+    Limit,
+    Params,
+    PersonHex,
+    Result,
+    StandingField,
+    TopicIdHex,
+    TopicIdText,
+)
+from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
+    ModeMismatch,
+    NotPermitted,
+    StorageError,
+    UnknownMember,
+    UnknownTopic,
+)
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.invitations import own_ticket
+from kukuri_sidecar.rpc.methods.values import invalid, literal, page_of, read_topic_id
+from kukuri_sidecar.rpc.registry import rpc
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.groups.membership import Membership
+    from kukuri_sidecar.proto.group.log import Grant
+
+CATCH_UP_S = 0.7  # A removal waits this long for catching up, so that it can mark exactly what stays.
+_READ_ERRORS = (UnknownTopic, ModeMismatch)
+_WRITE_ERRORS = (*_READ_ERRORS, *OUTSIDE_GROUP, NotPermitted, UnknownMember, StorageError)
+
+IdText = Annotated[str, Meta(max_length=256)]
+Whom = Annotated[IdText, Meta(description="The id of a device, a keeper or a person.")]
+Note = Annotated[str | None, Meta(description="A warning in English.")]
+
+
+class GroupCreateParams(Params):
+    """Params of `group.create`."""
+
+    name: Annotated[
+        str,
+        Meta(min_length=1, max_length=256, description="A label, which invitations carry. It is no secret."),
+    ]
+
+
+class GroupCreateResult(Result):
+    """Result of `group.create`."""
+
+    topic_id: Annotated[TopicIdHex, Meta(description="Id of the group, for all other calls.")]
+    person: Annotated[PersonHex, Meta(description="This node's person, who is the owner.")]
+    remembered: Annotated[bool, Meta(description="false: the group ends with this process, see `note`.")]
+    note: Note
+
+
+class GroupParams(Params):
+    """Params of the methods that need only the group."""
+
+    topic_id: TopicIdText
+
+
+class GroupWaitParams(GroupParams):
+    """Params of `group.wait`."""
+
+    timeout_ms: Annotated[int, Meta(ge=0, le=3_600_000, description="How long to wait.")] = 30_000
+
+
+class Person(Result):
+    """One human in a group."""
+
+    person: PersonHex
+    role: Annotated[GroupRole, Meta(description="Admins invite and remove members; the owner makes admins.")]
+    devices: Annotated[list[EndpointIdHex], Meta(description="Its devices, whether they are online or not.")]
+    excess: Annotated[
+        bool,
+        Meta(
+            description="true: its invitation or link was used more often than allowed, by members who "
+            "could not reach each other. An admin should look who has come."
+        ),
+    ]
+
+
+class GroupMembersResult(Result):
+    """Who is in a group, by what this node knows. The lists are empty until it is let in."""
+
+    standing: StandingField
+    person: Annotated[PersonHex | None, Meta(description="This node's person; null: it is out, or a keeper.")]
+    role: Annotated[GroupRole | None, Meta(description="The role of that person.")]
+    has_person_key: Annotated[
+        bool, Meta(description="true: this node can link and end its person's devices, and export the key.")
+    ]
+    awaits_keys: Annotated[
+        bool,
+        Meta(description="true: some messages cannot be read until a member who has their key is online."),
+    ]
+    people: Annotated[list[Person], Meta(description="The persons, this node's too, ordered by id.")]
+    keepers: Annotated[list[EndpointIdHex], Meta(description="The keepers.")]
+
+
+class GroupRemoveParams(GroupParams):
+    """Params of `group.remove`."""
+
+    endpoint_id: Whom
+    device_only: Annotated[
+        bool, Meta(description="true: end only this device. false: its person, with all devices.")
+    ] = False
+
+
+class GroupChangeResult(Result):
+    """A change that is saved. Members learn of it as soon as they are reached."""
+
+    note: Note
+
+
+class GroupSetRoleParams(GroupParams):
+    """Params of `group.set_role`."""
+
+    endpoint_id: Whom
+    role: Annotated[Literal["admin", "member"], Meta(description="The new role of its person.")]
+
+
+class GroupInvitation(Result):
+    """An invitation or a link. Its string is not kept."""
+
+    invitation_id: Annotated[str, Meta(description="Its id, for `group.withdraw`.")]
+    role: Annotated[Literal["member", "keeper", "device"], Meta(description="What it admits.")]
+    person: Annotated[PersonHex, Meta(description="Who has made it.")]
+    uses: Annotated[int, Meta(description="How many it admits.")]
+    used_by: Annotated[list[EndpointIdHex], Meta(description="The devices that it has admitted.")]
+    expires_at_ms: Annotated[int, Meta(description="Unix time in milliseconds at which it expires.")]
+    state: Annotated[
+        Literal["open", "used", "expired", "withdrawn"], Meta(description="Only an `open` one admits.")
+    ]
+
+
+class GroupInvitationsParams(GroupParams):
+    """Params of `group.invitations`."""
+
+    limit: Limit = PAGE_LIMIT
+    cursor: Cursor = None
+
+
+class GroupInvitationsResult(Result):
+    """Result of `group.invitations`."""
+
+    invitations: Annotated[list[GroupInvitation], Meta(description="One page, ordered by id.")]
+    cursor: Cursor
+
+
+class GroupWithdrawParams(GroupParams):
+    """Params of `group.withdraw`."""
+
+    invitation_id: Annotated[IdText, Meta(description="From `topic.invite` or `group.invitations`.")]
+
+
+class GroupExportParams(GroupParams):
+    """Params of `group.export`."""
+
+    forget: Annotated[
+        bool,
+        Meta(
+            description="true: also erase the key here, so that a thief of this device lacks it. Keep the "
+            "result of a call without it first."
+        ),
+    ] = False
+
+
+class GroupExportResult(Result):
+    """Result of `group.export`."""
+
+    recovery: Annotated[
+        str, Meta(description="A secret that never expires. Restore it as the `invitation` of `topic.join`.")
+    ]
+
+
+@rpc("group.create", errors=(StorageError,))
+async def group_create(call: Call, params: GroupCreateParams) -> GroupCreateResult:
+    """Make a group: a private topic whose members are invited and removed one by one. This node owns it.
+
+    It is joined at once, is remembered, keeps its history for ever and has shared state. Call `topic.join`
+    with its id to add `presence` or other options, and `topic.invite` to invite.
+    """
+    node = call.server.node
+    joined = await node.groups.create(params.name)
+    topic_id, unsaved = (
+        joined.settings.topic_id,
+        joined.unsaved if node.autosave else "this node has no profile",
+    )
+    person = next(iter(node.groups.of(topic_id).people.roles))
+    note = unsaved and f"the group is not remembered, as {unsaved}"
+    return GroupCreateResult(topic_id.hex(), person.hex(), not unsaved, note)
+
+
+@rpc("group.members", errors=_READ_ERRORS)
+def group_members(call: Call, params: GroupParams) -> GroupMembersResult:
+    """List a group's persons with their devices and roles. `group.changed` events report the changes."""
+    return _members(_membership(call, params))
+
+
+@rpc("group.wait", errors=(*_READ_ERRORS, *OUTSIDE_GROUP), waits=True)
+async def group_wait(call: Call, params: GroupWaitParams) -> GroupMembersResult:
+    """Wait until a member has let this node in. After `timeout_ms`, `standing` is still `waiting`.
+
+    If the invitation is refused or this node was removed, the error says which.
+    """
+    import anyio
+
+    with anyio.move_on_after(params.timeout_ms / 1000):
+        while (membership := _membership(call, params)).people.standing == "waiting":
+            await membership.changed.wait()
+    membership = _membership(call, params)
+    if membership.group.standing not in ("active", "waiting"):
+        raise membership.group.standing_error()
+    return _members(membership)
+
+
+@rpc("group.remove", errors=_WRITE_ERRORS)
+async def group_remove(call: Call, params: GroupRemoveParams) -> GroupChangeResult:
+    """Remove a person, a device or a keeper. With this node's own id, its person or it alone leaves.
+
+    Admins remove members and keepers, the owner also admins, and a device with `has_person_key` its person's
+    other devices. Who knows of the removal writes under a new key, and takes nothing new from the removed.
+    Invitations for several people are withdrawn with it. Repeating the call does no harm.
+    """
+    import anyio
+
+    name, topic = read_topic_id(params.endpoint_id, "endpoint_id"), _membership(call, params).topic
+    with anyio.move_on_after(CATCH_UP_S):
+        while topic.join.neighbors and not _membership(call, params).sweep.is_caught_up:  # noqa: ASYNC110
+            await anyio.sleep(0.01)
+    membership = _admitted(call, params)
+    group, notes = membership.group, []
+    targets = group.find(name)
+    if params.device_only and targets[0].kind == "person":
+        raise invalid("endpoint_id", "with device_only, the id of a device is expected, not that of a person")
+    if not params.device_only:
+        targets = [one for target in targets for one in group.find(target.person.key)]
+    elif any(_came_with_key(one) for one in targets):
+        notes.append("this device may hold its person's key, with which a thief can add another device")
+    if not topic.join.neighbors:
+        notes.append("no member is online: until one has heard of it, members write to the removed one")
+    # Whoever has left has marked its own messages, so a removal is still of use.
+    if not all(map(_is_expelled, targets)):
+        group.end(targets, membership.sweep.marks_of)
+    membership.commit()
+    return GroupChangeResult("; ".join(notes) or None)
+
+
+@rpc("group.set_role", errors=_WRITE_ERRORS)
+def group_set_role(call: Call, params: GroupSetRoleParams) -> GroupChangeResult:
+    """Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`.
+
+    The open invitations of a former admin are withdrawn.
+    """
+    membership = _admitted(call, params)
+    group = membership.group
+    person = group.find(read_topic_id(params.endpoint_id, "endpoint_id"))[0].person
+    if person.kind != "person" or not group.roster.is_active(person):
+        raise UnknownMember("only a person who is in the group can have a role")
+    if person is group.log.owner:
+        raise NotPermitted("the owner stays the owner", needs="nobody")
+    if params.role == "admin":
+        group.appoint(person)
+    elif offices := [one for one in group.log.offices(person) if not one.is_ended]:
+        group.end(offices, membership.sweep.marks_of)
+    membership.commit()
+    return GroupChangeResult(None)
+
+
+@rpc("group.invitations", errors=_READ_ERRORS)
+def group_invitations(call: Call, params: GroupInvitationsParams) -> GroupInvitationsResult:
+    """List the invitations and links of a group, whoever has made them."""
+    from kukuri_sidecar.proto.group.log import terms_of
+
+    group = _membership(call, params).group
+    grants = [one for one in group.log.grants.values() if one.kind in ("invitation", "link")]
+    page, cursor = page_of(grants, lambda one: one.id, params.limit, params.cursor)
+    invitations = [
+        GroupInvitation(
+            one.id.hex(),
+            terms.invited_as,
+            one.above[0].person.key.hex(),
+            terms.uses,
+            [user.key.hex() for user in group.roster.users_of(one)],
+            terms.expires_ms,
+            literal(group.obstacle(one) or "open"),
+        )
+        for one in page
+        if (terms := terms_of(one))
+    ]
+    return GroupInvitationsResult(invitations, cursor)
+
+
+@rpc("group.withdraw", errors=_WRITE_ERRORS)
+def group_withdraw(call: Call, params: GroupWithdrawParams) -> GroupChangeResult:
+    """Withdraw an invitation or a link. Whoever this node knows to have come by it stays."""
+    membership = _admitted(call, params)
+    group = membership.group
+    grant = group.log.grants.get(read_topic_id(params.invitation_id, "invitation_id"))
+    if grant is None or grant.kind not in ("invitation", "link"):
+        raise UnknownMember("the group has no invitation with this id: see group.invitations")
+    if not grant.is_ended:
+        group.end([grant], membership.sweep.marks_of)
+    membership.commit()
+    is_heard = bool(membership.topic.join.neighbors)
+    return GroupChangeResult(None if is_heard else "no member is online: the others still honour it for now")
+
+
+@rpc("group.export", errors=(*_READ_ERRORS, *OUTSIDE_GROUP, NotPermitted, StorageError))
+async def group_export(call: Call, params: GroupExportParams) -> GroupExportResult:
+    """Export the key of this node's person; the owner's is the key of the group.
+
+    Joining with it makes a new device one of this person, or gives a linked device the key.
+    """
+    from kukuri_sidecar.node.topics.inviting import invite_to_group
+
+    membership = _admitted(call, params)
+    group, topic = membership.group, membership.topic
+    if (key := group.person_key) is None:
+        raise NotPermitted("this device does not hold its person's key", needs="person_key")
+    recovery = invite_to_group(topic, own_ticket(call), call.server.node.peers, "person", key.seed, 0)
+    if params.forget:
+        membership.use_keys(group.keys.with_person(b""))
+        await topic.save()
+        if topic.unsaved:
+            raise StorageError(f"the key is still on the disk, as {topic.unsaved}", operation="write")
+    return GroupExportResult(recovery)
+
+
+def _membership(call: Call, params: GroupParams) -> Membership:
+    return call.server.node.groups.of(read_topic_id(params.topic_id, "topic_id"))
+
+
+def _admitted(call: Call, params: GroupParams) -> Membership:
+    membership = _membership(call, params)
+    if not membership.group.is_in:
+        raise membership.group.standing_error()
+    return membership
+
+
+def _members(membership: Membership) -> GroupMembersResult:
+    group = membership.group
+    roster, own = group.roster, group.own
+    people = {one.key: Person(one.key.hex(), roster.role_of(one), [], False) for one in roster.persons()}
+    keepers = []
+    for key, grant in sorted(roster.active.items()):
+        if grant.kind == "keeper":
+            keepers.append(key.hex())
+        elif person := people.get(grant.person.key):
+            person.devices.append(key.hex())
+            person.excess |= roster.is_excess(grant)
+    me = people.get(own.person.key) if own else None
+    return GroupMembersResult(
+        standing=group.standing,
+        person=me.person if me else None,
+        role=me.role if me else None,
+        has_person_key=group.person_key is not None,
+        awaits_keys=me is not None and bool(group.keyring.lacking()),
+        people=[people[key] for key in sorted(people)],
+        keepers=keepers,
+    )
+
+
+def _came_with_key(device: Grant) -> bool:
+    """Return whether a device has made its person's key, or was restored from it."""
+    from kukuri_sidecar.wire.group_log import Admit
+
+    body = device.made[0].record.body
+    is_linked = isinstance(body, Admit) and not body.request.person and body.via != device.person.id
+    return device.kind == "device" and not is_linked
+
+
+def _is_expelled(grant: Grant) -> bool:
+    """Return whether somebody else has ended it."""
+    return any(end.chain[0] not in grant.chain for one in grant.chain for end in one.ends)

@@ -1,0 +1,247 @@
+"""Groups as hosts see them: invitations, roles, devices, and every feature of a room."""
+
+import pytest
+
+from e2e import kept_files
+from e2e.groups import (
+    bring,
+    create,
+    enter,
+    invite,
+    lists,
+    pause,
+    put,
+    reads,
+    roles,
+    say,
+    shows,
+    texts,
+)
+from e2e.hosts import refused, topic_info
+from e2e.test_private_topics import holds
+from e2e.test_restart import killed
+from peers import released
+from peers.sidecar import RpcError, node
+from sim.devices import b64
+
+pytestmark = pytest.mark.anyio
+
+
+async def test_a_newcomer_gets_all_of_a_room_and_everything_names_the_person():
+    async with node() as ada, node() as ben:
+        topic = await create(ada)
+        owner = (await ada.call("group.members", topic_id=topic))["person"]
+        await say(ada, topic, b"before")
+        await put(ada, topic, milk=b"1")
+        members = await bring(ada, topic, ben)
+        assert (members["role"], members["has_person_key"], members["awaits_keys"]) == ("member", True, False)
+        person = members["person"]
+        assert (await ada.wait("group.changed"))["changes"] == [
+            {"change": "joined", "person": person, "endpoint_id": None, "role": "member"},
+            {"change": "device_added", "person": person, "endpoint_id": ben.endpoint_id, "role": None},
+        ]
+        info = await topic_info(ben, topic)
+        assert (info["name"], info["access"], info["standing"]) == ("family", "private", "active")
+        assert (await ben.call("topic.history", topic_id=topic))["messages"][0]["person"] == owner
+        assert (await ben.call("state.get", topic_id=topic, key="milk"))["person"] == owner
+        await ben.publish(topic, b"live")
+        await ada.wait("topic.message", payload_b64=b64(b"live"), person=person, late=False)
+        await ada.wait("topic.member", change="joined", person=person)
+        await ada.call("topic.handle", topic_id=topic, names=["ping"])
+        asked = await ben.send(
+            "topic.request", topic_id=topic, endpoint_id=ada.endpoint_id, name="ping", payload_b64=""
+        )
+        request = await ada.wait("topic.request", person=person)
+        await ada.call("topic.respond", request_id=request["request_id"], payload_b64=b64(b"pong"))
+        assert (await ben.answer(asked))["payload_b64"] == b64(b"pong")
+        file = await kept_files.add(ada, topic, kept_files.PICTURE)
+        assert await kept_files.fetch(ben, topic, file) == kept_files.PICTURE
+        await refused(ben, "mode_mismatch", "identity.rotate")
+
+
+async def test_a_used_an_expired_and_a_withdrawn_invitation_each_have_their_error():
+    async with node() as ada, node() as ben, node() as eve:
+        topic = await create(ada)
+        used = await ada.call("topic.invite", topic_id=topic)
+        assert used["expires_at_ms"] == pytest.approx(ada.events[-1]["ts_ms"] + 7 * 86_400_000, abs=60_000)
+        await enter(ben, used["invitation"])
+        withdrawn = await ada.call("topic.invite", topic_id=topic, uses=5)
+        await ada.call("group.withdraw", topic_id=topic, invitation_id=withdrawn["invitation_id"])
+        expired = await ada.call("topic.invite", topic_id=topic, expires_in_ms=1)
+        await refused(eve, "invitation_expired", "topic.join", invitation=expired["invitation"])
+        assert (await eve.call("topic.list"))["topics"] == []
+        for state, made in (("used", used), ("withdrawn", withdrawn), ("expired", expired)):
+            assert (await eve.call("topic.join", invitation=made["invitation"]))["standing"] == "waiting"
+            await refused(eve, f"invitation_{state}", "group.wait", topic_id=topic)
+            await refused(eve, f"invitation_{state}", "topic.publish", topic_id=topic, payload_b64="")
+        assert await roles(eve, topic) == {}
+        listed = (await ben.call("group.invitations", topic_id=topic))["invitations"]
+        assert {one["invitation_id"]: (one["state"], one["used_by"]) for one in listed} == {
+            used["invitation_id"]: ("used", [ben.endpoint_id]),
+            withdrawn["invitation_id"]: ("withdrawn", []),
+            expired["invitation_id"]: ("expired", []),
+        }
+        await bring(ada, topic, eve)
+        await refused(ada, "unknown_member", "group.withdraw", topic_id=topic, invitation_id=topic)
+        plain = (await ada.call("topic.join", topic="lobby"))["topic_id"]
+        await refused(ada, "mode_mismatch", "topic.invite", topic_id=plain, uses=1)
+        await refused(ada, "mode_mismatch", "group.members", topic_id=plain)
+
+
+async def test_a_newcomer_waits_through_a_kill_until_any_member_comes_to_the_keeper(tmp_path):
+    async with node(data_dir=str(tmp_path / "keeper")) as keeper:
+        async with node() as ada, node(data_dir=str(tmp_path / "ben")) as ben:
+            topic = await create(ada, "a known name")
+            await say(ada, topic, b"a known text")
+            await bring(ada, topic, keeper, "keeper")
+            invitation = await invite(ada, topic)
+            await bring(ada, topic, ben)
+        async with killed(tmp_path / "cem") as cem:
+            await cem.call("topic.join", invitation=invitation)
+            assert (await cem.call("group.wait", topic_id=topic, timeout_ms=300))["standing"] == "waiting"
+            await refused(cem, "not_admitted", "topic.publish", topic_id=topic, payload_b64="")
+            await refused(cem, "not_admitted", "state.set", topic_id=topic, key="a", value_b64="")
+        async with node(data_dir=str(tmp_path / "cem")) as cem, node(data_dir=str(tmp_path / "ben")):
+            assert (await cem.call("group.wait", topic_id=topic))["standing"] == "active"
+            await reads(cem, topic, b"a known text")
+    assert not holds(tmp_path / "keeper", b"a known text", b"a known name")
+
+
+async def test_admins_invite_and_remove_members_and_only_the_owner_changes_roles():
+    async with node() as ada, node() as ben, node() as cem:
+        topic = await create(ada)
+        await bring(ada, topic, ben)
+        assert await refused(ben, "not_permitted", "topic.invite", topic_id=topic) == {"needs": "admin"}
+        await ada.call("group.set_role", topic_id=topic, endpoint_id=ben.endpoint_id, role="admin")
+        await lists(ben, topic, {ada: "owner", ben: "admin"})
+        await bring(ben, topic, cem)
+        message = await say(cem, topic, b"rude")
+        kept = await say(ada, topic, b"kind")
+        for host in (ada, ben, cem):
+            await reads(host, topic, b"rude", b"kind")
+        await refused(cem, "not_permitted", "topic.retract", topic_id=topic, message_id=kept["message_id"])
+        for _ in range(2):
+            await ben.call("topic.retract", topic_id=topic, message_id=message["message_id"])
+        for host in (ada, cem):
+            await host.wait("topic.retracted", message_id=message["message_id"], author=cem.endpoint_id)
+            assert await texts(host, topic) == [b"kind"]
+        for host, whom, needs in ((cem, ben, "owner"), (ben, ada, "nobody")):
+            details = await refused(
+                host, "not_permitted", "group.remove", topic_id=topic, endpoint_id=whom.endpoint_id
+            )
+            assert details == {"needs": needs}
+        await refused(
+            ben, "not_permitted", "group.set_role", topic_id=topic, endpoint_id=cem.endpoint_id, role="admin"
+        )
+        await refused(ben, "unknown_member", "group.remove", topic_id=topic, endpoint_id=topic)
+        await ada.call("group.set_role", topic_id=topic, endpoint_id=ben.endpoint_id, role="member")
+        await lists(cem, topic, {ada: "owner", ben: "member", cem: "member"})
+        await say(cem, topic, b"bye")
+        await cem.call("topic.leave", topic_id=topic)
+        await lists(ada, topic, {ada: "owner", ben: "member"})
+        assert len((await ada.call("group.members", topic_id=topic))["people"]) == 2
+        await reads(ada, topic, b"kind", b"bye")
+
+
+async def test_a_linked_device_is_the_same_person_and_a_lost_one_can_be_ended():
+    async with node() as ada, node() as phone, node() as laptop, node() as spare:
+        topic = await create(ada)
+        person = (await bring(ada, topic, phone))["person"]
+        linked = await bring(phone, topic, laptop, "device")
+        assert (linked["person"], linked["has_person_key"]) == (person, False)
+        own = f"~{person}/name"
+        await put(phone, topic, **{own: b"Ben"})
+        await shows(laptop, topic, **{own: b"Ben"})
+        await put(laptop, topic, **{own: b"Benjamin"})
+        await shows(ada, topic, **{own: b"Benjamin"})
+        await refused(ada, "not_owner", "state.delete", topic_id=topic, key=own)
+        typo = await say(phone, topic, b"typo")
+        await say(phone, topic, b"stays")
+        await reads(laptop, topic, b"typo", b"stays")
+        await laptop.call("topic.retract", topic_id=topic, message_id=typo["message_id"])
+        await reads(ada, topic, b"stays")
+        lost = {"topic_id": topic, "endpoint_id": phone.endpoint_id, "device_only": True}
+        assert await refused(laptop, "not_permitted", "group.remove", **lost) == {"needs": "person_key"}
+        recovery = (await phone.call("group.export", topic_id=topic))["recovery"]
+        await refused(ada, "not_permitted", "topic.join", invitation=recovery)
+        assert (await enter(laptop, recovery))["has_person_key"]
+        assert "person's key" in (await laptop.call("group.remove", **lost))["note"]
+        await phone.wait("group.changed", standing="removed")
+        assert (await enter(spare, recovery, ada.address))["person"] == person
+        await lists(ada, topic, {ada: "owner", laptop: "member", spare: "member"})
+        await reads(spare, topic, b"stays")
+        await shows(spare, topic, **{own: b"Benjamin"})
+
+
+async def test_the_owner_is_restored_from_a_key_that_the_lost_device_has_forgotten(tmp_path):
+    async with node() as ben, node() as new:
+        async with killed(tmp_path) as old:
+            topic = await create(old)
+            await bring(old, topic, ben)
+            recovery = (await old.call("group.export", topic_id=topic))["recovery"]
+            await old.call("group.export", topic_id=topic, forget=True)
+        async with node(data_dir=str(tmp_path)) as old:
+            await refused(old, "not_permitted", "group.export", topic_id=topic)
+        assert (await enter(new, recovery))["role"] == "owner"
+        await new.call("group.remove", topic_id=topic, endpoint_id=old.endpoint_id, device_only=True)
+        await new.call("group.set_role", topic_id=topic, endpoint_id=ben.endpoint_id, role="admin")
+        await lists(ben, topic, {new: "owner", ben: "admin"})
+
+
+async def test_a_group_lasts_whatever_the_options_say_and_leaving_erases_it(tmp_path):
+    config = {"persist_peers": False}
+    async with node(data_dir=str(tmp_path), config=config) as ada:
+        topic = await create(ada)
+        joined = await ada.call("topic.join", topic_id=topic, remember=False, history={"hours": 1})
+        assert (joined["remembered"], joined["history"]["forever"]) == (True, True)
+        await say(ada, topic, b"alone")
+        await pause(ada, topic)
+    async with node(data_dir=str(tmp_path), config=config) as ada:
+        assert await texts(ada, topic) == [b"alone"]
+        await ada.call("topic.join", topic_id=topic, access="private")
+        await ada.call("topic.leave", topic_id=topic)
+    assert not [path for path in tmp_path.iterdir() if topic in path.name]
+    assert not holds(tmp_path, topic.encode())
+
+
+@pytest.mark.parametrize("damage", ["torn", "flipped", "deleted"])
+async def test_a_damaged_log_heals_from_a_member(tmp_path, damage):
+    async with node() as ada:
+        topic = await create(ada)
+        async with node(data_dir=str(tmp_path)) as ben:
+            await bring(ada, topic, ben)
+            await say(ben, topic, b"before")
+        log = tmp_path / f"group-{topic}.log"
+        data = log.read_bytes()
+        log.write_bytes(data[:-20] if damage == "torn" else data[:60] + bytes([data[60] ^ 1]) + data[61:])
+        if damage == "deleted":
+            log.unlink()
+        async with node(data_dir=str(tmp_path)) as ben:
+            await ben.call("group.wait", topic_id=topic)
+            await say(ben, topic, b"after")
+            await reads(ada, topic, b"before", b"after")
+            assert await texts(ben, topic) == [b"after", b"before"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("commit", released.COMMITS)
+async def test_a_released_sidecar_joins_nothing_and_deletes_nothing(tmp_path, commit):
+    async with node(data_dir=str(tmp_path)) as ada:
+        topic = await create(ada)
+        invitation = await invite(ada, topic)
+        file = await kept_files.share(ada, topic, kept_files.PICTURE)
+        await put(ada, topic, milk=b"1")
+    async with released.node(commit=commit, data_dir=str(tmp_path)) as old:
+        for param in ("invitation", "topic"):
+            with pytest.raises(RpcError, match="invalid_params"):
+                await old.call("topic.join", **{param: invitation})
+        assert (await old.call("topic.list"))["topics"] == []
+        await old.call("topic.join", topic="lobby", remember=True)
+        if commit == released.THIRD:
+            await old.call("topic.join", topic="staff", password="five words and some more", remember=True)
+            await old.call("blob.list")
+    async with node(data_dir=str(tmp_path)) as ada, node() as ben:
+        await enter(ben, invitation, ada.address)
+        assert len(await texts(ben, topic)) == 1
+        await shows(ben, topic, milk=b"1")
+        assert await kept_files.fetch(ben, topic, file) == kept_files.PICTURE
