@@ -201,8 +201,15 @@ async def test_the_marks_of_other_systems_are_set_before_the_file_has_its_name(w
         len(value),
     )
     system.platform = "win32"
-    await world.get(target=tmp_path / "b")
-    (stream,) = tmp_path.glob("b.*.part:Zone.Identifier")
+    for name, flags in (("b", web_mark.FILE_NAMED_STREAMS), ("c", 0)):
+        kernel = SimpleNamespace(
+            GetVolumePathNameW=lambda *_: 1,
+            GetVolumeInformationW=lambda *call, flags=flags: setattr(call[5]._obj, "value", flags),
+        )
+        monkeypatch.setattr(ctypes, "CDLL", lambda _, kernel=kernel: kernel)
+        await world.get(target=tmp_path / name)
+    (stream,) = tmp_path.glob("*:Zone.Identifier")
+    assert stream.name.startswith("b.")
     assert stream.read_bytes() == b"[ZoneTransfer]\r\nZoneId=3\r\n"
 
 
