@@ -28,7 +28,7 @@ from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_hist
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.reconcile import Kind, encode_reconcile
 
-SAVE_S = 0.05  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
+SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
 FOLLOWED_SAVE_S = 0.005  # Saves are at least this far apart while a cursor waits for them.
 BURST_S = 2.0  # Cursors get fetched messages, sorted, when the fetch ends and at the latest after this long.
