@@ -204,7 +204,7 @@ async def test_a_removed_member_gets_no_file_answer_or_presence_and_can_be_invit
         await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
         assert (await ada.call("topic.members", topic_id=topic))["members"] == []
         file = await kept_files.share(ada, topic, kept_files.PICTURE)
-        assert await kept_files.kept(ada, topic, file) == "held"
+        assert await kept_files.kept(ada, topic, file) == "kept"
         with pytest.raises(RpcError, match="unknown_blob"):
             await kept_files.fetch(eve, topic, file)
         details = await refused(
