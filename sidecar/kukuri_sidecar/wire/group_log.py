@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Literal, TypeAlias
 
 import msgspec
@@ -90,6 +91,15 @@ class Invite(_Item, frozen=True, tag=1):
     invited_as: InvitedAs
     uses: Annotated[int, Meta(ge=1, le=MAX_USES)]
     expires_ms: Time
+    proof: Signature = b""  # Without it a member could copy a key, and so capture the device that comes.
+
+    def signed(self, group_id: bytes, by: bytes, secret: SecretKey) -> Invite:
+        """Return the invitation with its own key's word that the grant ``by`` has made it."""
+        return replace(self, proof=secret.sign(_CONTEXT + b"invite" + group_id + by))
+
+    def is_authentic(self, group_id: bytes, by: bytes) -> bool:
+        """Return whether ``proof`` is valid."""
+        return verify(EndpointId(self.key), _CONTEXT + b"invite" + group_id + by, self.proof)
 
 
 class Admit(_Item, frozen=True, tag=2):
@@ -183,7 +193,7 @@ class Hello(_Item, frozen=True, tag=0):
 class Records(_Item, frozen=True, tag=1):
     """Encoded records, each after its parents. ``is_last`` says that the sender has no more for now."""
 
-    contents: tuple[bytes, ...]
+    contents: Annotated[tuple[bytes, ...], Meta(max_length=MAX_NAMED)]
     is_last: bool
 
 
@@ -220,6 +230,11 @@ def record_id(content: bytes) -> bytes:
 def encode_record(record: Record) -> bytes:
     """Encode a record."""
     return _encode(record)
+
+
+def marks_bytes(marks: Sequence[Marks]) -> int:
+    """Return the room that these marks take in a record."""
+    return len(_encode(marks))
 
 
 def decode_record(content: bytes) -> Record:

@@ -5,7 +5,6 @@ A peer gets them only after both logs are level, so a device that was away hears
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import islice
@@ -15,7 +14,7 @@ from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.proto.group.log import Log
+from kukuri_sidecar.proto.group.log import ENTRY_BYTES, Log
 from kukuri_sidecar.proto.group.roster import Roster
 from kukuri_sidecar.wire.group_log import (
     MAX_NAMED,
@@ -23,6 +22,7 @@ from kukuri_sidecar.wire.group_log import (
     Frame,
     Hello,
     Knock,
+    Reason,
     Records,
     Refusal,
     Request,
@@ -39,7 +39,8 @@ SHARES_PER_HELLO = 8
 
 
 class _Session(Struct):
-    outbox: deque[Frame] = field(default_factory=deque)
+    owes_hello: bool = True
+    asks: bool = True  # Our next ``Hello`` has the peer forget what it has sent.
     has: int | None = None  # A bit for each record that the peer has; None before its ``Hello``.
     named: tuple[bytes, ...] = ()  # What it has named and we lacked.
     owes_last: bool = False
@@ -48,8 +49,13 @@ class _Session(Struct):
     requests: tuple[Request, ...] = ()
     lacks: tuple[bytes, ...] = ()
     offered: list[bytes] = field(default_factory=list)  # The records of a peer that we do not know.
-    has_dropped: bool = False  # Those were not kept, and must come again once we know it.
-    knocked: set[bytes] = field(default_factory=set)
+    offered_bytes: int = 0
+    has_dropped: bool = False  # Those were too many, and must come again once we know it.
+    tried: int | None = None  # The size of our log when they were last tried.
+    judged: int | None = None  # The same for ``requests`` and ``lacks``.
+    refusal: Reason | None = None
+    owes_refusal: bool = False
+    knocked: set[Request] = field(default_factory=set)
     said: tuple[object, ...] = ()  # What our last ``Hello`` has asked for.
 
 
@@ -61,7 +67,6 @@ class Exchange:
         self.knocks: dict[bytes, Request] = {}  # The requests that wait here, as we are a keeper.
         self._group = group
         self._shared: set[tuple[EndpointId, bytes]] = set()
-        self._offered_bytes = 0
         self._trial_at = -inf
         self._keeper_until: float | None = None
 
@@ -78,13 +83,11 @@ class Exchange:
     def start(self, peer: EndpointId) -> None:
         """Greet a peer on a new connection."""
         self.end(peer)
-        session = self.sessions[peer] = _Session()
-        self._greet(session, asks=True)
+        self.sessions[peer] = _Session()
 
     def end(self, peer: EndpointId) -> None:
         """Forget a peer."""
-        if session := self.sessions.pop(peer, None):
-            self._take_offered(session)
+        self.sessions.pop(peer, None)
         if not self.sessions:
             self._keeper_until = None
 
@@ -105,25 +108,24 @@ class Exchange:
 
     def deadline(self) -> float:
         """Return when ``advance`` must run."""
-        has_trial = any(
-            one.offered and one.is_heard and one.has is not None for one in self.sessions.values()
-        )
+        has_trial = any(map(self._awaits_trial, self.sessions.values()))
         return min(self._trial_at if has_trial else inf, self._keeper_until or inf)
 
     def advance(self, now: float) -> None:
         """Try strangers' records, and answer requests. This can add to the log."""
         group = self._group
-        for peer, session in self.sessions.items():
-            if not session.is_heard or session.has is None:
-                continue
-            if session.offered and now >= self._trial_at:
+        for peer, session in list(self.sessions.items()):
+            if self._awaits_trial(session) and now >= self._trial_at:
                 self._trial_at = now + TRIAL_S
-                self._try(peer, self._take_offered(session))
-            if session.requests and not session.offered and group.is_in:
-                requests, session.requests = session.requests, ()
-                session.outbox.extend(filter(None, map(self._consider, requests)))
-            if session.lacks and group.can_write and self._is_reader(peer):
-                self._share(peer, session)
+                self.sessions[peer] = self.sessions.pop(peer)  # The others have their turn first.
+                self._try(peer, session)
+        for peer, session in self.sessions.items():
+            is_ready = session.is_heard and not self._awaits_trial(session) and group.is_in
+            if is_ready and session.judged != len(group.log.entries):
+                self._answer(peer, session)
+                session.judged = len(group.log.entries)
+        if group.own:
+            group.refusal = None
 
     def poll(
         self, now: float, saved: int, may_send: Callable[[EndpointId], bool]
@@ -137,24 +139,28 @@ class Exchange:
         for peer, session in self.sessions.items():
             if session.has_dropped and peer in group.roster.active:
                 session.has_dropped = session.is_heard = False
-                self._greet(session, asks=True)
-            elif session.said != wishes:
-                self._greet(session, asks=False)
-            self._pass_knocks(peer, session)
+                session.owes_hello = session.asks = True
+            if session.said != wishes:
+                session.said, session.owes_hello = wishes, True
             while may_send(peer) and (frame := self._next(peer, session, saved)):
                 yield peer, frame
             session.is_open = self.is_open(peer)
             is_owed = (
                 session.has is None or session.owes_last or self._due(peer, session, len(group.log.entries))
             )
-            if session.is_heard and not is_owed:
+            if session.is_heard and not (is_owed or session.offered):
                 level.append(peer)
         self._open([peer for peer in level if peer in group.roster.active and group.is_in], now)
 
     def is_blocked(self, saved: int) -> bool:
         """Return whether a frame waits for room on a connection."""
         return any(
-            one.outbox or one.owes_last or self._due(peer, one, saved) for peer, one in self.sessions.items()
+            one.owes_hello
+            or one.owes_last
+            or one.owes_refusal
+            or self._due(peer, one, saved)
+            or self._knock_for(peer, one)
+            for peer, one in self.sessions.items()
         )
 
     # --- receiving -----------------------------------------------------------------------------------------
@@ -163,68 +169,80 @@ class Exchange:
         log = self._group.log
         if hello.asks or session.has is None:
             session.has = 0
-            self._take_offered(session)
         if hello.asks:
-            session.is_heard, session.knocked = session.is_open, set()
-            self._greet(session, asks=False)
+            session.is_heard, session.owes_hello = session.is_open, True
         session.has |= log.past_of(hello.have)
         session.named = tuple(name for name in hello.have if name not in log.by_id)
         session.requests, session.lacks = (
             tuple(one for one in hello.requests if one.device == peer),
             hello.lacks,
         )
-        session.owes_last = True
+        session.owes_last, session.judged, session.refusal, session.knocked = True, None, None, set()
 
     def _on_records(self, peer: EndpointId, session: _Session, frame: Records) -> None:
-        group, size = self._group, sum(map(len, frame.contents))
-        is_newcomer = group.device.endpoint_id not in group.log.by_key
-        if is_newcomer or peer in group.roster.active:
-            self._add(session, [*self._take_offered(session), *frame.contents])
-        elif self._offered_bytes + size <= MAX_OFFERED_BYTES:
-            self._offered_bytes += size
-            session.offered += frame.contents
-        else:
-            session.has_dropped = True
+        group = self._group
         session.is_heard = frame.is_last
+        if group.device.endpoint_id not in group.log.by_key or peer in group.roster.active:
+            self._add(peer, session, frame.contents)
+        elif frame.contents and not session.has_dropped:
+            session.offered += frame.contents
+            session.offered_bytes += sum(max(len(one), ENTRY_BYTES // 10) for one in frame.contents)
+            session.tried = None
+            while sum(one.offered_bytes for one in self.sessions.values()) > MAX_OFFERED_BYTES:
+                largest = max(self.sessions.values(), key=lambda one: one.offered_bytes)
+                largest.offered, largest.offered_bytes, largest.has_dropped = [], 0, True
 
-    def _add(self, session: _Session, contents: list[bytes]) -> None:
-        log = self._group.log
-        for content in contents:
-            if entry := log.add(content):
-                session.has = None if session.has is None else session.has | entry.past
+    def _add(self, peer: EndpointId, session: _Session, contents: tuple[bytes, ...] = ()) -> None:
+        offered, session.offered, session.offered_bytes = session.offered, [], 0
+        session.owes_hello |= bool(offered)  # A keeper then repeats the knocks that we have ignored.
+        for content in (*offered, *contents):
+            entry = self._group.log.add(content, carrier=peer)
+            if entry and session.has is not None:
+                session.has |= entry.past
 
-    def _take_offered(self, session: _Session) -> list[bytes]:
-        offered, session.offered = session.offered, []
-        self._offered_bytes -= sum(map(len, offered))
-        return offered
+    def _awaits_trial(self, session: _Session) -> bool:
+        return bool(session.offered) and session.is_heard and session.tried != len(self._group.log.entries)
 
-    def _try(self, peer: EndpointId, offered: list[bytes]) -> None:
+    def _try(self, peer: EndpointId, session: _Session) -> None:
         """Keep a stranger's records only if they make it active, or a removed device could plant some."""
         log, trial = self._group.log, Log(self._group.log.group_id)
         for entry in log.entries:
             trial.add(encode_record(entry.record), is_trusted=True)
+        session.tried = len(log.entries)
         with suppress(DecodeError):
-            for content in offered:
-                trial.add(content)
-            if peer in Roster(trial).active:
-                return self._add(self.sessions[peer], offered)
-        self.sessions[peer].has_dropped = True
-        return None
+            for content in session.offered:
+                trial.add(content, carrier=peer)
+            if peer in self._group.roster.active or peer in Roster(trial).active:
+                self._add(peer, session)
 
-    def _consider(self, request: Request) -> Refusal | None:
+    def _answer(self, peer: EndpointId, session: _Session) -> None:
+        """A request or a lack stands until the next ``Hello``, as a later record can make it good."""
+        group, keyring = self._group, self._group.keyring
+        reasons = [reason for one in session.requests if (reason := self._consider(one))]
+        if reasons and reasons[-1] != session.refusal:
+            session.refusal, session.owes_refusal = reasons[-1], True
+        fresh = [
+            name
+            for name in dict.fromkeys(session.lacks)
+            if name in keyring.secrets
+            and keyring.holders.get(name) not in session.lacks
+            and (peer, name) not in self._shared
+        ][:SHARES_PER_HELLO]
+        if fresh and group.can_write and self._is_reader(peer):
+            self._shared.update((peer, name) for name in fresh)
+            group.share_with(peer, fresh)
+
+    def _consider(self, request: Request) -> Reason | None:
         group = self._group
         via, reason = group.judge(request)
         if via and group.can_write:
             group.admit(via, request)
-        elif via and (request.device in self.knocks or len(self.knocks) < MAX_KNOCKS):
-            self.knocks[request.device] = request
-        return Refusal(reason) if reason else None
-
-    def _share(self, peer: EndpointId, session: _Session) -> None:
-        secrets, lacks, session.lacks = self._group.keyring.secrets, session.lacks, ()
-        fresh = [name for name in lacks if name in secrets and (peer, name) not in self._shared]
-        self._shared.update((peer, name) for name in fresh[:SHARES_PER_HELLO])
-        self._group.share_with(peer, fresh[:SHARES_PER_HELLO])
+        elif via:
+            if len(self.knocks) >= MAX_KNOCKS:
+                self.knocks = {key: one for key, one in self.knocks.items() if group.judge(one)[0]}
+            if request.device in self.knocks or len(self.knocks) < MAX_KNOCKS:
+                self.knocks[request.device] = request
+        return reason
 
     # --- sending -------------------------------------------------------------------------------------------
 
@@ -233,34 +251,25 @@ class Exchange:
         return group.keys, group.own is None, self._lacks()
 
     def _lacks(self) -> tuple[bytes, ...]:
-        """Return the epochs that we lack although the log has a box of them, or of a later one, for us."""
-        group, own = self._group, self._group.own
-        if own is None or own.kind == "keeper":
-            return ()
-        keyring, lacking = group.keyring, group.keyring.lacking()
-        is_due = any(name in keyring.newest and keyring.uncovered(name, [own.key]) for name in lacking)
-        return () if is_due else tuple(lacking[:MAX_NAMED])
+        own = self._group.own
+        return tuple(self._group.keyring.lacking()[:MAX_NAMED]) if own and own.kind == "device" else ()
 
-    def _greet(self, session: _Session, *, asks: bool) -> None:
+    def _hello(self, *, asks: bool) -> Hello:
         log, size = self._group.log, len(self._group.log.entries)
         # If the peer lacks our heads, the older records keep it from sending much that we have.
         older = [log.entries[size - (1 << step)].id for step in range(size.bit_length())]
         have = tuple(dict.fromkeys([*older, *log.heads]))[:MAX_NAMED]
-        session.said = self._wishes()
-        is_asking = asks or any(isinstance(one, Hello) and one.asks for one in session.outbox)
-        session.outbox = deque(one for one in session.outbox if not isinstance(one, Hello))
-        session.outbox.appendleft(Hello(is_asking, have, self._lacks(), tuple(self._group.requests())))
+        return Hello(asks, have, self._lacks(), tuple(self._group.requests()))
 
     def _is_reader(self, peer: EndpointId) -> bool:
         grant = self._group.roster.active.get(peer)
         return grant is not None and grant.kind == "device"
 
-    def _pass_knocks(self, peer: EndpointId, session: _Session) -> None:
-        if session.is_open and self._is_reader(peer):
-            session.outbox.extend(
-                Knock(one) for key, one in self.knocks.items() if key not in session.knocked
-            )
-            session.knocked = set(self.knocks)
+    def _knock_for(self, peer: EndpointId, session: _Session) -> Request | None:
+        if not (self.knocks and session.is_heard and self._is_reader(peer)):
+            return None
+        session.knocked.intersection_update(self.knocks.values())
+        return next((one for one in self.knocks.values() if one not in session.knocked), None)
 
     def _due(self, peer: EndpointId, session: _Session, saved: int) -> int:
         """Return a bit for each record to send. A device that is out gets what came before its end."""
@@ -272,13 +281,17 @@ class Exchange:
             session.named = tuple(name for name in session.named if name not in log.by_id)
         allowed = (1 << saved) - 1
         if peer not in self._group.roster.active:
-            exits = filter(None, map(self._group.roster.exit_of, log.by_key.get(peer, ())))
+            exits = (end for one in log.by_key.get(peer, ()) for end in self._group.roster.exits_of(one))
             allowed &= log.past_of(end.id for end in exits)
         return allowed & ~session.has
 
     def _next(self, peer: EndpointId, session: _Session, saved: int) -> Frame | None:
-        if session.outbox:
-            return session.outbox.popleft()
+        if session.owes_hello:
+            asks, session.asks, session.owes_hello = session.asks, False, False
+            return self._hello(asks=asks)
+        is_refused, session.owes_refusal = session.owes_refusal, False
+        if is_refused and session.refusal:
+            return Refusal(session.refusal)
         due, contents, size = self._due(peer, session, saved), list[bytes](), 0
         for entry in islice(self._group.log.select(due), MAX_NAMED):
             content = encode_record(entry.record)
@@ -287,7 +300,11 @@ class Exchange:
             contents.append(content)
             due, session.has = due ^ 1 << entry.index, (session.has or 0) | 1 << entry.index
         is_owed, session.owes_last = session.owes_last, False
-        return Records(tuple(contents), not due) if contents or is_owed else None
+        if contents or is_owed:
+            return Records(tuple(contents), not due)
+        if request := self._knock_for(peer, session):  # It comes last, as its invitation must be known.
+            session.knocked.add(request)
+        return Knock(request) if request else None
 
     def _open(self, level: list[EndpointId], now: float) -> None:
         active, own = self._group.roster.active, self._group.own

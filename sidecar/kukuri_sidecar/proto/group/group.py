@@ -18,7 +18,7 @@ from kukuri_sidecar.errors import (
     UnknownMember,
 )
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.group.keyring import Keyring, derive, random_bytes
+from kukuri_sidecar.proto.group.keyring import Keyring, commitment, random_bytes
 from kukuri_sidecar.proto.group.log import ADMIN_BYTES, MEMBER_BYTES, Entry, Grant, Log, invited_as, terms_of
 from kukuri_sidecar.proto.group.roster import Roster
 from kukuri_sidecar.wire.group_keys import GroupKeys
@@ -39,11 +39,13 @@ from kukuri_sidecar.wire.group_log import (
     Request,
     Retract,
     encode_record,
+    marks_bytes,
     record_id,
 )
 from kukuri_sidecar.wire.keys import SecretKey
 
 MAX_DEVICES = 256  # with the keepers; an epoch has a box for each
+MAX_MARKS_BYTES = 48_000  # The rest of a record is for its parents and the grants that it ends.
 
 MarksOf = Callable[[Sequence[Grant]], tuple[Sequence[Marks], bool]]
 """Returns what this device holds of other devices, and whether it has caught up."""
@@ -64,7 +66,7 @@ class Group:
     def create(cls, device: SecretKey, rng: Rng, wall_ms: Callable[[], int]) -> Group:
         """Return a new group, whose owner is a new person with this device."""
         owner, secret = SecretKey(random_bytes(rng)), random_bytes(rng)
-        body = Create(bytes(owner.endpoint_id), bytes(device.endpoint_id), derive(secret, b"commitment"))
+        body = Create(bytes(owner.endpoint_id), bytes(device.endpoint_id), commitment(secret, ()))
         content = encode_record(Record((), b"", b"", body).signed(b"", owner))
         keys = GroupKeys(record_id(content) + random_bytes(rng), is_keeper=False, person=owner.seed)
         group = cls(keys, device, rng, wall_ms)
@@ -174,7 +176,8 @@ class Group:
     def invite(self, role: InvitedAs, uses: int, expires_ms: int) -> tuple[bytes, bytes]:
         """Return the id of a new invitation or link, and the seed of its key."""
         key = SecretKey(random_bytes(self.rng))
-        body = Invite(bytes(key.endpoint_id), role, uses, expires_ms)
+        by = self._require_own().person if role == "device" else self._require_own()
+        body = Invite(bytes(key.endpoint_id), role, uses, expires_ms).signed(self.log.group_id, by.id, key)
         entry = self._as_person(body, "link a device") if role == "device" else self._as_admin(body, "invite")
         self.wrote()
         return entry.id, key.seed
@@ -197,7 +200,7 @@ class Group:
         devices = [one for target in targets for one in (target, *target.below) if target in one.chain]
         marks, is_exact = marks_of([one for one in devices if one.kind == "device"][-MAX_NAMED:])
         names = [one.id for one in doomed]
-        self._write(End(tuple(names[:MAX_NAMED]), tuple(marks), is_exact), signer, office)
+        self._write(End(tuple(names[:MAX_NAMED]), _fitted(marks), is_exact), signer, office)
         for at in range(MAX_NAMED, len(names), MAX_NAMED):
             self._write(End(tuple(names[at : at + MAX_NAMED]), (), True), signer, office)
         if self.can_write:
@@ -266,7 +269,7 @@ class Group:
             if admissions := self._unconfirmed()[:MAX_NAMED]:
                 self._as_admin(Confirm(tuple(admissions)), "confirm")
             if (devices := self._unmarked()[:1]) and (held := marks_of(devices))[1]:
-                self._write(End((devices[0].id,), tuple(held[0]), True), *self._ender(devices))
+                self._write(End((devices[0].id,), _fitted(held[0]), True), *self._ender(devices))
         self.wrote()
 
     # --- private methods -----------------------------------------------------------------------------------
@@ -290,13 +293,13 @@ class Group:
     def _usable_epoch(self) -> bytes:
         usable = [one.id for one in self.roster.usable if one.id in self.keyring.secrets]
         if not usable:
+            self._merge(own := self._require_own(), self.roster.office_of(own.person))
             return self._as_device(self.keyring.new_epoch(self._readers(), self.rng)).id
         return min(usable)
 
     def _missing_boxes(self, among: Sequence[bytes] | None = None) -> dict[bytes, list[bytes]]:
         readers, keyring = [one for one in self._readers() if among is None or one in among], self.keyring
-        held = [name for name in keyring.newest if name in keyring.secrets]
-        return {name: devices for name in held if (devices := keyring.uncovered(name, readers))}
+        return {name: devices for name in keyring.newest if (devices := keyring.uncovered(name, readers))}
 
     def _share(self, boxes: Mapping[bytes, Sequence[bytes]]) -> None:
         for name, devices in boxes.items():
@@ -324,7 +327,7 @@ class Group:
             if one.kind == "device"
             and one.is_ended
             and roster.counts(one)
-            and not any(end.is_exact for end, _ in roster.marks_of(one))
+            and not roster.is_marked(one)
             and self._could_end([one])
         ]
 
@@ -376,12 +379,15 @@ class Group:
         return self._write(body, own, self.roster.office_of(own.person))
 
     def _write(self, body: Body, signer: Grant, office: Grant | None = None) -> Entry:
-        log, key = self.log, signer.kind == "person" and self.person_key
-        while len(log.heads) > MAX_PARENTS:  # A record must have all that we know in its past.
-            self._append(End((), (), True), signer, office, key or self.device)
-        return self._append(body, signer, office, key or self.device)
+        self._merge(signer, office)
+        return self._append(body, signer, office)
 
-    def _append(self, body: Body, signer: Grant, office: Grant | None, key: SecretKey) -> Entry:
+    def _merge(self, signer: Grant, office: Grant | None) -> None:
+        while len(self.log.heads) > MAX_PARENTS:  # A record must have all that we know in its past.
+            self._append(End((), (), True), signer, office)
+
+    def _append(self, body: Body, signer: Grant, office: Grant | None) -> Entry:
+        key = (signer.kind == "person" and self.person_key) or self.device
         log, heads = self.log, list(self.log.heads)
         needed = [one.made[0].id for one in (signer, office) if one] if len(heads) > MAX_PARENTS else []
         parents = tuple(dict.fromkeys([*needed, *heads]))[:MAX_PARENTS]
@@ -394,6 +400,16 @@ class Group:
         log.add(content, is_trusted=True)
         self.keyring.update()
         return log.entries[-1]
+
+
+def _fitted(marks: Sequence[Marks]) -> tuple[Marks, ...]:
+    """Mark by time alone if the lists are too long, as nobody may escape an end by writing much."""
+    if marks_bytes(marks) <= MAX_MARKS_BYTES:
+        return tuple(marks)
+    return tuple(
+        Marks(one.grant, max(one.before_ms, min(one.until_ms + 1, (1 << 48) - 1)), 0, b"", one.stamp, None)
+        for one in marks
+    )
 
 
 def _came_by(grant: Grant, key: bytes, nonce: bytes) -> bool:

@@ -7,17 +7,23 @@ from collections.abc import Iterable
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.group.log import Entry, Log
-from kukuri_sidecar.wire.group_log import BOX_BYTES, MAX_NAMED, PREFIX_BYTES, Create, Epoch, Share
+from kukuri_sidecar.wire.group_log import BOX_BYTES, PREFIX_BYTES, Create, Epoch, Share
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey, decrypt, encrypt, seal_boxes
 from kukuri_sidecar.wire.private_topic import KEY_BYTES, NONCE_BYTES
 
 EPOCH_BYTES = 16  # An envelope names its epoch by this much of the record's id.
+MAX_EARLIER = 64  # An epoch holds at most this many secrets, so that it fits into a record.
 
 
 def derive(secret: bytes, label: bytes) -> bytes:
     """Return the key for one use of a secret."""
     return hmac.digest(secret, b"kukuri-sidecar/group/1/" + label, "sha256")
+
+
+def commitment(secret: bytes, parents: Iterable[bytes]) -> bytes:
+    """Bind a secret to its epoch's past, or a copy in an older past would get it shared with the removed."""
+    return derive(secret, b"commitment" + b"".join(parents))
 
 
 def random_bytes(rng: Rng, count: int = KEY_BYTES) -> bytes:
@@ -31,11 +37,16 @@ class Keyring:
     def __init__(self, log: Log, device: SecretKey) -> None:
         self.secrets: dict[bytes, bytes] = {}  # By the id of the epoch's record.
         self.epochs: dict[bytes, bytes] = {}  # The id of every epoch, by its first ``EPOCH_BYTES``.
-        # The epochs whose secrets no later one holds, with the records that have boxes of each.
-        self.newest: dict[bytes, list[Epoch | Share]] = {}
+        self.holders: dict[bytes, bytes] = {}  # For a secret, an epoch in whose chain we have found it.
+        self._boxes: dict[bytes, list[bytes]] = {}  # By epoch.
         self._log = log
         self._device = device
         self._read = 0
+
+    @property
+    def newest(self) -> list[bytes]:
+        """The epochs whose secrets open all that we have."""
+        return [name for name in self.secrets if name not in self.holders]
 
     def update(self) -> None:
         """Open what the log has gained."""
@@ -55,23 +66,22 @@ class Keyring:
         return [name for name in reversed(self.epochs.values()) if name not in self.secrets]
 
     def uncovered(self, epoch: bytes, devices: Iterable[bytes]) -> list[bytes]:
-        """Return the devices for which the log has no box of one of the ``newest`` epochs."""
+        """Return the devices for which the log has no box of an epoch."""
         named = {
-            one.boxes[at : at + PREFIX_BYTES]
-            for one in self.newest[epoch]
-            for at in range(0, len(one.boxes), BOX_BYTES)
+            boxes[at : at + PREFIX_BYTES]
+            for boxes in self._boxes.get(epoch, ())
+            for at in range(0, len(boxes), BOX_BYTES)
         }
         return [device for device in devices if device[:PREFIX_BYTES] not in named]
 
     def new_epoch(self, devices: Iterable[bytes], rng: Rng) -> Epoch:
-        """Return an epoch for these devices, which also opens the newest ones that we have."""
-        secret, earlier = (
-            random_bytes(rng),
-            [name for name in self.newest if name in self.secrets][:MAX_NAMED],
-        )
+        """Return an epoch after the log's heads for these devices. It opens the newest ones that we have."""
+        secret, earlier = random_bytes(rng), self.newest[:MAX_EARLIER]
         plain = b"".join(self.secrets[name] for name in earlier)
         chain = encrypt(derive(secret, b"chain"), bytes(NONCE_BYTES), plain, b"")
-        return Epoch(derive(secret, b"commitment"), *_boxes(secret, devices, rng), tuple(earlier), chain)
+        return Epoch(
+            commitment(secret, self._log.heads), *_boxes(secret, devices, rng), tuple(earlier), chain
+        )
 
     def share(self, epoch: bytes, devices: Iterable[bytes], rng: Rng) -> Share:
         """Return boxes with the secret of an epoch that we have."""
@@ -79,36 +89,42 @@ class Keyring:
 
     def learn(self, name: bytes, secret: bytes) -> None:
         """Take a secret if its epoch has committed to it, and those of the epochs before it."""
-        todo = [(name, secret)]
+        todo = [(name, secret, b"")]
         while todo:
-            name, secret = todo.pop()
+            name, secret, holder = todo.pop()
             entry = self._log.by_id.get(name)
-            body = entry.record.body if entry and name not in self.secrets else None
-            if isinstance(body, Create | Epoch) and body.commitment == derive(secret, b"commitment"):
-                self.secrets[name] = secret
-                if isinstance(body, Epoch):
-                    plain = decrypt(derive(secret, b"chain"), bytes(NONCE_BYTES), body.chain, b"") or b""
-                    secrets = (plain[at : at + KEY_BYTES] for at in range(0, len(plain), KEY_BYTES))
-                    todo += zip(body.earlier, secrets, strict=False)
+            if entry is None or not isinstance(body := entry.record.body, Create | Epoch):
+                continue
+            if body.commitment != commitment(secret, entry.record.parents):
+                continue
+            if holder:
+                self.holders[name] = holder
+            if name not in self.secrets and isinstance(body, Epoch):
+                plain = _open_chain(secret, body.chain)
+                for at, earlier in zip(range(0, len(plain), KEY_BYTES), body.earlier, strict=False):
+                    todo.append((earlier, plain[at : at + KEY_BYTES], name))
+            self.secrets[name] = secret
 
     def _note(self, entry: Entry) -> None:
         body = entry.record.body
         if isinstance(body, Create | Epoch):
             self.epochs[entry.id[:EPOCH_BYTES]] = entry.id
-            self.newest[entry.id] = [body] if isinstance(body, Epoch) else []
-            for name in body.earlier if isinstance(body, Epoch) else ():
-                self.newest.pop(name, None)
-        elif isinstance(body, Share) and body.epoch in self.newest:
-            self.newest[body.epoch].append(body)
+        if isinstance(body, Epoch | Share):
+            self._boxes.setdefault(body.epoch if isinstance(body, Share) else entry.id, []).append(body.boxes)
 
     def _open(self, name: bytes, body: Epoch | Share) -> None:
         ours = self._device.endpoint_id[:PREFIX_BYTES]
         for at in range(0, len(body.boxes), BOX_BYTES):
             if body.boxes.startswith(ours, at):
                 secret = self._device.open_box(body.sender, body.boxes[at + PREFIX_BYTES : at + BOX_BYTES])
-                self.learn(name, secret or b"")
-                if name in self.secrets:
-                    return
+                if secret and len(secret) == KEY_BYTES:
+                    self.learn(name, secret)
+                return
+
+
+def _open_chain(secret: bytes, chain: bytes) -> bytes:
+    plain = decrypt(derive(secret, b"chain"), bytes(NONCE_BYTES), chain, b"") if len(chain) >= 16 else None
+    return plain if plain and not len(plain) % KEY_BYTES else b""
 
 
 def _boxes(secret: bytes, devices: Iterable[bytes], rng: Rng) -> tuple[bytes, bytes]:

@@ -28,7 +28,6 @@ from kukuri_sidecar.wire.group_log import (
 # The records of one person may take this much memory, and as much again for those made as an admin.
 MEMBER_BYTES, ADMIN_BYTES = 4 << 20, 24 << 20
 ENTRY_BYTES = 1_000  # What a stored record takes besides its encoding.
-MAX_HELD_BYTES = 4 << 20
 
 Kind = Literal["person", "device", "keeper", "office", "invitation", "link"]
 
@@ -100,32 +99,27 @@ class Log:
         self.by_key: dict[bytes, list[Grant]] = {}
         self.owner: Grant | None = None
         self.spent: Counter[tuple[bytes, bool]] = Counter()  # By person and whether as an admin.
-        # Records beyond their person's quota. They are stored only if another person's record needs them,
-        # so that logs cannot fall apart over which records of a flood each has taken.
-        self._held: dict[bytes, bytes] = {}
-        self._held_bytes = 0
 
-    def add(self, content: bytes, *, is_trusted: bool = False) -> Entry | None:
+    def add(self, content: bytes, *, is_trusted: bool = False, carrier: bytes | None = None) -> Entry | None:
         """Store a record; return None if its past is unknown or its signer's quota is spent.
 
-        ``is_trusted`` skips signatures and quotas, for what we have stored before. Raises DecodeError.
+        ``is_trusted`` skips signatures, for what we have stored before. The quota binds only a ``carrier``
+        that is the signer's own device: logs would fall apart if each refused what the other has taken.
+        Raises DecodeError.
         """
         name = record_id(content)
-        if name in self.by_id or name in self._held:
-            return self.by_id.get(name)
+        if name in self.by_id:
+            return self.by_id[name]
         record = decode_record(content)
-        if not all(parent in self.by_id or parent in self._held for parent in record.parents):
+        if not all(parent in self.by_id for parent in record.parents):
             return None
-        signer = self.grants.get(record.by)
-        needs_held = any(parent in self._held for parent in record.parents)
-        if signer and not (is_trusted or record.is_signed_by(self.group_id, signer.key)):
-            raise DecodeError("group", 0, "bad signature")
-        if is_trusted or (self.has_room(signer, record.office, len(content)) if signer else not needs_held):
-            self._release(record)
-            self._store(name, record, len(content), is_trusted=is_trusted)
-        else:
-            self._hold(name, content)
-        return self.by_id.get(name)
+        if signer := self.grants.get(record.by):
+            if not (is_trusted or self._is_authentic(record, signer)):
+                raise DecodeError("group", 0, "bad signature")
+            is_own = carrier and any(one.person is signer.person for one in self.by_key.get(carrier, ()))
+            if is_own and not self.has_room(signer, record.office, len(content)):
+                return None
+        return self._store(name, record, len(content))
 
     def has_room(self, signer: Grant, office: bytes, size: int) -> bool:
         """Return whether a record of this size is within the quota of its signer's person."""
@@ -163,32 +157,15 @@ class Log:
 
     # --- private methods -----------------------------------------------------------------------------------
 
-    def _hold(self, name: bytes, content: bytes) -> None:
-        self._held[name] = content
-        self._held_bytes += len(content) + ENTRY_BYTES
-        while self._held_bytes > MAX_HELD_BYTES:
-            self._take_held(next(iter(self._held)))
+    def _is_authentic(self, record: Record, signer: Grant) -> bool:
+        body, group_id = record.body, self.group_id
+        if isinstance(body, Admit) and not body.request.is_authentic(group_id):
+            return False
+        if isinstance(body, Invite) and not body.is_authentic(group_id, record.by):
+            return False
+        return record.is_signed_by(group_id, signer.key)
 
-    def _take_held(self, name: bytes) -> bytes:
-        self._held_bytes -= len(self._held[name]) + ENTRY_BYTES
-        return self._held.pop(name)
-
-    def _release(self, record: Record) -> None:
-        """Store the held records in the past of ``record``."""
-        needed, todo = dict[bytes, Record](), list(record.parents)
-        while todo:
-            if (name := todo.pop()) in self._held and name not in needed:
-                needed[name] = decode_record(self._held[name])
-                todo += needed[name].parents
-        for name in [name for name in self._held if name in needed] if needed else ():
-            size, held = len(self._take_held(name)), needed[name]
-            signer = self.grants.get(held.by)
-            if signer and held.is_signed_by(self.group_id, signer.key):
-                self._store(name, held, size, is_trusted=False)
-
-    def _store(self, name: bytes, record: Record, size: int, *, is_trusted: bool) -> None:
-        if not all(parent in self.by_id for parent in record.parents):
-            return
+    def _store(self, name: bytes, record: Record, size: int) -> Entry:
         index, body = len(self.entries), record.body
         entry = Entry(name, record, index, (1 << index) - 1 ^ self.past_of(record.parents))
         if isinstance(body, Create):
@@ -198,10 +175,7 @@ class Log:
             self._grant(entry, name, "device", body.device, self.owner)
         else:
             entry.chain = self._chain(entry)
-            is_forged = isinstance(body, Admit) and not (
-                is_trusted or body.request.is_authentic(self.group_id)
-            )
-            if is_forged or not self._is_authorised(entry, entry.chain[0]):
+            if not self._is_authorised(entry, entry.chain[0]):
                 raise DecodeError("group", 0, "a record that its past does not authorise")
             self._apply(entry, entry.chain[0])
             self.spent[entry.chain[0].person.id, bool(record.office)] += size + ENTRY_BYTES
@@ -210,6 +184,7 @@ class Log:
         for parent in record.parents:
             self.heads.pop(parent, None)
         self.heads[name] = None
+        return entry
 
     def _chain(self, entry: Entry) -> tuple[Grant, ...]:
         signer, office = self._live(entry.record.by, entry), self._live(entry.record.office, entry)
@@ -248,7 +223,9 @@ class Log:
                 return can_sign and all(one and self.may_end(signer, one, entry) for one in targets)
             case Retract():
                 author = self._made(body.grant, entry)
-                return is_device and author is not None and (is_admin or author.person is signer.person)
+                if author is None or author.kind != "device":
+                    return False
+                return is_device and (is_admin or author.person is signer.person)
             case _:
                 return is_device and isinstance(body, Epoch | Share)
 

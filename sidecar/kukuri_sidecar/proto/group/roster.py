@@ -77,12 +77,31 @@ class Roster:
 
     def exit_of(self, grant: Grant) -> Entry | None:
         """Return the first end that has taken a device out, or has voided its admission."""
-        ends = [end for one in grant.chain for end in one.ends]
-        for admission in () if ends or self.counts(grant) else grant.made:
-            body = admission.record.body
-            cut = (*admission.chain, *(self.log.grants[body.via].chain if isinstance(body, Admit) else ()))
-            ends += [end for one in cut for end in one.ends if not end.sees(admission)]
-        return min(ends, key=lambda end: end.index, default=None)
+        return next(iter(self.exits_of(grant)), None)
+
+    def exits_of(self, grant: Grant) -> list[Entry]:
+        """Return the ends that show a device that it is out, the oldest first."""
+        if grant.is_ended:
+            return [min((end for one in grant.chain for end in one.ends), key=lambda end: end.index)]
+        ends, seen, todo = list[Entry](), {grant}, [grant]
+        while todo:  # An admission is also void if that of its signer is.
+            void = todo.pop()
+            for entry in () if self.counts(void) else void.made:
+                body = entry.record.body
+                cut = (*entry.chain, *(self.log.grants[body.via].chain if isinstance(body, Admit) else ()))
+                ends += [end for one in cut for end in one.ends if not end.sees(entry)]
+                todo += [one for one in dict.fromkeys(cut) if one not in seen]
+                seen.update(cut)
+        return sorted(ends, key=lambda end: end.index)
+
+    def is_marked(self, device: Grant) -> bool:
+        """Return whether a device has an exact end. Who leaves sets its own marks, so they are not final."""
+        return any(
+            end in self.counted and body.is_exact and not any(end in one.ends for one in end.chain[0].chain)
+            for grant in device.chain
+            for end in grant.ends
+            if isinstance(body := end.record.body, End)
+        )
 
     def retractions(self) -> list[Retract]:
         """Return the retractions that count."""
