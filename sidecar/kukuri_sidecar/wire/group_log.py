@@ -211,7 +211,7 @@ class Refusal(_Item, frozen=True, tag=3):
 
 Frame: TypeAlias = Hello | Records | Knock | Refusal
 
-_encode = msgspec.msgpack.Encoder().encode
+_encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # The hook is for our subclasses of bytes.
 _records = msgspec.msgpack.Decoder(Record)
 _frames: msgspec.msgpack.Decoder[Frame] = msgspec.msgpack.Decoder(Frame)
 _ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
