@@ -19,7 +19,9 @@ class Roster:
         self.size = len(log.entries)
         self.counted: set[Entry] = set()
         self.confirmed: set[bytes] = set()  # The admissions that no longer depend on who has signed them.
-        while self._count():
+        rest = log.entries
+        # A later confirmation or admission can let earlier records count.
+        while len(rest) > len(rest := self._count(rest)):
             pass
         # The grant of each device and keeper that is in, by endpoint id.
         self.active: dict[bytes, Grant] = {}
@@ -97,10 +99,10 @@ class Roster:
     def is_marked(self, device: Grant) -> bool:
         """Return whether a device has an exact end. Who leaves sets its own marks, so they are not final."""
         return any(
-            end in self.counted and body.is_exact and not any(end in one.ends for one in end.chain[0].chain)
+            end in self.counted and not (end.chain[0].is_ended and end.chain[0].person is device.person)
             for grant in device.chain
             for end in grant.ends
-            if isinstance(body := end.record.body, End)
+            if isinstance(body := end.record.body, End) and body.is_exact
         )
 
     def retractions(self) -> list[Retract]:
@@ -108,16 +110,14 @@ class Roster:
         bodies = ((entry, entry.record.body) for entry in self.log.entries)
         return [body for entry, body in bodies if isinstance(body, Retract) and entry in self.counted]
 
-    def _count(self) -> bool:
-        """Add the records that count; return whether a confirmation may let an earlier one count too."""
-        is_unfinished = False
-        for entry in self.log.entries:
-            if entry not in self.counted and self._does_count(entry):
+    def _count(self, entries: list[Entry]) -> list[Entry]:
+        """Add the records that count; return the others."""
+        for entry in entries:
+            if self._does_count(entry):
                 self.counted.add(entry)
                 if isinstance(body := entry.record.body, Confirm):
                     self.confirmed.update(body.admissions)
-                    is_unfinished |= any(self.log.by_id[one] not in self.counted for one in body.admissions)
-        return is_unfinished
+        return [entry for entry in entries if entry not in self.counted]
 
     def _does_count(self, entry: Entry) -> bool:
         body = entry.record.body
