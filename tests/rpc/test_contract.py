@@ -23,6 +23,7 @@ VALUES = Values(SHAPES)
 AT_ONCE = 200  # requests: 32 run, 256 are queued
 
 TOPIC, PEER = "5a" * 32, "ab" * 32
+GROUP = "the id that group.create has returned"
 HELLO_TICKET = (
     "blobacfiry65oqe7dfp5klns2pf2lvzmuzyjx4ozieq36n2iqanub5xvyaaaadvi6fr5wodifes6isi4lzmnjozva3xyyf"
     "hlpcug5eemkyskm4qa6"
@@ -92,12 +93,20 @@ SCENARIO: list[tuple[str, Json]] = [
     ("log.get", {}),
     ("topic.leave", {"topic_id": TOPIC}),
     ("identity.rotate", {}),
+    ("group.create", {"name": "family"}),
+    ("group.wait", {"topic_id": GROUP}),
+    ("group.members", {"topic_id": GROUP}),
+    ("group.invitations", {"topic_id": GROUP}),
+    ("group.withdraw", {"topic_id": GROUP, "invitation_id": PEER}),
+    ("group.set_role", {"topic_id": GROUP, "endpoint_id": PEER, "role": "admin"}),
+    ("group.remove", {"topic_id": GROUP, "endpoint_id": PEER}),
+    ("group.export", {"topic_id": GROUP}),
     ("events.grant", {"subscription": 1, "credit": 1}),
     ("events.unsubscribe", {"subscription": 1}),
 ]
 # These need another peer, or a message's id.
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
-FAILS |= {"topic.request", "topic.send"}
+FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 
@@ -153,8 +162,11 @@ def test_the_scenario_knows_every_method() -> None:
 
 
 def test_every_method_at_every_edge(host: Host) -> None:
-    for method, good in SCENARIO:
+    group = None
+    for method, given in SCENARIO:
+        good = {name: group if value == GROUP else value for name, value in given.items()}
         ((_, answer),) = ask(host, method, [good])
+        group = answer["result"]["topic_id"] if method == "group.create" else group
         assert ("result" in answer) == (method not in FAILS), (method, answer)
         taken, refused = edges(method, good)
         for params, answer in ask(host, method, refused):

@@ -75,7 +75,7 @@ def test_another_topic_is_refused() -> None:
     assert not has_valid_signature(SEALED, TopicId(bytes(31) + b"\x01"))
 
 
-@pytest.mark.parametrize("flags", [0x08, 0x10, 0x20, 0x40, 0x80, 0xFF])
+@pytest.mark.parametrize("flags", [0x10, 0x20, 0x40, 0x80, 0xFF])
 def test_flags_of_another_version_are_refused(flags: int) -> None:
     with pytest.raises(DecodeError) as caught:
         parse_envelope(SEALED[:4] + bytes((flags,)) + SEALED[5:])
@@ -105,7 +105,7 @@ def test_round_trip(payload: bytes, ts_ms: int, session: int, seq: int, flags: i
 
 
 @pytest.mark.parametrize(
-    "wrong", [{"ts_ms": 2**48}, {"ts_ms": -1}, {"session": 2**32}, {"seq": 2**32}, {"seq": -1}, {"flags": 8}]
+    "wrong", [{"ts_ms": 2**48}, {"ts_ms": -1}, {"session": 2**32}, {"seq": 2**32}, {"seq": -1}, {"flags": 16}]
 )
 def test_fields_out_of_range_are_our_bug(wrong: dict[str, int]) -> None:
     with pytest.raises(LocalProtocolError):

@@ -1,4 +1,4 @@
-"""What a device keeps of a group besides its log."""
+"""What a device keeps of a group besides its log, and the limits that hosts see."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from kukuri_sidecar.wire.private_topic import TopicKeys
 
 MESSAGE_BYTES = 65_536  # The size limit of every group.
 MAX_DEVICES = 256  # with the keepers; an epoch has a box for each
+# The records of one person may take this much memory, as a member and as an admin.
+MEMBER_BYTES, ADMIN_BYTES = 4 << 20, 24 << 20
 
 
 class GroupKeys(TopicKeys):

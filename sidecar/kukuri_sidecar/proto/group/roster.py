@@ -19,7 +19,9 @@ class Roster:
         self.size = len(log.entries)
         self.counted: set[Entry] = set()
         self.confirmed: set[bytes] = set()  # The admissions that no longer depend on who has signed them.
-        while self._count():
+        rest = log.entries
+        # A later confirmation or admission can let earlier records count.
+        while len(rest) > len(rest := self._count(rest)):
             pass
         # The grant of each device and keeper that is in, by endpoint id.
         self.active: dict[bytes, Grant] = {}
@@ -77,28 +79,45 @@ class Roster:
 
     def exit_of(self, grant: Grant) -> Entry | None:
         """Return the first end that has taken a device out, or has voided its admission."""
-        ends = [end for one in grant.chain for end in one.ends]
-        for admission in () if ends or self.counts(grant) else grant.made:
-            body = admission.record.body
-            cut = (*admission.chain, *(self.log.grants[body.via].chain if isinstance(body, Admit) else ()))
-            ends += [end for one in cut for end in one.ends if not end.sees(admission)]
-        return min(ends, key=lambda end: end.index, default=None)
+        return next(iter(self.exits_of(grant)), None)
+
+    def exits_of(self, grant: Grant) -> list[Entry]:
+        """Return the ends that show a device that it is out, the oldest first."""
+        if grant.is_ended:
+            return [min((end for one in grant.chain for end in one.ends), key=lambda end: end.index)]
+        ends, seen, todo = list[Entry](), {grant}, [grant]
+        while todo:  # An admission is also void if that of its signer is.
+            void = todo.pop()
+            for entry in () if self.counts(void) else void.made:
+                body = entry.record.body
+                cut = (*entry.chain, *(self.log.grants[body.via].chain if isinstance(body, Admit) else ()))
+                ends += [end for one in cut for end in one.ends if not end.sees(entry)]
+                todo += [one for one in dict.fromkeys(cut) if one not in seen]
+                seen.update(cut)
+        return sorted(ends, key=lambda end: end.index)
+
+    def is_marked(self, device: Grant) -> bool:
+        """Return whether a device has an exact end. Who leaves sets its own marks, so they are not final."""
+        return any(
+            end in self.counted and not (end.chain[0].is_ended and end.chain[0].person is device.person)
+            for grant in device.chain
+            for end in grant.ends
+            if isinstance(body := end.record.body, End) and body.is_exact
+        )
 
     def retractions(self) -> list[Retract]:
         """Return the retractions that count."""
         bodies = ((entry, entry.record.body) for entry in self.log.entries)
         return [body for entry, body in bodies if isinstance(body, Retract) and entry in self.counted]
 
-    def _count(self) -> bool:
-        """Add the records that count; return whether a confirmation may let an earlier one count too."""
-        is_unfinished = False
-        for entry in self.log.entries:
-            if entry not in self.counted and self._does_count(entry):
+    def _count(self, entries: list[Entry]) -> list[Entry]:
+        """Add the records that count; return the others."""
+        for entry in entries:
+            if self._does_count(entry):
                 self.counted.add(entry)
                 if isinstance(body := entry.record.body, Confirm):
                     self.confirmed.update(body.admissions)
-                    is_unfinished |= any(self.log.by_id[one] not in self.counted for one in body.admissions)
-        return is_unfinished
+        return [entry for entry in entries if entry not in self.counted]
 
     def _does_count(self, entry: Entry) -> bool:
         body = entry.record.body
