@@ -195,6 +195,9 @@ bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs
 bench-requests: $(if $(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
 
+bench-groups: $(if $(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
+
 bench-presence: $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
 

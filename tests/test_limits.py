@@ -38,7 +38,8 @@ OF_ONE = """
     proto.history.pull.MAX_OPEN_SURVEYS node.history.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
     proto.group.group.MAX_MARKS_BYTES proto.group.keyring.MAX_EARLIER
-    proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS proto.group.log.MAX_HELD_BYTES
+    proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS
+    node.groups.sweep.MAX_SESSIONS node.groups.sweep.MAX_WRITES
     node.storage.profile.MAX_BACKUPS node.room_files.answers.MAX_QUESTION_BYTES
     node.requests.limits.MAX_SERVED_PER_PEER node.requests.limits.MAX_SERVED_BYTES_PER_PEER
     node.requests.limits.MAX_UNSENT_PER_PEER rpc.methods.requests.MAX_NAMES

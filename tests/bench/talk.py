@@ -89,10 +89,14 @@ class SidecarPair:
         info = answered(first, request("node.info"))["result"]
         address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"
         answered(second, request("events.subscribe"))
-        self._topic_id = answered(first, request("topic.join", self._join))["result"]["topic_id"]
-        second.write(request("topic.join", {**self._join, "bootstrap": [address]}))
+        second.write(request("topic.join", {**self.joins(first), "bootstrap": [address]}))
         _read_until(second, b'"state":"joined"')
         return first, second
+
+    def joins(self, first: Host) -> dict[str, Any]:
+        """Put the first sidecar into the topic, and return how the second joins."""
+        self._topic_id = answered(first, request("topic.join", self._join))["result"]["topic_id"]
+        return self._join
 
     def publish(self, payload_b64: str, serial: int) -> bytes:
         return request("topic.publish", {"topic_id": self._topic_id, "payload_b64": payload_b64}, serial + 1)

@@ -1,7 +1,10 @@
 """Groups as hosts see them: invitations, roles, devices, and every feature of a room."""
 
+import shutil
+
 import pytest
 
+from compat import write_group
 from e2e import kept_files
 from e2e.groups import (
     bring,
@@ -21,7 +24,7 @@ from e2e.hosts import refused, topic_info
 from e2e.test_private_topics import holds
 from e2e.test_restart import killed
 from peers import released
-from peers.sidecar import RpcError, node
+from peers.sidecar import ROOT, RpcError, node
 from sim.devices import b64
 
 pytestmark = pytest.mark.anyio
@@ -70,10 +73,14 @@ async def test_a_used_an_expired_and_a_withdrawn_invitation_each_have_their_erro
         expired = await ada.call("topic.invite", topic_id=topic, expires_in_ms=1)
         await refused(eve, "invitation_expired", "topic.join", invitation=expired["invitation"])
         assert (await eve.call("topic.list"))["topics"] == []
-        for state, made in (("used", used), ("withdrawn", withdrawn), ("expired", expired)):
+        for kind, made in (
+            ("invitation_used", used),
+            ("invitation_withdrawn", withdrawn),
+            ("invitation_expired", expired),
+        ):
             assert (await eve.call("topic.join", invitation=made["invitation"]))["standing"] == "waiting"
-            await refused(eve, f"invitation_{state}", "group.wait", topic_id=topic)
-            await refused(eve, f"invitation_{state}", "topic.publish", topic_id=topic, payload_b64="")
+            await refused(eve, kind, "group.wait", topic_id=topic)
+            await refused(eve, kind, "topic.publish", topic_id=topic, payload_b64="")
         assert await roles(eve, topic) == {}
         listed = (await ben.call("group.invitations", topic_id=topic))["invitations"]
         assert {one["invitation_id"]: (one["state"], one["used_by"]) for one in listed} == {
@@ -221,6 +228,16 @@ async def test_a_damaged_log_heals_from_a_member(tmp_path, damage):
             await say(ben, topic, b"after")
             await reads(ada, topic, b"before", b"after")
             assert await texts(ben, topic) == [b"after", b"before"]
+
+
+async def test_a_group_of_format_version_1_opens_whole(tmp_path):
+    shutil.copytree(ROOT / "tests/compat/group-1", tmp_path, dirs_exist_ok=True)
+    async with node(data_dir=str(tmp_path), secret_key_hex=write_group.SECRET_KEY_HEX) as ada, node() as ben:
+        topic = (await ada.call("topic.list"))["topics"][0]["topic_id"]
+        await bring(ada, topic, ben)
+        assert await roles(ben, topic) == {ada.endpoint_id: "owner", ben.endpoint_id: "member"}
+        assert await texts(ben, topic) == [b"after", b"before"]
+        await shows(ben, topic, milk=b"1")
 
 
 @pytest.mark.long

@@ -330,6 +330,7 @@ def test_topics_and_their_events() -> None:
             "presence": None,
             "shared_state": None,
             "follow": None,
+            "standing": None,
         }
         state, up = host.event(), host.event()
         assert {key: value for key, value in state.items() if key != "ts_ms"} == {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
-MESSAGE_BYTES = 65_536  # The size limit of every group.
+MESSAGE_BYTES = 256 << 10  # The size limit of every group, which is that of the clients' rooms.
 MAX_DEVICES = 256  # with the keepers; an epoch has a box for each
 # The records of one person may take this much memory, as a member and as an admin.
 MEMBER_BYTES, ADMIN_BYTES = 4 << 20, 24 << 20

@@ -21,7 +21,8 @@ from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId
 
 # One end lists this many sessions and writes. Beyond that, the older messages and all writes count by time.
-MAX_SESSIONS, MAX_WRITES = 1_500, 1_500
+MAX_SESSIONS = 1_500
+MAX_WRITES = 1_500
 STEP_ROWS = 256
 PAUSE_S, RETRY_S = 0.001, 1.0
 LAST_NUMBER = 0xFFFFFFFF
