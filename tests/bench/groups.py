@@ -127,9 +127,7 @@ def compare(line, seconds, turns):
         ]
     ratio = median(sum(group.cpu_us) / sum(other.cpu_us) for other, group in runs)
     lost, peak_mb = sum(group.lost for _, group in runs), max(max(group.peak_mb) for _, group in runs)
-    print(
-        f"{RATE:,} messages a second: {ratio:.2f} times the CPU of a private topic, {lost} lost, {peak_mb:.0f} MB"
-    )
+    print(f"{RATE:,} a second: {ratio:.2f} times the CPU of a private topic, {lost} lost, {peak_mb:.0f} MB")
     return ratio <= MOST_CPU_RATIO and not lost and peak_mb < MOST_MB
 
 

@@ -184,6 +184,7 @@ async def test_what_a_member_took_from_the_removed_one_unknowingly_goes_and_its_
             await shows(ben, topic, a=b"eve", b=b"ada", c=b"eve", d=b"ben", e=b"eve")
             for here in (ada, cem):
                 await here.call("peer.set", endpoint_id=ben.endpoint_id, blocked=False)
+            await pause(ben, topic)
             await resume(ben, topic, ada)
             await ben.wait("topic.retracted", message_id=late["message_id"])
             await ben.wait("topic.entry", kind="retraction", message_id=late["message_id"])

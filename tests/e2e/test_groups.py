@@ -1,7 +1,10 @@
 """Groups as hosts see them: invitations, roles, devices, and every feature of a room."""
 
 import shutil
+from contextlib import AsyncExitStack
+from functools import partial
 
+import anyio
 import pytest
 
 from compat import write_group
@@ -20,7 +23,7 @@ from e2e.groups import (
     shows,
     texts,
 )
-from e2e.hosts import refused, topic_info
+from e2e.hosts import refused, topic_info, until
 from e2e.test_private_topics import holds
 from e2e.test_restart import killed
 from peers import released
@@ -100,6 +103,7 @@ async def test_a_newcomer_waits_through_a_kill_until_any_member_comes_to_the_kee
         async with node() as ada, node(data_dir=str(tmp_path / "ben")) as ben:
             topic = await create(ada, "a known name")
             await say(ada, topic, b"a known text")
+            ticket = (await kept_files.add(ada, topic, b"a file"))["ticket"]
             await bring(ada, topic, keeper, "keeper")
             invitation = await invite(ada, topic)
             await bring(ada, topic, ben)
@@ -108,6 +112,8 @@ async def test_a_newcomer_waits_through_a_kill_until_any_member_comes_to_the_kee
             assert (await cem.call("group.wait", topic_id=topic, timeout_ms=300))["standing"] == "waiting"
             await refused(cem, "not_admitted", "topic.publish", topic_id=topic, payload_b64="")
             await refused(cem, "not_admitted", "state.set", topic_id=topic, key="a", value_b64="")
+            for method in ("blob.get", "blob.kept"):
+                await refused(cem, "not_admitted", method, topic_id=topic, ticket=ticket)
         async with node(data_dir=str(tmp_path / "cem")) as cem, node(data_dir=str(tmp_path / "ben")):
             assert (await cem.call("group.wait", topic_id=topic))["standing"] == "active"
             await reads(cem, topic, b"a known text")
@@ -228,6 +234,55 @@ async def test_a_damaged_log_heals_from_a_member(tmp_path, damage):
             await say(ben, topic, b"after")
             await reads(ada, topic, b"before", b"after")
             assert await texts(ben, topic) == [b"after", b"before"]
+
+
+async def test_nothing_is_sent_while_the_log_cannot_be_saved(tmp_path):
+    async with node(data_dir=str(tmp_path)) as ada, node() as ben, node() as eve:
+        topic = await create(ada)
+        for host in (ben, eve):
+            await bring(ada, topic, host)
+        await lists(ben, topic, {ada: "owner", ben: "member", eve: "member"})
+        log, aside = tmp_path / f"group-{topic}.log", tmp_path / "aside"
+        log.rename(aside)
+        log.mkdir()
+        await refused(ada, "storage_error", "group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
+        await refused(ada, "storage_error", "topic.publish", topic_id=topic, payload_b64="")
+        assert eve.endpoint_id in await roles(ben, topic)
+        log.rmdir()
+        aside.rename(log)
+        await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
+        await lists(ben, topic, {ada: "owner", ben: "member"})
+        await say(ada, topic, b"saved")
+        await reads(ben, topic, b"saved")
+
+
+@pytest.mark.long
+async def test_ten_come_at_once_by_one_invitation_and_talk_through_a_removal():
+    async with AsyncExitStack() as stack:
+        ada, *others = [await stack.enter_async_context(node()) for _ in range(11)]
+        topic = await create(ada)
+        invitation = await invite(ada, topic, uses=10)
+        async with anyio.create_task_group() as tasks:
+            for host in others:
+                tasks.start_soon(partial(enter, host, invitation, presence={}))
+        eve, *others = others
+        said = []
+        for turn in range(6):
+            if turn == 3:
+                await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
+            for host in others:
+                said.append(f"{turn} {host.endpoint_id}".encode())
+                await say(host, topic, said[-1])
+        for host in (ada, *others):
+            await reads(host, topic, *said)
+            await lists(host, topic, {ada: "owner", **dict.fromkeys(others, "member")})
+
+            async def sees_the_others(host=host):
+                return len((await host.call("topic.members", topic_id=topic))["members"]) == len(others)
+
+            await until(sees_the_others, "all members")
+            assert [one["faults"] for one in (await host.call("peer.list"))["peers"] if one["faults"]] == []
+            assert [event for event in host.events if event["type"] in ("topic.gap", "topic.invalid")] == []
 
 
 async def test_a_group_of_format_version_1_opens_whole(tmp_path):

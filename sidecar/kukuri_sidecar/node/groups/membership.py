@@ -43,11 +43,22 @@ CANDIDATES = 32  # So many devices of the log are dialled when nobody else is kn
 _log = logging.getLogger(__name__)
 
 
+class _SavedAccess(GroupAccess):
+    """Nobody can read what is sealed under an epoch that is not on our disk, as that is not sent."""
+
+    trouble: Trouble | None = None
+
+    def require_writer(self) -> None:
+        super().require_writer()
+        if self.trouble:
+            raise StorageError(f"the group's log is not saved, as {self.trouble}", operation="write")
+
+
 class Membership:
     """This node's place in one group. After changing ``group``, call ``commit``."""
 
     def __init__(self, service: Groups, topic: Topic, group: Group, file: LogFile | None) -> None:
-        self.group, self.access = group, GroupAccess(group)
+        self.group, self.access = group, _SavedAccess(group)
         self.people = People(group)
         self.sweep = Sweep(topic, group, self.access, service.history, service.states, self._swept)
         self.changed = anyio.Event()  # Set, and replaced, after each event for the host.
@@ -55,7 +66,6 @@ class Membership:
         self._peers, self._swarm = service.peers, service.topics.swarm
         self._file = file
         self._saved = len(group.log.entries)
-        self._trouble: Trouble | None = None
         self._exchange, self._gate = Exchange(group), self._new_gate()
         self._links: dict[EndpointId, Link] = {}  # The connection on which each session writes.
         self._is_released = self._is_busy = self._has_chores = self._awaits_keeper = False
@@ -141,8 +151,8 @@ class Membership:
     def commit(self) -> None:
         """Act on a change at once. Raises StorageError if it is not on the disk."""
         self._pump(anyio.current_time())
-        if self._trouble:
-            text = f"the change holds here, but is neither saved nor sent while {self._trouble}"
+        if self.access.trouble:
+            text = f"the change holds here, but is neither saved nor sent while {self.access.trouble}"
             raise StorageError(text, operation="write")
 
     def retract(self, envelope: Envelope, name: MessageId) -> None:
@@ -222,7 +232,7 @@ class Membership:
             POLL_S
             if self.group.keys.is_saved and self._exchange.is_blocked(self._saved)
             else RETRY_S
-            if self._trouble
+            if self.access.trouble
             else inf
         )
         self._book(min(wait_s, self._exchange.deadline() - now))
@@ -236,8 +246,8 @@ class Membership:
         entries = self.group.log.entries
         if self._saved < len(entries):
             fresh = [encode_record(entry.record) for entry in entries[self._saved :]]
-            self._trouble = self._file.append(fresh) if self._file else None
-            self._saved = self._saved if self._trouble else len(entries)
+            self.access.trouble = self._file.append(fresh) if self._file else None
+            self._saved = self._saved if self.access.trouble else len(entries)
         if self.group.keys.is_saved:  # An admission would be for keys that a kill loses.
             for peer, frame in self._exchange.poll(now, self._saved, self._may_send):
                 self._links[peer].write(self.topic.topic_id, encode_frame(frame))

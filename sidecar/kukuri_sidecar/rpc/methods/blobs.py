@@ -23,6 +23,7 @@ from kukuri_sidecar.common_types import (
     TopicIdText,
 )
 from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
     AccessMismatch,
     BlobCorrupt,
     BlobTooLarge,
@@ -281,7 +282,15 @@ async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
 
 @rpc(
     "blob.get",
-    errors=(*peer_connect.errors, *_STORING, UnknownBlob, BlobCorrupt, TransferStalled, FileExists),
+    errors=(
+        *peer_connect.errors,
+        *_STORING,
+        UnknownBlob,
+        BlobCorrupt,
+        TransferStalled,
+        FileExists,
+        *OUTSIDE_GROUP,
+    ),
     waits=True,
 )
 async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:

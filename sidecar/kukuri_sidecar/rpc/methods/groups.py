@@ -216,7 +216,7 @@ async def group_wait(call: Call, params: GroupWaitParams) -> GroupMembersResult:
     import anyio
 
     with anyio.move_on_after(params.timeout_ms / 1000):
-        while (membership := _membership(call, params)).people.standing == "waiting":
+        while (membership := _membership(call, params)).group.standing == "waiting":
             await membership.changed.wait()
     membership = _membership(call, params)
     if membership.group.standing not in ("active", "waiting"):

@@ -18,10 +18,10 @@ from kukuri_sidecar.common_types import (
     hex_or_none,
 )
 from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
     DecodeError,
     ModeMismatch,
     NotPermitted,
-    Removed,
     StorageError,
     UnknownMessage,
     UnknownTopic,
@@ -244,7 +244,8 @@ def _catching_up(node: Node, topic_id: TopicId) -> list[CatchUp]:
 
 
 @rpc(
-    "topic.retract", errors=(UnknownTopic, ModeMismatch, UnknownMessage, StorageError, NotPermitted, Removed)
+    "topic.retract",
+    errors=(UnknownTopic, ModeMismatch, UnknownMessage, StorageError, NotPermitted, *OUTSIDE_GROUP),
 )
 async def topic_retract(call: Call, params: TopicRetractParams) -> TopicRetractResult:
     """Take back a stored message of this node. It works alone too, and repeating it does no harm.

@@ -14,7 +14,7 @@ from kukuri_sidecar.common_types import (
     Result,
     TopicIdText,
 )
-from kukuri_sidecar.errors import DecodeError, ModeMismatch, UnknownTopic
+from kukuri_sidecar.errors import OUTSIDE_GROUP, DecodeError, ModeMismatch, UnknownTopic
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, literal, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
@@ -61,7 +61,7 @@ class BlobKeptResult(Result):
     keeper: Annotated[EndpointIdHex | None, Meta(description="Who has said so.")]
 
 
-@rpc("blob.kept", errors=(UnknownTopic, ModeMismatch), waits=True)
+@rpc("blob.kept", errors=(UnknownTopic, ModeMismatch, *OUTSIDE_GROUP), waits=True)
 async def blob_kept(call: Call, params: BlobKeptParams) -> BlobKeptResult:
     """Ask a topic's keepers whether they hold a file, so that it can be fetched while no member is online.
 

@@ -18,6 +18,7 @@ from kukuri_sidecar.errors import (
     NotDelivered,
     PeerBlocked,
     RequestTimeout,
+    StorageError,
     UnknownTopic,
 )
 from kukuri_sidecar.events import RequestId
@@ -39,6 +40,7 @@ Timeout = Annotated[
 ]
 _REFUSALS = (
     *OUTSIDE_GROUP,
+    StorageError,
     UnknownTopic,
     ModeMismatch,
     MessageTooLarge,

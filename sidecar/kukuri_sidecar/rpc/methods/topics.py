@@ -162,6 +162,7 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
         DuplicateMessage,
         RateLimited,
         ModeMismatch,
+        StorageError,
         *OUTSIDE_GROUP,
     ),
 )
