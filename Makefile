@@ -301,6 +301,9 @@ sim: setup ## [NODES="100 1000"]: gossip simulations of the production core besi
 sim-state: setup ## [SEEDS=1000] [ARGS="--first 7"]: is the shared state the same everywhere after partitions, kills, restored backups and wrong clocks?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.shared_state --seeds $(or $(SEEDS),1000) $(ARGS)
 
+sim-groups: setup ## [SEEDS=1000] [ARGS="--first 7"] [ARGS=--break]: do groups keep their invariants through partitions, crashes, wrong clocks and liars?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.groups --seeds $(or $(SEEDS),1000) $(ARGS)
+
 sim-delivery: setup ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contract kept through stalls, kills, partitions, loss and wrong clocks?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.delivery --seeds $(or $(SEEDS),1000) $(ARGS)
 

@@ -1,0 +1,70 @@
+"""Each rule of groups, broken by one change to the source of the core. The simulation must notice each."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import textwrap
+from unittest.mock import patch
+
+from kukuri_sidecar.proto.group import keyring
+from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.proto.group.exchange import Exchange
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.keyring import Keyring
+from kukuri_sidecar.proto.group.log import Log
+from kukuri_sidecar.proto.group.roster import Roster
+
+# The owner of a function, its name, a part of its source, and what replaces that.
+BREAKS = {
+    "cuts": (Roster, "_does_count", "entry.is_within(entry.chain) and ", ""),
+    "cut-invitations": (Roster, "_does_count", " and entry.is_within(via.chain)", ""),
+    "ends-stay": (
+        Roster,
+        "is_active",
+        "not grant.is_ended",
+        "not any(map(self.counted.__contains__, grant.ends))",
+    ),
+    "no-order": (Roster, "__init__", "while len(rest)", "if len(rest)"),
+    "only-downwards": (Log, "may_end", " and not is_admins", ""),
+    "admins-invite": (Log, "_is_authorised", '"device" else is_admin', '"device" else is_device'),
+    "signatures": (Log, "_is_authentic", "record.is_signed_by(group_id, signer.key)", "True"),
+    "proof-of-invitation": (Log, "_is_authentic", "isinstance(body, Invite)", "False"),
+    "proof-of-request": (Log, "_is_authentic", "isinstance(body, Admit)", "False"),
+    "quota": (Log, "add", "if is_own and", "if False and"),
+    "epoch-after-ends": (Roster, "__init__", " and not one.unseen & ends", ""),
+    "epoch-counts": (Roster, "__init__", " and one in self.counted", ""),
+    "epoch-bound-to-past": (keyring, "commitment", ' + b"".join(parents)', ""),
+    "epochs-cease": (Group, "_usable_epoch", "if not usable:", "if len(self.roster.usable) < 99:"),
+    "no-box-for-keepers": (Group, "_readers", ' if grant.kind == "device"', ""),
+    "missing-boxes": (Group, "do_chores", "self._share(self._missing_boxes())", "pass"),
+    "bad-boxes": (Exchange, "_answer", "if fresh and", "if False and"),
+    "chain": (
+        Keyring,
+        "learn",
+        "if holder:",
+        "self.holders |= dict.fromkeys(getattr(body, 'earlier', ()), name)\n        if holder:",
+    ),
+    "marks": (GroupAccess, "_stands", " and all(one.covers(envelope) for one in bounds)", ""),
+    "marks-that-count": (Roster, "marks_of", "end in self.counted and ", ""),
+    "exact-later": (Group, "_unmarked", "not roster.is_marked(one)", "False"),
+    "expiry": (Group, "obstacle", "self.wall_ms() > terms.expires_ms", "False"),
+    "uses": (Group, "obstacle", ">= terms.uses", "> terms.uses"),
+    "known-invitations": (Group, "_known_invitations", "terms.uses > 1 or ", ""),
+    "strangers-tried": (Exchange, "_try", "peer in Roster(trial).active", "True"),
+    "strangers-heard": (Exchange, "_try", "peer in Roster(trial).active", "False"),
+    "log-for-members": (Exchange, "_due", "if peer not in self._group.roster.active:", "if False:"),
+    "log-first": (Exchange, "poll", "if session.is_heard and not (is_owed or session.offered):", "if True:"),
+    "knocks": (Exchange, "_knock_for", "self.knocks and", "False and"),
+    "saved-first": (Exchange, "_due", "(1 << saved) - 1", "(1 << len(log.entries)) - 1"),
+}
+
+
+def broken(rule: str):
+    """Return a context in which the core lacks a rule."""
+    owner, name, old, new = BREAKS[rule]
+    function = getattr(owner, name)
+    source, module, made = textwrap.dedent(inspect.getsource(function)), sys.modules[function.__module__], {}
+    assert source.count(old) == 1, f"{name} has changed: mend the break {rule!r}"
+    exec(source.replace(old, new), vars(module), made)  # noqa: S102  # our own source
+    return patch.object(owner, name, made[name])

@@ -1,0 +1,270 @@
+"""The eleven invariants of groups. Each check names its number; only honest devices are judged.
+
+ 1. Equal sets of records give equal states, in any order of arrival.
+ 2. No further record revives an ended grant.
+ 3. A device that knows of an end never writes under a secret that the ended device can derive.
+ 4. Nothing signed outside a cut adds a member, device or message.
+ 5. No keeper and no unredeemed invitation yields a read key or a valid message.
+ 6. Once partitions heal, all active devices hold the same messages and read all that are due to them.
+ 7. Without membership changes, new epochs cease.
+ 8. A device that was away for any time gets in through one active device.
+ 9. Nobody admits by an invitation that it knows to be expired, ended or used up; excess is reported.
+10. No honest peer is banned, and all queues stay bounded.
+11. A record is on disk before it is sent.
+"""
+
+from __future__ import annotations
+
+import hmac
+from contextlib import suppress
+
+from nacl import bindings as sodium
+from nacl.exceptions import CryptoError
+
+from kukuri_sidecar.proto.group import log as core_log
+from kukuri_sidecar.proto.group.roster import Roster
+from kukuri_sidecar.wire import group_log as wire
+from sim.group_liars import Liars
+from sim.group_model import View
+from sim.group_net import Message, Net, Node, Watcher, require
+
+
+class Judge(Watcher):
+    def __init__(self, net: Net, liars: Liars) -> None:
+        self.net, self.model, self.liars = net, net.model, liars
+
+    # --- all the time --------------------------------------------------------------------------------------
+
+    def grew(self, node: Node, before: View, peer: Node | None) -> None:
+        model, view, roster = self.model, node.view, node.group.roster
+        active = {key: grant.id for key, grant in roster.active.items()}
+        require(view.live.issuperset(active.values()), 2, f"{node} has an ended device as active")
+        require(active == view.active, 4, f"{node} has other devices as active than the rules")
+        new = {one.id: one.record for one in node.log.entries[len(before.names) :]}
+        foreign, own_keys = [], (node.id, node.person_id)
+        for name, record in new.items():
+            if peer or not record.by or model.rights[record.by].key not in own_keys:
+                foreign.append(record)
+            elif isinstance(record.body, wire.Admit):
+                past = model.view(model.past[name] - {name})
+                require(
+                    past.is_open(record.body.via, node.wall_ms()), 9, f"{node} admits by a dead invitation"
+                )
+        if foreign and any(model.rights[one].key == node.id for one in before.made):
+            bringers = [peer] if peer else list(node.peers)
+            is_brought = any(
+                one.id in before.active or (not peer and one.id in view.active) for one in bringers
+            )
+            require(is_brought, 4, f"{node} takes records from a device that is out")
+        if peer and peer.id in before.active:
+            person = model.rights[before.active[peer.id]].person
+            if any(self._is_by(one, person) for one in foreign):
+                require(not self._has_flooded(view, person), 10, f"{node} takes a flood")
+
+    def sent(self, node: Node, peer: Node, frame: wire.Records) -> None:
+        require(set(frame.contents) <= set(node.disk), 11, f"{node} sends a record that it has not saved")
+        if frame.contents and peer.id not in node.view.active:
+            model, view = self.model, node.view
+            is_known = any(model.rights[one].key == peer.id for one in view.made)
+            told = frozenset().union(*(model.past[end] for end in view.all_ends if is_known))
+            require(told.issuperset(map(wire.record_id, frame.contents)), 3, f"{node} tells {peer} too much")
+
+    def opened(self, node: Node, peer: Node) -> None:
+        require(peer.id in node.view.active, 3, f"{node} passes messages to {peer}, which is out")
+        if not peer.lies and node.id in node.met[peer].active and node.id in peer.view.active:
+            require(
+                node.met[peer].all_ends <= node.view.names, 3, f"{node} hands over before it has heard {peer}"
+            )
+
+    def stores(self) -> None:
+        for node in self.net.honest:
+            for one in node.store if node.group.is_in else ():
+                is_keepers = self.model.rights[one.grant].kind == "keeper"
+                require(
+                    node.view.stands(one.grant, one.envelope), 4 + is_keepers, f"{node} holds a cut message"
+                )
+
+    def _is_by(self, record: wire.Record, person: bytes) -> bool:
+        return bool(record.by) and not record.office and self.model.rights[record.by].person == person
+
+    def _has_flooded(self, view: View, person: bytes) -> bool:
+        names = [name for name, one in view.records.items() if self._is_by(one, person)]
+        return (
+            sum(len(self.model.contents[one]) + core_log.ENTRY_BYTES for one in names) > core_log.MEMBER_BYTES
+        )
+
+    # --- when all have come to rest ------------------------------------------------------------------------
+
+    def meeting(self, hub: Node) -> None:
+        """Judge devices that are connected to ``hub``, and perhaps to nobody else."""
+        camp = [hub, *(one for one in hub.peers if self._are_fellows(hub, one))]
+        for node in camp[1:]:
+            require(node.view.names == hub.view.names, 8, f"{node} and {hub} have different logs")
+        self.net.done["pairs"] += len(camp) - 1
+        if hub.id not in hub.view.active:
+            return
+        readers = [one for one in camp if self.model.rights[hub.view.active[one.id]].kind == "device"]
+        # Only a device that holds the secret can answer a complaint about a box, and a keeper passes none on.
+        if hub in readers or not self.net.done["bad boxes"]:
+            self._messages(camp, readers)
+        for node in hub.peers:
+            if node not in camp:
+                self._outsider(node, hub, readers)
+        for node in camp:
+            self._exactness(node, readers)
+
+    def _are_fellows(self, hub: Node, node: Node) -> bool:
+        """Two devices of which neither knows the other as a member tell each other nothing."""
+        union = self.model.view(hub.view.names | node.view.names)
+        both = {
+            key
+            for key, one in union.active.items()
+            if not self._has_flooded(union, self.model.rights[one].person)
+        }
+        return (
+            hub.id in both and node.id in both and (hub.id in node.view.active or node.id in hub.view.active)
+        )
+
+    def _messages(self, camp: list[Node], readers: list[Node]) -> None:
+        """A message is due unless the secret of its epoch has gone with devices that are out or lie."""
+        secrets = {name for one in readers for name in one.group.keyring.secrets}
+        if camp[0].log.group_id not in secrets:
+            return
+        epochs = {name[:16] for name in secrets}
+        held = dict.fromkeys(
+            one for node in camp for one in node.store if one.envelope.payload[40:56] in epochs
+        )
+        for node in camp:
+            require(node.group.is_in, 8, f"{node} is not in")
+            require(
+                node not in readers or secrets == set(node.group.keyring.secrets), 6, f"{node} lacks a secret"
+            )
+            for one in held:
+                require(one in node.store, 6, f"{node} lacks a message")
+                if one.plain and node in readers:
+                    require(node.access.open(one.envelope) == one.plain, 6, f"{node} cannot read a message")
+                    self.net.done["messages read"] += 1
+
+    def _outsider(self, node: Node, hub: Node, readers: list[Node]) -> None:
+        model, view = self.model, hub.view
+        own = node.view.active.get(node.id)
+        if own in view.made and own not in view.live and hub.id in node.view.active:
+            require(node.id in view.active, 8, f"{node} is not told of its end")
+        if node.id in view.active or not hub.group.is_in:
+            return
+        writers = [one for one in readers if one.group.can_write]
+        judges = [hub] if hub in writers else [hub, *writers] if hub not in readers and writers else []
+        for request in node.group.requests() if judges else ():
+            vias = [one for one in view.made if model.rights[one].key == request.key]
+            for via in (one for one in vias if bool(request.person) == (model.admits(one) == "member")):
+                is_spent = any(
+                    wire.record_id(one + request.id) in view.made.keys() - view.live for one in vias
+                )
+                is_open = all(view.is_open(via, one.wall_ms()) for one in judges)
+                require(is_spent or not is_open, 8, f"{node} is kept waiting")
+
+    def _exactness(self, node: Node, readers: list[Node]) -> None:
+        """Once an admin has caught up, an ended member adds no message, whatever its date."""
+        model, view = self.model, node.view
+        offices = [view.offices(model.rights[view.active[one.id]].person) for one in readers if one.open]
+        if not any(map(view.counts, (one for some in offices for one in some))):
+            return
+        for liar in self.liars.all:
+            message = self.liars.message(liar, is_fresh=True)
+            if message is None or message.grant in view.live:
+                continue
+            # A person who is in vouches for its devices, and only the owner stands above an admin.
+            person = model.rights[message.grant].person
+            ends = view.ends.get(message.grant, ())
+            if person not in view.live or not (
+                view.offices(person) or person in {view.records[one].by for one in ends}
+            ):
+                require(not node.access.admit(message.envelope), 4, f"{node} hears {liar}")
+
+    def order(self, node: Node) -> None:
+        """Give a new log the same records in another order."""
+        model, view, log = self.model, node.view, core_log.Log(node.log.group_id)
+        waiting = self.net.rng.sample(list(view.records), len(view.records))
+        while waiting:
+            name = next(one for one in waiting if all(up in log.by_id for up in model.records[one].parents))
+            log.add(model.contents[name], is_trusted=True)
+            waiting.remove(name)
+        require(
+            _state(Roster(log)) == _state(node.group.roster), 1, f"the order of records matters to {node}"
+        )
+        counted, _, active, _ = _state(node.group.roster)
+        require(counted == view.counted & view.names, 4, f"{node} counts other records than the rules")
+        for grant, is_excess in active.values():
+            via = model.rights[grant].via
+            terms = via and model.rights[via].terms
+            require(is_excess == bool(terms and view.users(via) > terms.uses), 9, f"{node} misreports excess")
+
+    def secrecy(self, seeds: list[bytes]) -> None:
+        """Try every secret that a key can get out of all records on every message that it must not read."""
+        net = self.net
+        written = [one for one in net.messages if one.plain]
+        holders = {one.key.seed: self.liars.secrets.get(one, []) for one in net.nodes}
+        for seed, made_up in (holders | {one: [] for one in seeds}).items():
+            public, expanded = sodium.crypto_sign_seed_keypair(seed)
+            if barred := [one for one in written if not self._reads(one.known, public)]:
+                keys = [_derive(one, b"read") for one in self._derivable(expanded, made_up)]
+                is_member = any(
+                    one.key == public and one.kind == "device" for one in self.model.rights.values()
+                )
+                for message in barred:
+                    net.done["barred messages"] += 1
+                    if any(self._opens(key, message) for key in keys):
+                        require(
+                            self._is_back(public, message.known), 3 if is_member else 5, "an outsider reads"
+                        )
+
+    def _reads(self, view: View, key: bytes) -> bool:
+        return key in view.active and self.model.rights[view.active[key]].kind == "device"
+
+    def _is_back(self, key: bytes, known: View) -> bool:
+        """Return whether a device was let in by somebody who knew of all these ends: it reads the history."""
+        model = self.model
+        pasts = (past for name, past in model.past.items() if name in model.valid and known.all_ends <= past)
+        return any(self._reads(model.view(past), key) for past in pasts)
+
+    def _derivable(self, expanded: bytes, made_up: list[bytes]) -> list[bytes]:
+        secret_key = sodium.crypto_sign_ed25519_sk_to_curve25519(expanded)
+        bodies = [
+            one.body for one in self.model.records.values() if isinstance(one.body, wire.Epoch | wire.Share)
+        ]
+        found = [*made_up, self.net.nodes[0].keys.secret[32:]]
+        for body in (one for one in bodies if any(one.sender)):
+            shared = sodium.crypto_box_beforenm(body.sender, secret_key)
+            for at in range(0, len(body.boxes), 56):
+                with suppress(CryptoError):
+                    found.append(
+                        sodium.crypto_box_open_afternm(body.boxes[at + 8 : at + 56], bytes(24), shared)
+                    )
+        found = list(dict.fromkeys(found))
+        for secret in found:
+            key = _derive(secret, b"chain")
+            for chain in (one.chain for one in bodies if isinstance(one, wire.Epoch)):
+                plain = _decrypt(key, bytes(24) + chain, b"") or b""
+                found += [one for at in range(0, len(plain), 32) if (one := plain[at : at + 32]) not in found]
+        return found
+
+    def _opens(self, key: bytes, message: Message) -> bool:
+        payload, author = message.envelope.payload, message.envelope.author
+        return _decrypt(key, payload[56:], self.net.nodes[0].log.group_id + author + payload[:56]) is not None
+
+
+def _state(roster: Roster):
+    active = {key: (one.id, roster.is_excess(one)) for key, one in roster.active.items()}
+    roles = {one.id: roster.role_of(one) for one in roster.persons()}
+    return {one.id for one in roster.counted}, {one.id for one in roster.usable}, active, roles
+
+
+def _derive(secret: bytes, label: bytes) -> bytes:
+    return hmac.digest(secret, b"kukuri-sidecar/group/1/" + label, "sha256")
+
+
+def _decrypt(key: bytes, sealed: bytes, associated: bytes) -> bytes | None:
+    try:
+        return sodium.crypto_aead_xchacha20poly1305_ietf_decrypt(sealed[24:], associated, sealed[:24], key)
+    except CryptoError:
+        return None

@@ -1,0 +1,202 @@
+"""The rules of docs/wire/groups.md once more, on plain sets, to judge the production core by."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from kukuri_sidecar.wire import group_log as wire
+
+
+@dataclass(frozen=True)
+class Right:
+    """What the core calls a grant. ``under`` has its own id and those of the grants that end it too."""
+
+    kind: str
+    key: bytes
+    person: bytes
+    under: tuple[bytes, ...]
+    terms: wire.Invite | None = None
+    via: bytes = b""
+
+
+class Model:
+    """Every record that anybody has made, each after its parents."""
+
+    def __init__(self) -> None:
+        self.contents: dict[bytes, bytes] = {}
+        self.records: dict[bytes, wire.Record] = {}
+        self.past: dict[bytes, frozenset[bytes]] = {}  # with the record itself
+        self.valid: set[bytes] = set()
+        self.rights: dict[bytes, Right] = {}
+        self.makes: dict[bytes, tuple[bytes, ...]] = {}
+        self.owner = b""
+        self._views: dict[frozenset[bytes], View] = {}
+
+    def add(self, content: bytes, *, is_forged: bool = False) -> bytes:
+        name = wire.record_id(content)
+        if name not in self.records:
+            record = self.records[name] = wire.decode_record(content)
+            before = frozenset().union(*(self.past[one] for one in record.parents))
+            self.contents[name], self.past[name] = content, before | {name}
+            if not is_forged and before <= self.valid and self._is_allowed(record, self.view(before)):
+                self.valid.add(name)
+                rights = self._rights(name, record)
+                self.rights |= rights
+                self.makes[name] = tuple(rights)
+        return name
+
+    def view(self, names: frozenset[bytes]) -> View:
+        if names not in self._views:
+            self._views[names] = View(self, names)
+        return self._views[names]
+
+    def under(self, record: wire.Record) -> tuple[bytes, ...]:
+        """Return the grants under which a record was made."""
+        return (*self.rights[record.by].under, *filter(None, [record.office]))
+
+    def admits(self, via: bytes) -> str:
+        return terms.invited_as if (terms := self.rights[via].terms) else "device"
+
+    def _is_allowed(self, record: wire.Record, past: View) -> bool:
+        body, rights = record.body, self.rights
+        if isinstance(body, wire.Create):
+            return not self.owner
+        if record.by not in past.live:
+            return False
+        signer = rights[record.by]
+        if record.office and record.office not in past.offices(signer.person):
+            return False
+        is_device = signer.kind == "device"
+        is_admin = is_device and bool(record.office)
+        match body:
+            case wire.Invite():
+                return signer.kind == "person" if body.invited_as == "device" else is_admin
+            case wire.Admit():
+                fits = body.via in past.live and rights[body.via].kind in ("invitation", "link", "person")
+                fits = fits and rights[body.via].key == body.request.key
+                return is_device and fits and bool(body.request.person) == (self.admits(body.via) == "member")
+            case wire.Confirm():
+                return is_admin and past.names.issuperset(body.admissions)
+            case wire.Appoint():
+                is_person = body.person in past.live and rights[body.person].kind == "person"
+                return record.by == self.owner and is_person
+            case wire.End():
+                return all(one in past.made and self._may_end(record, one, past) for one in body.grants)
+            case wire.Retract():
+                is_known = body.grant in past.made and rights[body.grant].kind == "device"
+                return is_device and is_known and (is_admin or rights[body.grant].person == signer.person)
+        return is_device
+
+    def _may_end(self, record: wire.Record, target: bytes, past: View) -> bool:
+        person = self.rights[target].person
+        is_above = bool(record.office) and not past.offices(person)
+        return target != self.owner and (is_above or record.by in (target, person, self.owner))
+
+    def _rights(self, name: bytes, record: wire.Record) -> dict[bytes, Right]:
+        def of(person, grant, kind, key, terms=None, via=b""):
+            return {grant: Right(kind, key, person, tuple(dict.fromkeys([grant, person])), terms, via)}
+
+        match body := record.body:
+            case wire.Create():
+                owner = self.owner = wire.person_grant(name)
+                return of(owner, owner, "person", body.owner) | of(owner, name, "device", body.device)
+            case wire.Invite() if body.invited_as == "device":
+                return of(record.by, name, "link", body.key, body)
+            case wire.Invite():
+                return {name: Right("invitation", body.key, name, (name, *self.under(record)), body)}
+            case wire.Appoint():
+                return of(body.person, name, "office", b"")
+            case wire.Admit(via=via, request=request):
+                grant = wire.record_id(via + request.id)
+                if self.admits(via) == "keeper":
+                    return of(grant, grant, "keeper", request.device, via=via)
+                person = wire.person_grant(grant) if request.person else self.rights[via].person
+                new = of(person, person, "person", request.person) if request.person else {}
+                return new | of(person, grant, "device", request.device, via=via)
+        return {}
+
+
+class View:
+    """What follows from one set of valid records."""
+
+    def __init__(self, model: Model, names: frozenset[bytes]) -> None:
+        self.model, self.names = model, names
+        self.records = {name: one for name, one in model.records.items() if name in names}
+        self.made = dict.fromkeys(grant for name in self.records for grant in model.makes.get(name, ()))
+        self.ends: dict[bytes, list[bytes]] = {}
+        for name, record in self.records.items():
+            for grant in record.body.grants if isinstance(record.body, wire.End) else ():
+                self.ends.setdefault(grant, []).append(name)
+        self.live = {one for one in self.made if self.ends.keys().isdisjoint(model.rights[one].under)}
+        self.all_ends = frozenset().union(*self.ends.values())
+
+    def offices(self, person: bytes) -> list[bytes]:
+        rights = self.model.rights
+        held = [one for one in self.made if rights[one].kind == "office" and rights[one].person == person]
+        return [person] if person == self.model.owner else [one for one in held if one in self.live]
+
+    @cached_property
+    def counted(self) -> set[bytes]:
+        """The records that count, and the grants that they make (with a prefix, as ids can be both)."""
+        model, found, size = self.model, set[bytes](), -1
+
+        def is_sound(name, grants):
+            ends = (end for one in grants for end in self.ends.get(one, ()))
+            return all(b"+" + one in found for one in grants) and all(name in model.past[end] for end in ends)
+
+        while size != (size := len(found)):
+            for name, record in self.records.items():
+                if name in found:
+                    continue
+                body = record.body
+                counts = isinstance(body, wire.Create) or is_sound(name, model.under(record))
+                if isinstance(body, wire.Admit):
+                    counts = (counts or b"!" + name in found) and is_sound(name, model.rights[body.via].under)
+                if counts:
+                    found.update([name], (b"+" + one for one in model.makes[name]))
+                    found.update(b"!" + one for one in getattr(body, "admissions", ()))
+        return found
+
+    def counts(self, grant: bytes) -> bool:
+        return b"+" + grant in self.counted
+
+    def is_active(self, grant: bytes) -> bool:
+        return grant in self.live and self.counts(grant)
+
+    @cached_property
+    def active(self) -> dict[bytes, bytes]:
+        """The lowest grant of each device and keeper that is in."""
+        rights = self.model.rights
+        grants = [one for one in self.live if rights[one].kind in ("device", "keeper") and self.counts(one)]
+        return {rights[one].key: one for one in sorted(grants, reverse=True)}
+
+    def users(self, via: bytes) -> int:
+        return sum(self.model.rights[one].via == via and self.counts(one) for one in self.made)
+
+    def is_open(self, via: bytes, now_ms: int) -> bool:
+        terms = self.model.rights[via].terms
+        return self.is_active(via) and (
+            not terms or (self.users(via) < terms.uses and now_ms <= terms.expires_ms)
+        )
+
+    def stands(self, grant: bytes, envelope) -> bool:
+        """Return whether a message or a write that was made under ``grant`` is valid."""
+        right = self.model.rights[grant]
+        ends = [end for one in right.under for end in self.ends.get(one, ()) if end in self.counted]
+        marks = [[one for one in self.records[end].body.marks if one.grant == grant] for end in ends]
+        is_within = all(some and _covers(some[0], envelope) for some in marks)
+        return right.kind == "device" and self.counts(grant) and is_within
+
+
+def _pieces(data: bytes, size: int) -> list[bytes]:
+    return [data[at : at + size] for at in range(0, len(data), size)]
+
+
+def _covers(marks: wire.Marks, envelope) -> bool:
+    if envelope.seq == 0:
+        is_listed = marks.writes is None or envelope.signature[:12] in _pieces(marks.writes, 12)
+        return envelope.session == 0 and is_listed and envelope.ts_ms <= marks.stamp
+    lasts = {int.from_bytes(one[:4]): int.from_bytes(one[4:]) for one in _pieces(marks.sessions, 8)}
+    is_held = envelope.seq <= lasts.get(envelope.session, 0) and envelope.ts_ms <= marks.until_ms
+    return is_held or envelope.ts_ms < marks.before_ms

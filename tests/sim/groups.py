@@ -1,0 +1,297 @@
+"""`make sim-groups`: the life of a group through partitions, crashes, backups, wrong clocks and liars.
+
+It runs the production core. `group_judge` has the invariants, and `group_breaks` the faults of ``--break``.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+import traceback
+from collections import Counter
+from contextlib import suppress
+from random import Random
+from unittest.mock import patch
+
+from kukuri_sidecar.errors import LimitReached, NotPermitted
+from kukuri_sidecar.proto.group import log as core_log
+from kukuri_sidecar.wire.group_keys import GroupKeys
+from kukuri_sidecar.wire.group_log import Retract
+from sim.group_breaks import BREAKS, broken
+from sim.group_judge import Judge
+from sim.group_liars import Liars
+from sim.group_net import Net, Node, Violation, require
+
+DAY_MS = 86_400_000
+SKEWS_MS = (0, 0, 40, -3_600_000, 30 * DAY_MS, -9_000 * DAY_MS, 9_000 * DAY_MS)
+MAX_NODES = 9
+QUOTA_BYTES = 150_000  # of a member, so that a flood is cheap
+
+
+class Run:
+    def __init__(self, seed: int) -> None:
+        self.rng = Random(seed)
+        self.net = Net(self.rng)
+        self.liars = Liars(self.net)
+        self.judge = self.net.watcher = Judge(self.net, self.liars)
+        self.tickets: list[tuple[str, bytes]] = []
+        self.founder = Node(self.net)
+        self.founder.save()
+
+    def play(self) -> None:
+        rng, net = self.rng, self.net
+        self.found()
+        steps = {
+            self.write: 8, self.invite: 2, self.join: 3, self.restore_person: 0.5, self.rejoin: 1,
+            self.appoint: 1, self.remove: 3, self.end_other: 1, self.leave: 0.7, self.retract: 0.3,
+            self.crash: 1.5, self.back_up: 2, self.set_clock: 1, self.split: 2, self.meet: 6,
+            self.lie: rng.choice([0, 10, 20, 30]), Node.do_chores: 4,
+        }  # fmt: skip
+        for step in rng.choices(list(steps), list(steps.values()), k=rng.choice([30, 60, 100])):
+            node = rng.choice(net.nodes)
+            with suppress(NotPermitted, LimitReached):
+                step(node)
+            for one in net.nodes:
+                one.note()
+            for _ in range(rng.choice([0, 1, 2, 4])):
+                net.turn()
+            net.pass_messages()
+            net.now += rng.choice([0, 0.01, 1, 3, 3, 100])
+        self.judge.stores()
+        self.heal()
+
+    def found(self) -> None:
+        rng, net, founder = self.rng, self.net, self.founder
+        for role in ["member", "member", *rng.sample(["member", "keeper", "keeper", "device"], 2)]:
+            self.invite(founder, role)
+            net.connect(Node(net, self.keys_for(*self.tickets[-1])), founder)
+        net.settle()
+        for _ in range(rng.choice([0, 1, 2])):
+            self.appoint(founder)
+        founder.write()
+        net.settle()
+
+    def heal(self) -> None:
+        """Liars fall silent, and the others meet through one device: first a keeper, then a member."""
+        rng, net, judge = self.rng, self.net, self.judge
+        for node in net.nodes:
+            for peer in list(node.peers):
+                if node.lies or rng.random() < 0.5:
+                    net.disconnect(node, peer)
+        for is_keeper in (True, False):
+            hubs = [one for one in net.honest if one.group.own and one.keys.is_keeper == is_keeper]
+            if hubs:
+                hub = rng.choice(hubs)
+                for node in net.honest:
+                    net.connect(hub, node)
+                net.settle()
+                judge.meeting(hub)
+                judge.order(hub)
+        writers = [one for one in net.honest if one.group.can_write]
+        for node in writers:
+            node.write()
+        net.settle()
+        size = len(net.model.records)
+        for node in writers:
+            self.write(node)
+        net.settle()
+        require(len(net.model.records) == size, 7, "records go on being made")
+        judge.stores()
+        judge.secrecy([seed for _, seed in self.tickets])
+
+    def keys_for(self, role: str, seed: bytes) -> GroupKeys:
+        person = self.rng.randbytes(32) if role == "member" else b""
+        return GroupKeys(self.founder.keys.secret, is_keeper=role == "keeper", ticket=seed, person=person)
+
+    def admin(self, node: Node) -> Node:
+        """Mostly choose a device that takes itself for an admin's, as others are only refused."""
+        admins = [
+            one
+            for one in self.net.nodes
+            if one.group.can_write and one.group.roster.office_of(one.group.own.person)
+        ]
+        return self.rng.choice(admins) if admins and self.rng.random() < 0.85 else node
+
+    # --- steps ---------------------------------------------------------------------------------------------
+
+    def write(self, node: Node) -> None:
+        if node.group.can_write:
+            node.write(to_state=self.rng.random() < 0.25)
+
+    def invite(self, node: Node, role: str = "") -> None:
+        rng = self.rng
+        lasts_ms = 7 * DAY_MS if role else rng.choice([5_000, 7 * DAY_MS, 7 * DAY_MS])
+        role = role or rng.choice(["member", "member", "member", "device", "keeper"])
+        node = node if role == "device" else self.admin(node)
+        if node.group.can_write:
+            uses = rng.choice([1, 1, 3]) if role == "member" else 1
+            self.tickets.append((role, node.group.invite(role, uses, node.wall_ms() + lasts_ms)[1]))
+            self.answer(node)
+
+    def join(self, node: Node) -> None:
+        if len(self.net.nodes) < MAX_NODES:
+            self.net.connect(Node(self.net, self.keys_for(*self.rng.choice(self.tickets[-3:]))), node)
+
+    def restore_person(self, node: Node) -> None:
+        if len(self.net.nodes) < MAX_NODES and (seed := node.keys.person) and not node.lies:
+            keys = GroupKeys(
+                node.keys.secret, is_keeper=False, ticket=seed, person=seed, nonce=self.rng.randbytes(16)
+            )
+            self.net.connect(Node(self.net, keys), self.rng.choice(self.net.nodes))
+
+    def rejoin(self, _: Node) -> None:
+        if out := [one for one in self.net.nodes if not one.group.own]:
+            node = self.rng.choice(out)
+            node.keys = node.group.keys = node.keys.renewed(self.keys_for(*self.tickets[-1]))
+            node.is_due = True
+
+    def appoint(self, _: Node) -> None:
+        if (group := self.founder.group).can_write:
+            group.appoint(self.rng.choice(group.roster.persons()))
+            self.answer(self.founder)
+
+    def remove(self, node: Node) -> None:
+        rng, node = self.rng, self.admin(node)
+        others = [one for key, one in node.group.roster.active.items() if key != node.id]
+        if node.group.can_write and others:
+            lying = [one for one in others if any(liar.id == one.key for liar in self.liars.all)]
+            device = rng.choice(lying if lying and rng.random() < 0.6 else others)
+            target = rng.choice([device, device.person, device.person])
+            if rng.random() < 0.4:
+                self.split(node)
+            self.end(node, target)
+            removed = next(one for one in self.net.nodes if one.id == device.key)
+            if rng.random() < 0.4:
+                self.recruit(removed)
+            self.net.turn()
+            if removed.lies:
+                if rng.random() < 0.3:
+                    self.recruit(rng.choice(self.net.nodes))
+                self.liars.haunt(removed, rng.choice(self.net.honest) if node.lies else node)
+
+    def end_other(self, node: Node) -> None:
+        node = self.admin(node)
+        grants = [one for one in node.log.grants.values() if one.kind in ("office", "invitation", "link")]
+        if node.group.can_write and grants:
+            self.end(node, self.rng.choice(grants))
+
+    def leave(self, node: Node) -> None:
+        if (own := node.group.own) and node is not self.founder:
+            self.end(node, self.rng.choice([own, own.person]))
+
+    def end(self, node: Node, target) -> None:
+        is_removal = target.kind == "person" and target is not node.group.own.person
+        node.group.end([target], node.marks_of)
+        node.note()
+        rights = [self.net.model.rights[one] for one in node.view.live if is_removal]
+        require(
+            not any(one.terms and one.terms.uses > 1 for one in rights if one.kind == "invitation"),
+            9,
+            "an invitation that a removed person may know stays open",
+        )
+        self.answer(node)
+        self.net.done["ends"] += 1
+
+    def retract(self, node: Node) -> None:
+        if node.group.can_write and (held := [one for one in node.store if one.envelope.seq]):
+            one = self.rng.choice(held)
+            node.group.retract(
+                Retract(one.grant, one.envelope.ts_ms, one.envelope.session, one.envelope.seq, bytes(32))
+            )
+            self.answer(node)
+
+    def answer(self, node: Node) -> None:
+        """A call is answered after its records are saved, but the device may crash before."""
+        node.note()
+        if self.rng.random() < 0.7:
+            node.save()
+        elif self.rng.random() < 0.3 and self.net.now > 1:
+            node.drive(is_calm=False)
+            self.crash(node)
+
+    def crash(self, node: Node) -> None:
+        self.net.done["lost records"] += len(node.log.entries) - len(node.disk)
+        node.start()
+
+    def back_up(self, node: Node) -> None:
+        if node.backup is None:
+            node.backup = node.keys, list(node.disk), dict(node.store)
+        else:
+            (node.keys, node.disk, node.store), node.backup = node.backup, None
+            node.start()
+            self.net.done["restores"] += 1
+
+    def set_clock(self, node: Node) -> None:
+        node.skew_ms = self.rng.choice(SKEWS_MS)
+        node.start()
+
+    def split(self, _: Node) -> None:
+        rng, net = self.rng, self.net
+        side = rng.sample(net.nodes, rng.randint(1, len(net.nodes) // 2))
+        for node in side:
+            for peer in [one for one in node.peers if one not in side]:
+                net.disconnect(node, peer)
+            net.connect(node, side[0])
+
+    def meet(self, node: Node) -> None:
+        self.net.connect(node, self.rng.choice(self.net.nodes))
+
+    def recruit(self, node: Node) -> None:
+        if node.keys.person != self.founder.keys.person and len(self.net.honest) > 2:
+            self.liars.recruit(node)
+
+    def lie(self, node: Node) -> None:
+        if not self.liars.all or self.rng.random() < 0.1:
+            self.recruit(node)
+        if self.liars.all:
+            self.liars.act()
+
+
+def run(seed: int) -> Counter[str]:
+    """Play one seed, and return what has happened in it. Raises Violation."""
+    with patch.object(core_log, "MEMBER_BYTES", QUOTA_BYTES):
+        one = Run(seed)
+        one.play()
+    return one.net.done + Counter(records=len(one.net.model.records))
+
+
+def notice(rule: str, seeds) -> tuple[int, Violation] | None:
+    """Return the first of these seeds that fails while a rule is broken, and how."""
+    with broken(rule):
+        for seed in seeds:
+            try:
+                run(seed)
+            except Violation as violation:
+                return seed, violation
+    return None
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seeds", type=int, default=1000)
+    parser.add_argument("--first", type=int, default=0)
+    parser.add_argument("--break", dest="rules", nargs="*", choices=list(BREAKS), help="break rules in turn")
+    arguments, done, failed, started = parser.parse_args(), Counter(), [], time.process_time()
+    seeds = range(arguments.first, arguments.first + arguments.seeds)
+    if arguments.rules is not None:
+        for rule in arguments.rules or BREAKS:
+            found = notice(rule, seeds)
+            print(f"{rule}: " + ("seed {}, {}".format(*found) if found else "NOT NOTICED"), flush=True)
+            failed += [] if found else [rule]
+        return int(bool(failed))
+    for seed in seeds:
+        try:
+            done += run(seed)
+        except Exception:
+            print(f"seed {seed}: {traceback.format_exc(limit=-2)}", flush=True)
+            failed.append(seed)
+    counts = ", ".join(f"{count} {name}" for name, count in sorted(done.items()))
+    print(
+        f"{len(seeds)} seeds in {time.process_time() - started:.0f} s of CPU time: {counts}; failed: {failed}"
+    )
+    return int(bool(failed))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
