@@ -18,6 +18,8 @@ examples:
   kukuri-sidecar doctor                      why are no peers found?
   kukuri-sidecar chat holiday                talk with whoever is in this topic
   kukuri-sidecar chat holiday --history      also read what was said before you came
+  kukuri-sidecar chat family --group --data-dir me
+                                             make or open a group; /invite, /remove
   kukuri-sidecar chat family --private       make a private topic, print its invitation
   echo hello | kukuri-sidecar chat holiday   send one line, wait until it has arrived
   kukuri-sidecar send rose.jpg               print a ticket, and serve the file
@@ -120,8 +122,11 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _add_private_options(chat: argparse.ArgumentParser) -> None:
-    group = chat.add_argument_group("private topics and invitations")
+    group = chat.add_argument_group("groups, private topics and invitations")
     entry = group.add_mutually_exclusive_group()
+    entry.add_argument(
+        "--group", action="store_true", help="open the group of this name in --data-dir, or make it"
+    )
     entry.add_argument("--private", action="store_true", help="make a new topic and print its invitation")
     entry.add_argument("--ask-password", action="store_true", help="join with a password that you type")
     entry.add_argument("--password-file", metavar="FILE", help="join with the password in this file")

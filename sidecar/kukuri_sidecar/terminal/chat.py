@@ -14,9 +14,10 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 
+from kukuri_sidecar.terminal import chat_group
 from kukuri_sidecar.terminal.chat_history import CURSOR_NAME, ChatHistory
 from kukuri_sidecar.terminal.chat_people import HELP, NAME_CHARS, SHORT, People
-from kukuri_sidecar.terminal.chat_topic import choose_topic
+from kukuri_sidecar.terminal.chat_topic import ChatTopic, choose_topic
 from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.outbox import DELIVERY_S, ChatOutbox
@@ -25,6 +26,10 @@ from kukuri_sidecar.terminal.session import initialize, options_of, own_options
 from kukuri_sidecar.terminal.streams import is_interactive, stdin_lines
 
 EXIT_UNDELIVERED = 1
+PUBLIC_TWIN = (
+    "this profile has a group of this name: add --group to open it, "
+    "or leave out --data-dir for the public topic"
+)
 # Key: the role that an invitation to a private topic gives. Value: the words printed before it.
 INVITATION_LABELS = {
     "member": "whoever has this invitation can read and write: ",
@@ -35,13 +40,14 @@ INVITATION_LABELS = {
 class Chat:
     """Prints events above the line that is being typed, and tracks the delivery of our messages."""
 
-    def __init__(self, *, as_json: bool, has_history: bool) -> None:
+    def __init__(self, *, as_json: bool, has_history: bool, is_group: bool = False) -> None:
         has_pages = sys.stdout.isatty() and not as_json
         self.history = ChatHistory(self, has_pages=has_pages) if has_history else None
         self.follow = {"past": not has_pages, "name": CURSOR_NAME}
         self._as_json = as_json
         self.outbox = ChatOutbox(lambda text: self._print(lambda: warn(text)))
         self._people = People(lambda line: self.say(line, style="dim"))
+        self.group = chat_group.ChatGroup(self._remark, self._tell) if is_group else None
         self.editor = None
         if is_interactive() and not as_json:
             from kukuri_sidecar.terminal.editor import LineEditor
@@ -49,9 +55,28 @@ class Chat:
             self.editor = LineEditor()
         self._screen = console()
         self._printing = threading.Lock()
+        self._sorting = threading.Lock()
+        self._topic_id: str | None = None
+        self._early: list[Json] = []
+
+    def attend(self, topic_id: str) -> None:
+        """Take only this topic's events, also those that came before its id was known."""
+        with self._sorting:
+            self._topic_id, early, self._early = topic_id, self._early, []
+            for event in early:
+                self._take(event)
 
     def on_event(self, event: Json) -> None:
         """Print an event from the sidecar, and update the delivery status of our messages."""
+        with self._sorting:
+            if self._topic_id is None:
+                self._early.append(event)
+            else:
+                self._take(event)
+
+    def _take(self, event: Json) -> None:
+        if event.get("topic_id") not in (None, self._topic_id):
+            return  # The profile's groups are joined too.
         self.outbox.on_event(event)
         if self.history:
             self.history.on_event(event)
@@ -69,6 +94,8 @@ class Chat:
             lines = "1 line" if count == 1 else f"{count} lines"
             self.say(f"{lines} of {self._people.name(event['author'])} did not arrive", style="yellow")
         else:
+            if self.group:
+                self.group.on_event(event)
             self._people.on_event(event)
 
     def _show_message(self, message: Json) -> None:
@@ -76,7 +103,10 @@ class Chat:
         self.say(f"{head}  ", text, style="bold cyan")
 
     def _head_and_text(self, message: Json) -> tuple[str, str]:
-        name, text = _read(message, self._people.name(message["author"] or message["delivered_from"]))
+        chosen, text = _read(message)
+        name = chosen or self._people.name(message["author"] or message["delivered_from"])
+        if self.group:
+            self.group.learn(message["person"], chosen, is_current=False)
         time_ms = message["author_time_ms"]
         return f"{_local_time(time_ms)} {name}" if self.history and time_ms is not None else name, text
 
@@ -95,30 +125,41 @@ class Chat:
 
     def show_retraction(self, message: Json) -> None:
         """Say which line was taken back, without repeating it."""
-        self.note(f"taken back by its author: the line of {self._head_and_text(message)[0]}")
+        by = "" if self.group else " by its author"  # In a group, an admin or a removal can do it too.
+        self.note(f"taken back{by}: the line of {self._head_and_text(message)[0]}")
 
     def note(self, text: str) -> None:
         """Print a remark, unless the output is for a program."""
         if not self._as_json:
             self.say(f"-- {text} --", style="dim")
 
-    def introduce(self, name: str, joined: Json, hint: str | None, invitations: dict[str, str]) -> None:
+    def _remark(self, head: str, text: str) -> None:
+        if not self._as_json:
+            self.say(head, text, style="dim")
+
+    def _tell(self, line: Json) -> None:
+        if self._as_json:
+            with self._printing:
+                print_json(line)
+
+    def introduce(self, name: str, joined: Json, hint: str | None, invitations: dict[str, Json]) -> None:
         """Print which topic this is, and how others get into it."""
         topic_id, access = joined["topic_id"], joined["access"]
         with self._printing:
             if self._as_json:
-                for role, text in invitations.items():
-                    line = {"topic_id": topic_id, "access": access, "role": role, "invitation": text}
-                    print_json({"type": "invitation", **line})
+                for role, made in invitations.items():
+                    line = {"type": "invitation", "topic_id": topic_id, "access": access, "role": role}
+                    print_json(line | {key: value for key, value in made.items() if value is not None})
                 return
             keys = "  type and press Enter; /help; Ctrl-D ends" if self.editor else ""
-            self.say(name, f"  topic id {topic_id[:SHORT]}  {access}{keys}", style="bold")
+            kind = "group" if self.group else access
+            self.say(name, f"  topic id {topic_id[:SHORT]}  {kind}{keys}", style="bold")
             if hint:
                 self.say(hint, style="dim")
-            for role, text in invitations.items():
-                self.say(
-                    INVITATION_LABELS[role] if access == "private" else "invitation: ", text, style="dim"
-                )
+            for role, made in invitations.items():
+                label = INVITATION_LABELS[role] if access == "private" else "invitation: "
+                label = chat_group.invitation_label(role, made) if self.group else label
+                self.say(label, made["invitation"], style="dim")
 
     @contextmanager
     def reading(self) -> Iterator[Iterator[str]]:
@@ -146,6 +187,10 @@ class Chat:
 
     def _obey(self, line: str) -> bool:
         """Carry out a command; return False if the line is none."""
+        if self.group and self.group.obey(line):
+            return True
+        if self.group and line == "/help":
+            self.say(chat_group.HELP, style="dim")
         if line in ("/who", "/help"):
             self.say(self._people.who() if line == "/who" else HELP, style="dim")
         elif line not in ("/more", "/undo"):
@@ -190,13 +235,24 @@ class Chat:
 def run(arguments: argparse.Namespace) -> int:
     """Publish each line of stdin and print incoming messages; return 1 if a line was not delivered."""
     topic = choose_topic(arguments)
-    chat = Chat(as_json=arguments.json, has_history=topic.has_history)
+    chat = Chat(as_json=arguments.json, has_history=topic.has_history, is_group=topic.is_group)
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
-        host.call("events.subscribe", types=_cursor_types() if chat.history else ["topic.*"])
+        types = _cursor_types() if chat.history else ["topic.*"]
+        host.call("events.subscribe", types=[*types, "group.changed"] if chat.group else types)
         own_id = initialize(host, options_of(arguments))["endpoint_id"]
+        params = {"bootstrap": arguments.peer, **topic.params}
+        if chat.group:
+            chat.group.open(host, own_id, params)
+            chat.attend(chat.group.topic_id)
+            if not chat.group.wait_until_in():
+                return EXIT_UNDELIVERED
+            params = {"topic_id": chat.group.topic_id, "access": "private"}
+        elif params.get("allow_unsigned") and chat_group.groups_named(host, params["topic"]):
+            raise UnusableInput(PUBLIC_TWIN)
         follow = {"follow": chat.follow} if chat.history else {}
-        joined = host.call("topic.join", bootstrap=arguments.peer, **topic.params, **follow)
+        joined = host.call("topic.join", **params, **follow)
         topic_id = joined["topic_id"]
+        chat.attend(topic_id)
         if joined["mode"] == "signed":
             state = {"name": plain(arguments.name)[:NAME_CHARS]} if arguments.name else {}
             host.call("topic.join", topic_id=topic_id, presence={"state": state})
@@ -204,14 +260,13 @@ def run(arguments: argparse.Namespace) -> int:
         # A new key exists nowhere but in its invitation, so that is always printed.
         wanted = ("member" if arguments.private else None, arguments.invite)
         invitations = {
-            role: host.call("topic.invite", topic_id=topic_id, role=role)["invitation"]
-            for role in wanted
-            if role
+            role: host.call("topic.invite", topic_id=topic_id, role=role) for role in wanted if role
         }
         with suppress(KeyboardInterrupt):
             with chat.reading() as lines:
-                hint = None if "member" in invitations else _how_to_join(topic.params, ticket)
-                chat.introduce(arguments.topic or joined["name"] or "(no name)", joined, hint, invitations)
+                hint = None if "member" in invitations else _how_to_join(topic, ticket)
+                label = None if arguments.group else arguments.topic  # A group may be given by its id.
+                chat.introduce(label or joined["name"] or "(no name)", joined, hint, invitations)
                 if chat.history:
                     stack.enter_context(chat.history.following(host, joined, own_id))
                 try:
@@ -239,8 +294,11 @@ def _as_line(message: Json, *, is_past: bool) -> Json:
     return {**message, "type": "topic.message", "scope": scope, "verified": message["author"] is not None}
 
 
-def _how_to_join(params: Json, ticket: str | None) -> str | None:
+def _how_to_join(topic: ChatTopic, ticket: str | None) -> str | None:
     """Return what a friend needs, which in a private topic is more than our ticket."""
+    params = topic.params
+    if topic.is_group:
+        return "a friend needs an invitation, which /invite prints for the owner and admins"
     if "invitation" in params:
         return "a friend needs an invitation, which --invite member prints"
     friend = "a friend who has the name and the password" if "password" in params else "a friend"
@@ -254,13 +312,13 @@ def _local_time(time_ms: int) -> str:
     return time.strftime("%H:%M" if days == 0 else "%a %H:%M" if abs(days) < 7 else "%Y-%m-%d %H:%M")
 
 
-def _read(event: Json, who: str) -> tuple[str, str]:
-    """Return (sender name, text) of a chat message. The name is chosen by the sender and not verified."""
+def _read(event: Json) -> tuple[str, str]:
+    """Return (sender name or "", text) of a chat message. The sender chooses the name, unverified."""
     text = b64decode(event["payload_b64"]).decode(errors="replace")
     try:
         value = json.loads(text)
     except (ValueError, RecursionError):
-        return who, text
+        return "", text
     if isinstance(value, dict) and isinstance(value.get("text"), str):
-        return str(value.get("name") or who), value["text"]
-    return who, text
+        return str(value.get("name") or ""), value["text"]
+    return "", text

@@ -1,4 +1,4 @@
-"""Turns the arguments of ``chat`` into the params of ``topic.join``: a name, a key, or an invitation."""
+"""Turns the arguments of ``chat`` into what it joins: a name, a key, a group or an invitation."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ KEEPERS_INVITATION = (
     "this is a keeper's invitation, which can neither read nor write: ask for a member's one, "
     "or give this one to `kukuri-sidecar serve keeper`"
 )
+NO_PROFILE = "a group's keys live in a profile: add --data-dir DIR, and give the same folder each time"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,10 +27,19 @@ class ChatTopic:
 
     params: Json = field(repr=False)
     has_history: bool
+    is_group: bool = False  # If True, ``params`` are for ``ChatGroup.open``.
 
 
 def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
     """Read the secret, if any, from its file or the terminal. Raises UnusableInput."""
+    topic = _choose(arguments)
+    # A passing profile would use up the invitation, or make a group that ends with the chat.
+    if topic.is_group and arguments.data_dir is None:
+        raise UnusableInput(NO_PROFILE)
+    return topic
+
+
+def _choose(arguments: argparse.Namespace) -> ChatTopic:
     # Without a history of its own, a member would fetch nothing from the keeper that it invites.
     # A limit that is not named never goes down, so a run without --forever deletes nothing.
     history: Json | None = {} if arguments.history or arguments.invite == "keeper" else None
@@ -39,12 +49,17 @@ def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
     if arguments.pasted_invitation:
         if has_lock or arguments.invitation_file is not None:
             raise UnusableInput("TOPIC is an invitation, which needs no key, password or other invitation")
-        return _invited(arguments.pasted_invitation, "the invitation", history)
+        topic = _invited(arguments.pasted_invitation, "the invitation", history)
+        if arguments.group and not topic.is_group:
+            raise UnusableInput("--group: this invitation is to a topic that is no group")
+        return topic
     if arguments.invitation_file is not None:
         lines = read_invitation_lines(arguments.invitation_file, "--invitation-file")
         return _invited("".join(lines.values()), "--invitation-file", history)
     if arguments.topic is None:
         raise UnusableInput("give TOPIC, which is a name or an invitation, or --invitation-file")
+    if arguments.group:
+        return ChatTopic({"name": arguments.topic}, has_history=True, is_group=True)
     params: Json = {"topic": arguments.topic, "mode": "signed", "history": history}
     if arguments.private:
         params["key_hex"] = secrets.token_hex(32)
@@ -66,7 +81,9 @@ def _invited(pasted: str, label: str, history: Json | None) -> ChatTopic:
     if invitation.access == "keeper":
         raise UnusableInput(KEEPERS_INVITATION)
     params = {"invitation": encode_invitation(invitation)}
-    if isinstance(invitation, Invitation) and invitation.history and not history:
+    if not isinstance(invitation, Invitation):
+        return ChatTopic(params, has_history=True, is_group=True)
+    if invitation.history and not history:
         return ChatTopic(params, has_history=True)
     return ChatTopic({**params, "history": history}, history is not None)
 

@@ -1,0 +1,198 @@
+"""Groups in ``chat``: getting in, the commands that manage one, and the changes of its members.
+
+Nothing here calls ``topic.leave``, which would end this device in the group and erase its keys.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from datetime import datetime
+
+from kukuri_sidecar.terminal.chat_people import NAME_CHARS, SHORT
+from kukuri_sidecar.terminal.decoding import UnusableInput
+from kukuri_sidecar.terminal.host import Host, Json, RpcError
+from kukuri_sidecar.terminal.outbox import DELIVERY_S
+from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.wire.topic_names import tidy_name
+
+LEAST_ID_CHARS = 6  # Ours: a shorter word of hex digits, such as "ada", is more likely a name.
+WAIT_MS = 500  # On Windows, Ctrl-C is noticed only between calls.
+HELP = (
+    "/people lists the group, /invite lets one person in, /invite keeper a keeper, /link another device of "
+    "yours. /remove WHO removes a person or keeper, /unlink ID one device."
+)
+# Key: the role of ``topic.invite``. Value: what such an invitation lets in.
+_ADMITS = {"member": "one person", "keeper": "one keeper, which cannot read,", "device": "one device as you"}
+# Key: ``change`` in a ``group.changed`` event. Value: the line for it.
+_CHANGES = {
+    "joined": "{who} has joined the group",
+    "role": "{who} now has the role {role}",
+    "removed": "{who} is no longer in the group",
+    "device_added": "{who} has added the device {device}",
+    "device_removed": "{who} no longer has the device {device}",
+    "keeper_added": "the keeper {device} has joined the group",
+    "keeper_removed": "the keeper {device} is no longer in the group",
+}
+
+
+def groups_named(host: Host, name: str) -> list[Json]:
+    """Return the profile's groups with this beginning of an id, or else with this name in any case."""
+    groups: list[Json] = []
+    cursor = None
+    while True:
+        page = host.call("topic.list", cursor=cursor)
+        groups += [one for one in page["topics"] if one["standing"] and one["access"] == "private"]
+        if (cursor := page["cursor"]) is None:
+            break
+    by_id = [one for one in groups if len(name) >= SHORT and one["topic_id"].startswith(name.lower())]
+    return by_id or [one for one in groups if _folded(one["name"] or "") == _folded(name)]
+
+
+def invitation_label(role: str, made: Json) -> str:
+    """Return the words before an invitation that ``topic.invite`` has made."""
+    until = datetime.fromtimestamp(made["expires_at_ms"] / 1000)
+    return f"this lets in {_ADMITS[role]} until {until:%Y-%m-%d %H:%M}: "
+
+
+class ChatGroup:
+    """One group. ``say`` prints a remark and the text after it; ``tell`` prints a line for programs."""
+
+    def __init__(self, say: Callable[[str, str], None], tell: Callable[[Json], None]) -> None:
+        self._say, self._tell = say, tell
+        self._names: dict[str, str] = {}  # By person, and kept when it goes offline.
+        self._current: set[str] = set()  # The persons whose name comes from their presence.
+        self._own_id = self._own_person = self.topic_id = ""
+        self._is_removed = False
+
+    def open(self, host: Host, own_id: str, params: Json) -> None:
+        """Join by ``invitation``, or open or make the group ``name``. Raises UnusableInput and RpcError."""
+        self._host, self._own_id = host, own_id
+        if "invitation" in params:
+            opened = host.call("topic.join", **params)
+        elif len(found := groups_named(host, params["name"])) > 1:
+            ids = ", ".join(f"{one['topic_id'][:SHORT]} ({one['standing']})" for one in found)
+            raise UnusableInput(f"several groups have this name; give one of these ids in its place: {ids}")
+        elif found:
+            opened = host.call(
+                "topic.join", topic_id=found[0]["topic_id"], access="private", bootstrap=params["bootstrap"]
+            )
+        else:
+            opened = host.call("group.create", name=params["name"])
+            self._say("this profile had no group of this name, so it is new, and you own it", "")
+        if opened["note"]:
+            warn(f"warning: {opened['note']}")
+        self.topic_id = opened["topic_id"]
+
+    def wait_until_in(self) -> bool:
+        """Return False if a script has waited for DELIVERY_S. Raises RpcError if we are refused or out."""
+        deadline = time.monotonic() + DELIVERY_S
+        members = self._call("group.wait", timeout_ms=0)
+        if members["standing"] == "waiting":
+            self._tell({"type": "group", "topic_id": self.topic_id, **members})
+            self._say("waiting for a member to let you in; any who is online does it", "")
+            while (members := self._call("group.wait", timeout_ms=WAIT_MS))["standing"] == "waiting":
+                if time.monotonic() > deadline and not (sys.stdin and sys.stdin.isatty()):
+                    warn(f"no member has let you in within {DELIVERY_S:.0f} s; run this again to wait on")
+                    return False
+            self._say("you are in", "")
+        self._own_person = members["person"]
+        self._tell({"type": "group", "topic_id": self.topic_id, **members})
+        return True
+
+    def learn(self, person: str | None, name: object, *, is_current: bool) -> None:
+        """Note what a person calls itself. A message may be old, so its name yields to presence."""
+        if person and isinstance(name, str) and name.strip() and (is_current or person not in self._current):
+            self._names[person] = name.strip()[:NAME_CHARS]
+            if is_current:
+                self._current.add(person)
+
+    def on_event(self, event: Json) -> None:
+        """Take an event of the group. This makes no call, as the same thread reads the answers."""
+        if event["type"] == "topic.member":
+            self.learn(event["person"], event["state"].get("name"), is_current=True)
+        elif event["type"] == "group.changed":
+            was_removed, self._is_removed = self._is_removed, event["standing"] == "removed"
+            if self._is_removed and not was_removed:
+                self._say("you were removed from the group: you get no new messages, and cannot write", "")
+            # The event of our own admission lists everybody as new.
+            elif event["standing"] == "active" and all(
+                one["endpoint_id"] != self._own_id for one in event["changes"]
+            ):
+                self._show_changes(event["changes"])
+
+    def obey(self, line: str) -> bool:
+        """Carry out a command; return False if the line is none."""
+        command, _, rest = " ".join(line.split()).partition(" ")
+        try:
+            match command.lower(), rest.lower():
+                case "/people", "":
+                    self._show_people()
+                case "/invite", "" | "member" | "keeper":
+                    self._invite(rest.lower() or "member")
+                case "/link", "":
+                    self._invite("device")
+                case ("/remove" | "/unlink") as verb, who if who:
+                    self._remove(who, device_only=verb == "/unlink")
+                case "/people" | "/invite" | "/link" | "/remove" | "/unlink", _:
+                    self._say(HELP, "")
+                case _:
+                    return False
+        except (RpcError, UnusableInput) as exc:
+            self._say(f"{command.lower()}: {exc}", "")
+        return True
+
+    def _call(self, method: str, **params: object) -> Json:
+        return self._host.call(method, topic_id=self.topic_id, **params)
+
+    def _label(self, person: str) -> str:
+        """The id comes first, so that no name can pass for another person's id."""
+        name = "you" if person == self._own_person else self._names.get(person)
+        return f"{person[:SHORT]} ({name})" if name else person[:SHORT]
+
+    def _show_changes(self, changes: list[Json]) -> None:
+        whole = {one["person"] for one in changes if one["change"] in ("joined", "removed")}
+        for one in changes:
+            if not (one["endpoint_id"] and one["person"] in whole):
+                who, device = self._label(one["person"] or ""), (one["endpoint_id"] or "")[:SHORT]
+                self._say(_CHANGES[one["change"]].format(who=who, device=device, role=one["role"]), "")
+
+    def _show_people(self) -> None:
+        members = self._call("group.members")
+        for one in members["people"]:
+            devices = " ".join(device[:SHORT] for device in one["devices"]) or "none"
+            excess = "; came by an invitation that was used too often" if one["excess"] else ""
+            self._say(f"{one['role']:<7}", f"{self._label(one['person'])}  devices: {devices}{excess}")
+        for keeper in members["keepers"]:
+            self._say("keeper ", keeper[:SHORT])
+
+    def _invite(self, role: str) -> None:
+        made = self._call("topic.invite", role=role)
+        self._say(invitation_label(role, made), made["invitation"])
+
+    def _remove(self, who: str, *, device_only: bool) -> None:
+        members = self._call("group.members")
+        people = members["people"]
+        # Key: an id that may be typed. Value: what is then removed.
+        ids = {
+            device: device if device_only else one["person"] for one in people for device in one["devices"]
+        }
+        if not device_only:
+            ids |= {key: key for key in (*(one["person"] for one in people), *members["keepers"])}
+        found = {ids[key] for key in ids if len(who) >= LEAST_ID_CHARS and key.startswith(who)}
+        if not found and not device_only:
+            # Nobody leaves by mistake through the name of their own other device.
+            others = (one["person"] for one in people if one["person"] != self._own_person)
+            found = {
+                one for one in others if one in self._names and _folded(self._names[one]) == _folded(who)
+            }
+        if len(found) != 1:
+            none = "no device has this id" if device_only else "nobody else is known by this name or id"
+            raise UnusableInput(f"{'several fit' if found else none}; give an id from /people")
+        if note := self._call("group.remove", endpoint_id=found.pop(), device_only=device_only)["note"]:
+            self._say(note, "")
+
+
+def _folded(name: str) -> str:
+    return " ".join(tidy_name(name)[0].casefold().split())

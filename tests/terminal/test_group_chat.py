@@ -1,0 +1,126 @@
+"""`chat` in groups, between real processes."""
+
+import json
+import re
+import socket
+from contextlib import contextmanager
+
+from kukuri_sidecar.terminal import chat_group
+from kukuri_sidecar.terminal.host import Host
+from kukuri_sidecar.terminal.session import initialize
+from terminal.test_chat import messages_in
+from terminal.test_commands import ENV, run, terminal
+from terminal.test_private_chat import refusal
+
+INVITATION = r".*?(kukuritopic\w+)\W"
+
+
+def ask(chat, line, pattern):
+    chat.seen = ""
+    chat.type(f"{line}\n")
+    return chat.until(pattern)
+
+
+@contextmanager
+def hosting(profile, monkeypatch):
+    for name, value in ENV.items():
+        monkeypatch.setenv(name, value)
+    with Host() as host:
+        yield host, initialize(host, {"data_dir": str(profile)})["endpoint_id"]
+    # The commands leave these pipes to the end of their process.
+    for reader, pipe in ((host._reader, host._process.stdout), (host._stderr_reader, host._process.stderr)):
+        reader.join()
+        pipe.close()
+
+
+def lines_of(ended, kind):
+    return [one for one in map(json.loads, ended.stdout.splitlines()) if one["type"] == kind]
+
+
+def test_a_group_is_made_entered_opened_again_and_a_member_is_removed(tmp_path):
+    as_ann, as_bob, as_eve = (("--data-dir", str(tmp_path / one)) for one in ("ann", "bob", "eve"))
+    # Without discovery, the invitation finds Ann after her restart only at the same port.
+    with socket.socket(type=socket.SOCK_DGRAM) as free:
+        free.bind(("127.0.0.1", 0))
+        port = {"KUKURI_SIDECAR_NET__BIND_V4": f"127.0.0.1:{free.getsockname()[1]}"}
+    made = run("chat", "family", "--group", *as_ann, "--invite", "member", "--json", **port)
+    (invitation,), (group,) = lines_of(made, "invitation"), lines_of(made, "group")
+    assert (group["role"], group["standing"]) == ("owner", "active")
+    header = f"topic id {group['topic_id'][:10]}  group"
+    with terminal("chat", invitation["invitation"], *as_bob, "--name", "Bob") as bob:
+        bob.until("waiting for a member")
+        with terminal("chat", "Family", "--group", *as_ann, "--name", "ann", **port) as ann:
+            ann.until(header)
+            bob.until("you are in")
+            bob.until(header)
+            bob.type("hello\n")
+            ann.until("Bob.*hello")
+            assert "it is new" not in ann.seen
+            assert "joined the group" not in bob.seen
+            ask(bob, "/invite", "/invite: .*admin")
+            assert "has been used" in run("chat", invitation["invitation"], *as_eve).stderr
+            bob.type("\x04")
+            assert bob.end() == 0
+            ask(ann, "/people", r"member .*\(Bob\)")
+            with terminal("chat", invitation["invitation"], *as_bob, "--name", "bob") as again:
+                again.until("-- now --")
+                assert messages_in(again.seen) == ["Bob: hello"]
+                assert "waiting" not in again.seen
+                second = ask(ann, "/invite", f"one person until{INVITATION}")[1]
+                assert run("chat", second, *as_eve, "--name", "BOB", said="me too\n").returncode == 0
+                eve = ann.until(r"([0-9a-f]{10})(?: \(BOB\))? has joined the group")[1]
+                ann.until("BOB.*me too")
+                ask(ann, "/remove bob", "several fit")
+                ask(ann, "/remove nobody", "nobody else is known")
+                ask(ann, f"/remove {eve[:6]}", rf"{eve} \(BOB\) is no longer in the group")
+                ask(ann, "/remove bob", "is no longer in the group")
+                again.until("you were removed")
+                ask(again, "still here?", "not sent: .*no longer in the group")
+    assert "no longer in the group" in refusal("chat", "family", "--group", *as_bob)
+
+
+def test_a_linked_device_is_listed_and_ended_and_other_topics_stay_apart(tmp_path):
+    as_phone, as_laptop = (("--data-dir", str(tmp_path / one)) for one in ("phone", "laptop"))
+    with terminal("chat", "fam\x1b[2Jily", "--group", *as_phone) as phone:
+        phone.until("Ctrl-D ends")
+        link = ask(phone, "/link", f"one device as you{INVITATION}")[1]
+        linked = run("chat", link, *as_laptop, said="from the laptop\n")
+        assert (linked.returncode, linked.stderr) == (0, "")
+        assert "fam [2Jily  topic id" in linked.stdout
+        laptop = phone.until(r"\(you\) has added the device (\w{10})")[1]
+        ask(phone, "/people", rf"owner .*\(you\)  devices: .*{laptop}")
+        with terminal("chat", "holiday", *as_laptop) as public:
+            public.until("public")
+            phone.seen = ""
+            phone.until(rf"\+ {laptop}")
+            ask(phone, "for the family\n/invite keeper", "one keeper")
+            ask(phone, f"/unlink {laptop}", f"no longer has the device {laptop}")
+            phone.until(f"- {laptop}")
+            ask(public, "/people\n/who", "nobody else is here")
+            assert "devices" not in public.seen
+            assert "for the family" not in public.seen
+
+
+def test_a_group_needs_a_profile_and_gets_no_twin(tmp_path, monkeypatch):
+    mine = ("--data-dir", str(tmp_path))
+    assert "--data-dir" in refusal("chat", "family", "--group")
+    made = run("chat", "family", "--group", *mine, "--invite", "member").stdout
+    assert "it is new" in made
+    assert "--data-dir" in refusal("chat", re.search(INVITATION, made)[1])
+    assert "add --group" in refusal("chat", "family", *mine)
+    with hosting(tmp_path, monkeypatch) as (host, _):
+        second = host.call("group.create", name="family")["topic_id"][:10]
+    assert second in refusal("chat", "family", "--group", *mine)
+    assert run("chat", second, "--group", *mine).stdout.startswith(f"family  topic id {second}  group")
+
+
+def test_a_script_stops_waiting(tmp_path, monkeypatch, capsys):
+    made = run("chat", "family", "--group", "--data-dir", str(tmp_path / "ann"), "--invite", "member").stdout
+    monkeypatch.setattr(chat_group, "DELIVERY_S", 0)
+    told = []
+    group = chat_group.ChatGroup(lambda *_: None, told.append)
+    with hosting(tmp_path / "bob", monkeypatch) as (host, own_id):
+        group.open(host, own_id, {"invitation": re.search(INVITATION, made)[1]})
+        assert not group.wait_until_in()
+    assert [one["standing"] for one in told] == ["waiting"]
+    assert "no member has let you in" in capsys.readouterr().err
