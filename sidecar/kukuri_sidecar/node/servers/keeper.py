@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import logging
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol
 
 import msgspec
 from msgspec.structs import asdict, replace
 
+from kukuri_sidecar.common_types import Standing
 from kukuri_sidecar.errors import DecodeError, InvalidConfig, LimitReached, SidecarError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
@@ -21,6 +24,7 @@ from kukuri_sidecar.node.topics.invitation import (
 )
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.node.topics.settings import JoinRequest
+from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.proto.history.limits import DEFAULT_LIMITS, HistoryLimits
 from kukuri_sidecar.wire.hashes import derive_topic_id
 from kukuri_sidecar.wire.ids import TopicId
@@ -29,6 +33,25 @@ MEMBERS_INVITATION = (
     "this is a member's invitation, with which a keeper could read and write; make a keeper's one with "
     "`kukuri-sidecar chat --invitation-file FILE --invite keeper`, or `topic.invite` with role `keeper`"
 )
+# Key: the role of a group's invitation that a keeper refuses. Value: what people know it as.
+_NOT_FOR_KEEPERS = {
+    "member": "a member's invitation",
+    "device": "a link for a person's device",
+    "person": "a person's exported key",
+}
+_ASK_AGAIN = "replace the line with a new keeper's invitation"
+# Key: the keeper's standing in a group. Value: what the operator is told.
+_STANDINGS: dict[Standing, str] = {
+    "active": "served: a member has let this keeper into the group",
+    "waiting": "not served yet: waiting for a member of the group to let this keeper in",
+    "removed": f"not served: this keeper was removed from the group; {_ASK_AGAIN}",
+    "expired": f"not served: the invitation has expired; {_ASK_AGAIN}",
+    "used": f"not served: another keeper has used the invitation; {_ASK_AGAIN}",
+    "withdrawn": f"not served: the invitation was withdrawn; {_ASK_AGAIN}",
+    "full": "not served: the group has as many devices as allowed",
+}
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +80,12 @@ def invited(label: str, pasted: str) -> KeptTopic:
         request = accept(invitation, Config())
     except DecodeError as exc:
         raise InvalidConfig(f"{label}: {exc.reason}") from None
+    if isinstance(invitation, GroupInvitation) and invitation.role != "keeper":
+        raise InvalidConfig(
+            f"{label}: this is {_NOT_FOR_KEEPERS[invitation.role]}, with which a keeper could read and "
+            "write; make a keeper's invitation with `/invite keeper` in `kukuri-sidecar chat`, or "
+            "`topic.invite` with role `keeper`"
+        )
     if invitation.access == "private":
         raise InvalidConfig(f"{label}: {MEMBERS_INVITATION}")
     if (settings := request.invited) and settings.mode is not Mode.SIGNED:
@@ -95,6 +124,18 @@ def check_overrides(overrides: Mapping[str, int]) -> None:
             raise InvalidConfig(f"{option}: {expected}") from None
 
 
+class _StandingWatch(Part):
+    """Calls ``tell`` when a group's members, or our standing in it, have changed."""
+
+    def __init__(self, topic: Topic, tell: Callable[[TopicId], None]) -> None:
+        super().__init__(topic)
+        self._tell = tell
+
+    def access_changed(self) -> None:
+        """Pass it on."""
+        self._tell(self.topic.topic_id)
+
+
 class Keeper:
     """Keeps a node in the topics that it was last given.
 
@@ -110,17 +151,22 @@ class Keeper:
         self._node = node
         self._overrides = overrides
         self._joined: dict[TopicId, list[KeptTopic]] = {}
+        self._labels: dict[TopicId, str] = {}  # A joined topic's line may have moved since.
+        self._told: dict[TopicId, Standing] = {}
+        node.topics.parts.append(partial(_StandingWatch, tell=self._tell_standing))
 
     @property
     def topic_ids(self) -> list[TopicId]:
-        """The topics that are served."""
-        return list(self._joined)
+        """The topics that are served, which a group is only while this keeper is in it."""
+        return [one for one in self._joined if self._node.groups.standing(one) in (None, "active")]
 
     async def keep(self, topics: Sequence[KeptTopic], *, is_urgent: bool = False) -> list[str]:
         """Serve these topics and leave all others, which deletes nothing. Return why some are not served.
 
+        Whether a group lets this keeper in is known only later, so that goes to the log.
         With ``is_urgent``, the members of new topics are dialled before the absent ones of older topics.
         """
+        self._labels = {topic.topic_id: topic.label for topic in topics}
         wanted: dict[TopicId, list[KeptTopic]] = {}
         for topic in topics:
             wanted.setdefault(topic.topic_id, []).append(topic)
@@ -128,6 +174,7 @@ class Keeper:
             # A topic whose line was replaced is left too, as a joined one would keep its settings.
             if any(one not in wanted.get(topic_id, ()) for one in joined):
                 del self._joined[topic_id]
+                self._told.pop(topic_id, None)
                 await self._node.topics.release(topic_id)
         problems = []
         for topic in topics:
@@ -143,9 +190,24 @@ class Keeper:
                 problems.append(f"{topic.label}: {exc.message}")
             else:
                 self._joined.setdefault(topic.topic_id, []).append(topic)
+                self._tell_standing(topic.topic_id)
                 for hint in request.bootstrap if is_urgent else ():
                     self._node.peers.hurry(hint.endpoint_id)
-        return problems
+        if self.topic_ids or "waiting" not in self._told.values():
+            return problems
+        # Problems without a served topic would end a start, though a group may yet let this keeper in.
+        for problem in problems:
+            _log.warning("%s", problem)
+        return []
+
+    def _tell_standing(self, topic_id: TopicId) -> None:
+        standing, before = self._node.groups.standing(topic_id), self._told.get(topic_id)
+        if standing is None or standing == before or topic_id not in self._labels:
+            return
+        self._told[topic_id] = standing
+        if before or standing != "active":
+            level = logging.INFO if standing == "active" else logging.WARNING
+            _log.log(level, "%s: %s", self._labels[topic_id], _STANDINGS[standing])
 
     def _request(self, topic: KeptTopic) -> JoinRequest:
         source, trace = topic.source, self._node.topics.traces.of(topic.topic_id)
