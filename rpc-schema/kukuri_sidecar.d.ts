@@ -2547,7 +2547,7 @@ export interface ErrorDetails {
   invitation_used: { [other: string]: unknown };
   invitation_withdrawn: { [other: string]: unknown };
   removed: { [other: string]: unknown };
-  not_permitted: { [other: string]: unknown };
+  not_permitted: { needs: string; [other: string]: unknown };
   unknown_member: { [other: string]: unknown };
   limit_reached: { limit: string; max: number; retry_at_ms?: number | null; providers?: Record<string, string>; [other: string]: unknown };
   rate_limited: { retry_after_ms: number; [other: string]: unknown };

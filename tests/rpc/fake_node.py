@@ -179,6 +179,7 @@ class Node:
         self.history.warnings, self.history.open = [], {}
         self.history.following = SimpleNamespace()
         self.shared_states = SimpleNamespace(warnings=[])
+        self.groups = SimpleNamespace(open={}, standing=lambda _: None)
         self.autosave = None
         self.peers = Peers()
         self.direct = SimpleNamespace()

@@ -18,7 +18,7 @@ from kukuri_sidecar.node.storage.profile import backup_names
 from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.node.topics.topics import Joined, Topics
-from kukuri_sidecar.wire.group_keys import MAX_DEVICES, GroupKeys
+from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
@@ -75,9 +75,18 @@ class Groups(Service):
         return membership.group.standing if membership else None
 
     def fill(self) -> Fill:
-        """Return the devices of the largest group."""
-        devices = max((len(one.group.roster.active) for one in self.open.values()), default=0)
-        return {"group_devices": (min(devices, MAX_DEVICES), MAX_DEVICES)}
+        """Return the devices of the largest group, and the fullest share of a log."""
+        groups = [one.group for one in self.open.values()]
+        devices = max((len(group.roster.active) for group in groups), default=0)
+        shares = [
+            (min(spent, most := ADMIN_BYTES if is_admin else MEMBER_BYTES), most)
+            for group in groups
+            for (_, is_admin), spent in group.log.spent.items()
+        ]
+        return {
+            "group_devices": (min(devices, MAX_DEVICES), MAX_DEVICES),
+            "group_log_bytes": max(shares, key=lambda one: one[0] / one[1], default=(0, MEMBER_BYTES)),
+        }
 
     def observable(self) -> Sequence[str]:
         """Say what groups do not hide, if we are in one."""
