@@ -23,7 +23,7 @@ from talk import HERE, SidecarPair, answered, exchange
 
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.groups.log_file import SWEPT, LogFile
-from kukuri_sidecar.node.groups.service import log_name
+from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile

@@ -11,7 +11,7 @@ import anyio
 import pytest
 
 from e2e import kept_files
-from e2e.groups import bring, create, entries, lists, pause, put, reads, say, shows, synced, texts
+from e2e.groups import bring, create, entries, invite, lists, pause, put, reads, say, shows, synced, texts
 from e2e.hosts import refused
 from e2e.test_restart import killed
 from kukuri_sidecar.node.groups.log_file import LogFile
@@ -202,8 +202,11 @@ async def test_a_removed_member_gets_no_file_answer_or_presence_and_can_be_invit
         await say(eve, topic, b"first time")
         await reads(ada, topic, b"first time")
         await ada.wait("topic.member", endpoint_id=eve.endpoint_id, change="joined")
+        older = await invite(ada, topic)
         await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
         assert (await ada.call("topic.members", topic_id=topic))["members"] == []
+        await eve.wait("group.changed", standing="removed")
+        assert (await eve.call("topic.join", invitation=older))["standing"] == "removed"
         file = await kept_files.share(ada, topic, kept_files.PICTURE)
         assert await kept_files.kept(ada, topic, file) == "kept"
         with pytest.raises(RpcError, match="unknown_blob"):

@@ -222,6 +222,7 @@ async def test_pages_go_either_way_and_a_prefix_is_only_text(village):
         "value_b64": None,
         "author": None,
         "time_ms": None,
+        "person": None,
     }
 
 

@@ -126,7 +126,7 @@ ATTACKS: dict[str, tuple[Attack, str]] = {
     "another session": (lambda m, a, e: e[:43] + bytes(4) + e[47:], "bad_signature"),
     "another number": (lambda m, a, e: e[:47] + bytes([0, 0, 9, 9]) + e[51:], "bad_signature"),
     "a bit of the signature": (lambda m, a, e: e[:-1] + bytes([e[-1] ^ 128]), "bad_signature"),
-    "a version to come": (lambda m, a, e: e[:4] + b"\x08" + e[5:], "malformed"),
+    "a version to come": (lambda m, a, e: e[:4] + b"\x10" + e[5:], "malformed"),
     "expired": (lambda m, a, e: sealed_by(m, age_ms=120_001), "expired"),
     "of tomorrow": (lambda m, a, e: sealed_by(m, age_ms=-40_000), "from_the_future"),
     "number zero": (lambda m, a, e: sealed_by(m, seq=0), "replayed"),

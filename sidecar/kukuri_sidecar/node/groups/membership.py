@@ -6,6 +6,7 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from math import inf
+from typing import Protocol
 
 import anyio
 from msgspec.structs import replace
@@ -13,14 +14,18 @@ from msgspec.structs import replace
 from kukuri_sidecar.errors import DecodeError, InvitationExpired, NotPermitted, SidecarError, StorageError
 from kukuri_sidecar.node.groups.gate import GroupGate
 from kukuri_sidecar.node.groups.log_file import SWEPT, LogFile
+from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.groups.people import People
-from kukuri_sidecar.node.groups.service import Groups, log_name
 from kukuri_sidecar.node.groups.sweep import Sweep
+from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.history.stream import BUSY_BYTES
 from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.core import sample
 from kukuri_sidecar.proto.gossip.events import Received
 from kukuri_sidecar.proto.group.access import GroupAccess
@@ -31,7 +36,7 @@ from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.gossip_messages import Disconnect
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import decode_frame, encode_frame, encode_record
-from kukuri_sidecar.wire.ids import EndpointId, MessageId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 
 POLL_S = 0.005  # A frame that has no room is tried again at this interval.
@@ -41,6 +46,16 @@ CHORE_S_PER_DEVICE = 0.05
 CANDIDATES = 32  # So many devices of the log are dialled when nobody else is known.
 
 _log = logging.getLogger(__name__)
+
+
+class Owner(Protocol):
+    """What ``service.Groups`` provides."""
+
+    peers: PeerPool
+    topics: Topics
+    history: History
+    states: SharedStates
+    founded: dict[TopicId, list[bytes]]
 
 
 class _SavedAccess(GroupAccess):
@@ -57,7 +72,7 @@ class _SavedAccess(GroupAccess):
 class Membership:
     """This node's place in one group. After changing ``group``, call ``commit``."""
 
-    def __init__(self, service: Groups, topic: Topic, group: Group, file: LogFile | None) -> None:
+    def __init__(self, service: Owner, topic: Topic, group: Group, file: LogFile | None) -> None:
         self.group, self.access = group, _SavedAccess(group)
         self.people = People(group)
         self.sweep = Sweep(topic, group, self.access, service.history, service.states, self._swept)
@@ -74,9 +89,9 @@ class Membership:
         topic.use(self.access, self._new_gate)
 
     @classmethod
-    async def load(cls, service: Groups, topic: Topic, keys: GroupKeys) -> Membership:
+    async def load(cls, service: Owner, topic: Topic, keys: GroupKeys) -> Membership:
         """Read a group's log. Raises InvitationExpired, or StorageError if a new group cannot be saved."""
-        context, profile = service.context, service.history.disk.profile
+        context, profile = topic.context, service.history.disk.profile
         group = Group(keys, context.secret, context.rng, context.wall_ms)
         file = LogFile(profile, log_name(topic.topic_id)) if profile else None
         founded = service.founded.get(topic.topic_id, [])

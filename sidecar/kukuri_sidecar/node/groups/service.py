@@ -10,6 +10,7 @@ import anyio
 
 from kukuri_sidecar.common_types import Standing
 from kukuri_sidecar.errors import ModeMismatch
+from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
@@ -28,11 +29,6 @@ GROUPS_SHOW = (
     "a group's members and keepers see its devices, persons, roles and invitations; a newcomer reads all "
     "earlier messages; a removed member keeps what it had, and can still find the addresses of the others"
 )
-
-
-def log_name(topic_id: TopicId) -> str:
-    """Return the name of a group's log in the profile."""
-    return f"group-{topic_id.hex()}.log"
 
 
 class Groups(Service):

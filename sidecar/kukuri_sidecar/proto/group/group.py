@@ -102,7 +102,8 @@ class Group:
         grants = [one for one in self.log.by_key.get(self.device.endpoint_id, ()) if one.is_ended]
         key = SecretKey(self.keys.ticket).endpoint_id if self.keys.ticket else None
         has_new = key and not any(_came_by(one, key, self.keys.nonce) for one in grants)
-        return bool(grants) and not self.own and not has_new
+        is_outdated = any(_predates_removal(via, grants) for via in self.log.by_key.get(key or b"", ()))
+        return bool(grants) and not self.own and (is_outdated or not has_new)
 
     @property
     def can_write(self) -> bool:
@@ -239,6 +240,7 @@ class Group:
             return None, None
         via = min(known, key=lambda one: bool(self.obstacle(one)))
         reason = "used" if is_repeated else self.obstacle(via)
+        reason = reason or ("withdrawn" if _predates_removal(via, grants) else None)
         reason = reason or ("full" if len(self.roster.active) >= MAX_DEVICES else None)
         return (None, reason) if reason else (via, None)
 
@@ -409,6 +411,12 @@ def _fitted(marks: Sequence[Marks]) -> tuple[Marks, ...]:
         Marks(one.grant, max(one.before_ms, min(one.until_ms + 1, (1 << 48) - 1)), 0, b"", one.stamp, None)
         for one in marks
     )
+
+
+def _predates_removal(via: Grant, grants: Iterable[Grant]) -> bool:
+    """Return whether an invitation is older than a device's removal by others, and so must not undo it."""
+    ends = (end for one in grants for link in one.chain for end in link.ends if end.chain[0] not in one.chain)
+    return terms_of(via) is not None and any(end.sees(via.made[0]) for end in ends)
 
 
 def _came_by(grant: Grant, key: bytes, nonce: bytes) -> bool:
