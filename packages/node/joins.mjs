@@ -23,7 +23,9 @@ export class Joins {
       const limits = named.map(([name, limit]) => [name, joined.history ? joined.history[name] : limit]);
       this.#options.history = Object.fromEntries(limits.filter(([, limit]) => limit != null));
     }
-    this.#addWay(way);
+    // A link or an exported key that is used again could bring a removed device back.
+    if (joined.standing && joined.remembered) this.#ways = [{ topic_id: joined.topic_id }];
+    else this.#addWay(way);
   }
 
   /** The params that repeat the joins in order: the first brings an invitation's settings, any may bring the key. */

@@ -4,6 +4,7 @@
  * The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored messages with
  * a cursor of its own until both have the same position. That one stops while the loop is full, so it holds nobody up.
  */
+import { personOf } from "./group.mjs";
 import { costOf, iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
 import { Seen } from "./seen.mjs";
 
@@ -223,11 +224,11 @@ export class Loops {
   }
 
   /** Every cursor that passes a retraction reports it. */
-  #retract({ message_id: id, author }) {
+  #retract({ message_id: id, author, person }) {
     if (this.#retracted.get(id)) return;
     this.#retracted.set(id, this.#room.hears("retracted"));
     if (this.#retracted.size > MAX_RETRACTED) this.#retracted.delete(this.#retracted.keys().next().value);
-    this.#room.emit("retracted", { id, author });
+    this.#room.emit("retracted", { id, author, ...personOf({ person }) });
   }
 
   #keepEarly(message, stored) {

@@ -130,7 +130,7 @@ export class Requests {
     this.#running.set(event.request_id, controller);
     try {
       if (!handler) return void (await this.#respond(event, { declined: true }));
-      const answer = await handler(decode(fromBase64(event.payload_b64)), event.endpoint_id, controller.signal);
+      const answer = await handler(decode(fromBase64(event.payload_b64)), event.endpoint_id, controller.signal, event.person ?? undefined);
       await this.#respond(event, { payload_b64: toBase64(encode(answer ?? null)) });
     } catch (error) {
       await this.#respond(event, { error: textOf(error) }).catch(() => {}); // The sidecar is gone.

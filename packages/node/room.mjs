@@ -1,12 +1,14 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
 import { addCopy, getWaiting } from "./files.mjs";
+import { Group, personOf } from "./group.mjs";
 import { Loops } from "./loops.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable", "people", "standing"];
+const TOLD_AT_ONCE = ["members", "people", "standing"];
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` takes
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
@@ -15,6 +17,7 @@ export class Room {
   #node;
   #members = new Map();
   #listeners = new Map(EVENTS.map((name) => [name, new Set()]));
+  #group;
   #loops;
   #requests;
   #state; // what only the room may call of `state`
@@ -27,6 +30,7 @@ export class Room {
     this.#node = node;
     this.#maxPayloadBytes = max_payload_bytes;
     Object.assign(this, { id: topic_id, name, access, me: {}, note: null });
+    this.#group = new Group(node, { id: topic_id, changed: (before) => this.#regroup(before) });
     this.#loops = new Loops(node, {
       isKeeper: access === "keeper",
       message: (entry, position) => this.#message(entry, position),
@@ -40,9 +44,11 @@ export class Room {
       maxPayloadBytes: max_payload_bytes,
       emit: (name, value) => this.#emit(name, value),
       hears: (name) => this.#listeners.get(name).size > 0,
+      person: () => this.#group.lastPerson,
       attach: (inside) => (this.#state = inside),
     });
     node.attach({
+      group: this.#group,
       requests: this.#requests,
       loops: this.#loops,
       state: this.#state,
@@ -53,14 +59,38 @@ export class Room {
   }
 
   get members() {
-    const others = Array.from(this.#members, ([id, state]) => ({ id, state, own: false }));
-    return [{ id: this.#node.id(), state: this.me, own: true }, ...others];
+    const others = Array.from(this.#members, ([id, told]) => ({ id, state: told.state, own: false, ...personOf(told) }));
+    return [{ id: this.#node.id(), state: this.me, own: true, ...personOf(this) }, ...others];
+  }
+
+  get standing() {
+    return this.#group.view.standing;
+  }
+
+  get people() {
+    return this.#group.view.people;
+  }
+
+  get keepers() {
+    return this.#group.view.keepers;
+  }
+
+  get person() {
+    return this.#group.view.person;
+  }
+
+  get role() {
+    return this.#group.view.role;
+  }
+
+  get hasPersonKey() {
+    return this.#group.view.has_person_key;
   }
 
   on(name, listener) {
     if (!EVENTS.includes(name)) throw new TypeError(`a room has no event "${name}": use ${EVENTS.join(", ")} or messages()`);
     this.#listeners.get(name).add(listener);
-    if (name === "members") listener(this.members);
+    if (TOLD_AT_ONCE.includes(name)) listener(this[name]);
     return () => void this.#listeners.get(name).delete(listener);
   }
 
@@ -190,8 +220,36 @@ export class Room {
     }
   }
 
-  async invite(role = "member") {
-    return (await this.#node.inTopic("topic.invite", { role })).invitation;
+  admitted(options) {
+    return this.#group.admitted(options);
+  }
+
+  invite(options) {
+    return this.#group.invite(options);
+  }
+
+  link(options) {
+    return this.#group.link(options);
+  }
+
+  invitations() {
+    return this.#group.invitations();
+  }
+
+  withdraw(id) {
+    return this.#group.withdraw(id);
+  }
+
+  remove(id, options) {
+    return this.#group.remove(id, options);
+  }
+
+  setRole(id, role) {
+    return this.#group.setRole(id, role);
+  }
+
+  exportKey(options) {
+    return this.#group.exportKey(options);
   }
 
   async leave(options = {}) {
@@ -220,6 +278,9 @@ export class Room {
       case "topic.direct":
         await this.#requests.hear(event);
         break;
+      case "group.changed":
+        await this.#group.refresh(); // The events behind it wait, so that `people` has the author of each message.
+        break;
       case "topic.synced":
         this.#emit("synced", { complete: event.complete, older: event.older });
         break;
@@ -228,7 +289,7 @@ export class Room {
         break;
       case "topic.member":
         if (event.change === "left" || event.change === "timed_out") this.#members.delete(event.endpoint_id);
-        else this.#members.set(event.endpoint_id, event.state);
+        else this.#members.set(event.endpoint_id, event);
         this.#emit("members", this.members);
         break;
       case "topic.published":
@@ -254,6 +315,7 @@ export class Room {
       data: decode(payload),
       size: payload.length,
       author: told.author,
+      ...personOf(told),
       own: told.own ?? told.author === this.#node.id(),
       time: told.author_time_ms ?? told.ts_ms,
       late: told.late ?? false,
@@ -268,8 +330,14 @@ export class Room {
 
   #list({ me, members }) {
     this.me = me;
-    this.#members = new Map(members.map(({ endpoint_id, state }) => [endpoint_id, state]));
+    this.#members = new Map(members.map((told) => [told.endpoint_id, told]));
     this.#emit("members", this.members);
+  }
+
+  #regroup(before) {
+    if (before.standing !== this.standing) this.#emit("standing", this.standing);
+    this.#emit("people", this.people);
+    if (before.person !== this.person) this.#emit("members", this.members);
   }
 
   /** Makes up for events that were lost. `missed` is their number, or null if the sidecar has restarted. */

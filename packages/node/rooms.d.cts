@@ -35,6 +35,47 @@ export interface RoomMember {
   id: string;
   state: MemberState;
   own: boolean;
+  /** Only in a group: the person whose device this is. */
+  person?: string;
+}
+
+export type CreateOptions = Pick<JoinOptions, "history" | "state" | "mirror" | "me" | "peers" | "params">;
+
+/** `waiting`: no member has let this node in yet. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is. */
+export type RoomStanding = "waiting" | "active" | "removed" | "expired" | "used" | "withdrawn" | "full";
+export type RoomRole = "owner" | "admin" | "member";
+
+/** One human in a group. */
+export interface RoomPerson {
+  person: string;
+  role: RoomRole;
+  /** Endpoint ids, whether they are online or not. */
+  devices: string[];
+  /** Its invitation or link was used more often than allowed: an admin should look who has come. */
+  excess: boolean;
+}
+
+export interface InviteOptions {
+  role?: "member" | "keeper";
+  /** Only in a group: how many it admits. Default 1. */
+  uses?: number;
+  /** Only in a group: for how many milliseconds it admits. Default 7 days. */
+  expires?: number;
+}
+
+/** An invitation or a link of a group. Its string is not kept. */
+export interface RoomInvitation {
+  /** For `withdraw`. */
+  id: string;
+  role: "member" | "keeper" | "device";
+  /** Who has made it. */
+  person: string;
+  uses: number;
+  /** The devices that it has admitted. */
+  usedBy: string[];
+  /** Unix time in milliseconds. */
+  expiresAt: number;
+  state: "open" | "used" | "expired" | "withdrawn";
 }
 
 export interface RoomMessage<Data = any> {
@@ -46,6 +87,9 @@ export interface RoomMessage<Data = any> {
   size: number;
   /** The author's endpoint id, proven by a signature. */
   author: string;
+  /** Only in a group: the author's person. It equals `room.person` for all devices of this node's person. */
+  person?: string;
+  /** This device has sent it. */
   own: boolean;
   /** Unix time in milliseconds, by the author's clock; the same for all members. */
   time: number;
@@ -124,8 +168,8 @@ export interface RequestOptions {
   signal?: AbortSignal;
 }
 
-/** `data` is whatever the member `from` has sent: check it. `signal` aborts once nobody waits for the answer. */
-export type RequestHandler<Asked = any, Answer = unknown> = (data: Asked, from: string, signal: AbortSignal) => Answer | PromiseLike<Answer>;
+/** `data` is whatever the member `from` has sent: check it. `signal` aborts once nobody waits for the answer. `person` is that of `from`, in a group. */
+export type RequestHandler<Asked = any, Answer = unknown> = (data: Asked, from: string, signal: AbortSignal, person?: string) => Answer | PromiseLike<Answer>;
 
 export interface RoomEntry<Value = any> {
   key: string;
@@ -133,6 +177,8 @@ export interface RoomEntry<Value = any> {
   value: Value;
   /** The endpoint id of the last writer, proven by a signature. */
   author: string;
+  /** Only in a group: the last writer's person. */
+  person?: string;
   /** Unix time in milliseconds of the write. */
   time: number;
   own: boolean;
@@ -149,7 +195,7 @@ export interface ListOptions {
 
 /** A map that all members write, also offline. The latest write of a key wins. Keys are ordered by their UTF-8. */
 export interface SharedState<Value = any> {
-  /** `~<own id>/`. Only this member can write the keys that begin with it. */
+  /** `~<own id>/`. Only this member can write the keys that begin with it. In a group it is `~<own person>/`, once `admitted`. */
   readonly mine: string;
   /** This member cannot hold everything that its neighbours have. */
   readonly full: boolean;
@@ -169,6 +215,10 @@ export interface SharedState<Value = any> {
 export interface RoomEvents<Value = any> {
   /** Called at once, and whenever somebody comes, changes or goes. */
   members: RoomMember[];
+  /** Called at once, and whenever `people`, `keepers`, `standing` or `hasPersonKey` changes. */
+  people: RoomPerson[];
+  /** Called at once, and whenever it changes. */
+  standing: RoomStanding | null;
   /** What became of a message that was sent while this listener was set. */
   delivery: { id: string; state: TopicPublishedEvent["state"] };
   /** Messages are missing. Without `author`, this program read too slowly, and `count` is an upper bound. */
@@ -178,7 +228,7 @@ export interface RoomEvents<Value = any> {
   /** This node has what its neighbours can give. */
   synced: Pick<Synced, "complete" | "older">;
   /** An author, or this node, has taken a message back. A loop with `past` or `after` brings up earlier ones too. */
-  retracted: { id: string; author: string };
+  retracted: { id: string; author: string; person?: string };
   /** This node can no longer serve a file of the room, as it was changed, moved or deleted. */
   unavailable: { hash: string };
   /** Keys were written, in this order; a deleted one has no `value`. Changes may be missing at `gap` and `rejoin`. */
@@ -198,6 +248,17 @@ export interface Room<Data = any, Value = any> {
   readonly note: string | null;
   /** Everybody who is here, this node first. */
   readonly members: RoomMember[];
+  /** Whether this node is in the group; null in other rooms. */
+  readonly standing: RoomStanding | null;
+  /** A group's persons, online or not, ordered by id. Empty in other rooms, and until this node is let in. */
+  readonly people: RoomPerson[];
+  /** The endpoint ids of a group's keepers. */
+  readonly keepers: string[];
+  /** This node's person and its role; null unless it is in a group, and for a keeper. */
+  readonly person: string | null;
+  readonly role: RoomRole | null;
+  /** This device can `link`, `exportKey`, and end its person's other devices. */
+  readonly hasPersonKey: boolean;
   /** It needs the option `state`, or an invitation to a room with it. */
   readonly state: SharedState<Value>;
   /** Returns a function that removes the listener. */
@@ -220,7 +281,7 @@ export interface Room<Data = any, Value = any> {
   history(options?: { before?: string | null; limit?: number }): Promise<HistoryPage<Data>>;
   /** Waits until this node has what its neighbours can give. A time-out is no error: see `state`. */
   synced(options?: SyncedOptions): Promise<Synced>;
-  /** Takes back an own stored message: its text leaves every member's history. */
+  /** Takes back an own stored message: its text leaves every member's history. In a group also one of the own person, and an admin anybody's. */
   retract(id: string): Promise<void>;
   /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. A file that fits the store is copied there, unless `copy` is false. */
   share(source: string | Uint8Array, options?: { name?: string; fields?: object; copy?: boolean }): Promise<SharedFile>;
@@ -231,8 +292,25 @@ export interface Room<Data = any, Value = any> {
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
   /** Returns a string for `join`. That of a private room is a secret. */
-  invite(role?: "member" | "keeper"): Promise<string>;
-  /** Leaves for good and deletes the history. To keep it, close the node instead. `removeFiles` also frees the room's files in the store. */
+  invite(options?: InviteOptions | "member" | "keeper"): Promise<string>;
+  /**
+   * Resolves when a member has let this node into the group, and in other rooms at once. Fails with `invitation_used`,
+   * `invitation_expired`, `invitation_withdrawn` or `removed`; after `timeoutMs` (30 s, may be `Infinity`) with `not_admitted`.
+   */
+  admitted(options?: { timeoutMs?: number }): Promise<void>;
+  /** Returns a secret string for `join`, with which one more device becomes this node's person. */
+  link(options?: Pick<InviteOptions, "expires">): Promise<string>;
+  /** Returns a group's invitations and links, whoever has made them. */
+  invitations(): Promise<RoomInvitation[]>;
+  /** Withdraws one of `invitations`. `note` is a warning in English. */
+  withdraw(id: string): Promise<{ note: string | null }>;
+  /** Removes a keeper, or a person by its id or that of a device; with `deviceOnly` that device alone. `note` is a warning in English. */
+  remove(id: string, options?: { deviceOnly?: boolean }): Promise<{ note: string | null }>;
+  /** Only the owner can. `id` is that of a person or of one of its devices. */
+  setRole(id: string, role: "admin" | "member"): Promise<void>;
+  /** Returns a secret that never expires, with which `join` restores this person. `forget` also erases the key here: save it first. */
+  exportKey(options?: { forget?: boolean }): Promise<string>;
+  /** Leaves for good and deletes the history; in a group that ends this device. To keep it, close the node instead. `removeFiles` also frees the room's files in the store. */
   leave(options?: { removeFiles?: boolean }): Promise<void>;
   /** `await using` ends the loops and deletes nothing. It pauses the topic until the next `join`, unless that is remembered. */
   [Symbol.asyncDispose](): Promise<void>;
@@ -241,9 +319,11 @@ export interface Room<Data = any, Value = any> {
 export interface Rooms {
   /** This node's endpoint id. */
   readonly id: string;
+  /** Makes a group, which this node owns. It is remembered, keeps its history for ever and has `state`. */
+  create<Data = any, Value = any>(name: string, options?: CreateOptions): Promise<Room<Data, Value>>;
   /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */
   join<Data = any, Value = any>(which: string | { invitation: string }, options?: JoinOptions): Promise<Room<Data, Value>>;
-  /** Returns the rooms that were joined with `remember`, in this run or an earlier one. */
+  /** Returns the groups, and the rooms that were joined with `remember`, in this run or an earlier one. */
   remembered<Data = any, Value = any>(options?: Pick<JoinOptions, "history" | "state" | "mirror" | "me" | "params">): Promise<Room<Data, Value>[]>;
   close(): Promise<void>;
   /** `await using` closes the node. */

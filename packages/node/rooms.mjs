@@ -1,5 +1,6 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
 import { clearFiles, mirrorParams } from "./files.mjs";
+import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
@@ -11,6 +12,7 @@ const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The la
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
 const OPTIONS = ["password", "key", "history", "state", "mirror", "me", "remember", "peers", "params"];
+const CREATE_OPTIONS = ["history", "state", "mirror", "me", "peers", "params"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 /** Returns the events that rooms need of this sidecar. An older one has no cursors. */
@@ -19,7 +21,8 @@ export async function eventTypes(call) {
     () => false,
     (error) => error.kind === "method_not_found" || Promise.reject(error),
   );
-  return [...TYPES, ...(isOlder ? ["topic.message"] : ["topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES, ...STATE_TYPES])];
+  if (isOlder) return [...TYPES, "topic.message"];
+  return [...TYPES, "topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES];
 }
 
 export class Rooms {
@@ -47,6 +50,23 @@ export class Rooms {
   async join(which, options = {}) {
     const params = joinParams(which, options, this.#host.tidyName);
     return await this.#inTurn(() => this.#enter(params));
+  }
+
+  async create(name, options = {}) {
+    // Whoever passes `password` must not believe that it protects the group.
+    const unknown = Object.keys(options).find((one) => !CREATE_OPTIONS.includes(one));
+    if (unknown) throw new TypeError(`create has no option "${unknown}": use ${CREATE_OPTIONS.join(", ")}`);
+    if (typeof name !== "string") throw new TypeError("create needs the group's name");
+    const params = { ...settings(options), ...(options.peers && { bootstrap: options.peers }), ...options.params, access: "private" };
+    return await this.#inTurn(async () => {
+      this.#requireOpen();
+      const { topic_id } = await this.call("group.create", { name: this.#host.tidyName(name).name }).catch(explainGroups);
+      return await this.#enter({ ...params, topic_id }).catch(async (error) => {
+        // A refused option must not leave behind a group that nobody has seen. If this fails too, `remembered` has it.
+        if (!this.#host.isDeath(error) && !this.#joined.has(topic_id)) await this.call("topic.leave", { topic_id }).catch(() => {});
+        throw error;
+      });
+    });
   }
 
   async remembered(options = {}) {
@@ -196,9 +216,10 @@ export class Rooms {
     loops.followed(run, await this.call("topic.follow", { topic_id: room.id, ...this.#named(0, loops.release()) }));
   }
 
-  async #update(entry, { topic_id, presence, note, history }) {
+  async #update(entry, { topic_id, presence, note, history, standing }) {
     entry.inside.loops.isForever = history?.forever ?? false;
     this.#note(entry, note);
+    if (standing) await entry.inside.group.read();
     if (entry.room.access !== "keeper") await entry.inside.requests.restore(topic_id);
     const members = presence ? await this.#all("topic.members", { topic_id }, "members") : [];
     entry.inside.list({ me: presence?.state ?? {}, members });

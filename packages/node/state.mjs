@@ -1,4 +1,5 @@
 /** A room's shared state: a map that all members write. Types are in rooms.d.cts. */
+import { personOf } from "./group.mjs";
 import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
@@ -29,7 +30,7 @@ export class State {
   #isFull = false;
   #end = null;
 
-  /** `room` has `emit`, `hears`, `isKeeper`, `maxPayloadBytes` and `attach`, which takes what only the room may call. */
+  /** `room` has `emit`, `hears`, `person`, `isKeeper`, `maxPayloadBytes` and `attach`, which takes what only the room may call. */
   constructor(node, room) {
     this.#node = node;
     this.#room = room;
@@ -45,7 +46,7 @@ export class State {
   }
 
   get mine() {
-    return `~${this.#node.id()}/`;
+    return `~${this.#room.person() ?? this.#node.id()}/`;
   }
 
   get full() {
@@ -150,9 +151,9 @@ export class State {
     this.#room.emit("full", isFull);
   }
 
-  #entry({ key, value_b64, author, time_ms }) {
+  #entry({ key, value_b64, author, person, time_ms }) {
     const value = value_b64 === null ? undefined : decode(fromBase64(value_b64));
-    return { key, value, author, time: time_ms, own: author === this.#node.id() };
+    return { key, value, author, ...personOf({ person }), time: time_ms, own: author === this.#node.id() };
   }
 }
 

@@ -1,0 +1,129 @@
+/** Who is in a room that is a group, and the calls that change that. The rules are the sidecar's (docs/groups.md). */
+import { checkOptions } from "./warnings.mjs";
+
+export const GROUP_TYPES = ["group.changed"];
+const LONGEST_WAIT_MS = 300_000;
+const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
+const NOT_ADMITTED = { code: 1330, kind: "not_admitted", message: "no member has let this device in yet: one must be online", retryable: true };
+
+/** Objects of other rooms have no `person`, so they stay equal to those that programs have stored. */
+export const personOf = ({ person }) => (person ? { person } : {});
+
+/** Adds what to do to the error of a sidecar without groups. */
+export function explainGroups(error) {
+  if (error.kind === "method_not_found") error.message += "; this sidecar is older than groups: update it";
+  throw error;
+}
+
+export class Group {
+  view = { standing: null, person: null, role: null, has_person_key: false, people: [], keepers: [] };
+  lastPerson = null; // stays after a removal, as the person's entries do
+  #node;
+  #room;
+  #reading = Promise.resolve();
+
+  /** `room` has `id`, and `changed`, which takes the view before a change. */
+  constructor(node, room) {
+    this.#node = node;
+    this.#room = room;
+  }
+
+  /** Reads the view anew. One read at a time, so that an older answer cannot replace a newer one. */
+  read() {
+    const read = this.#reading.then(async () => {
+      const before = this.view;
+      const { awaits_keys, ...view } = await this.#node.call("group.members", { topic_id: this.#room.id });
+      if (JSON.stringify(view) === JSON.stringify(before)) return;
+      this.view = view;
+      this.lastPerson = view.person ?? this.lastPerson;
+      this.#room.changed(before);
+    });
+    this.#reading = read.catch(() => {});
+    return read;
+  }
+
+  /** A read fails when the room or the process has ended, and the next join reads again. */
+  refresh() {
+    return this.read().catch(() => {});
+  }
+
+  async admitted(options = {}) {
+    checkOptions("admitted", options, ["timeoutMs"]);
+    const { timeoutMs = 30_000 } = options;
+    if (!(timeoutMs >= 0)) throw new TypeError("timeoutMs is a number of milliseconds, or Infinity");
+    if (this.view.standing === null) return;
+    const end = performance.now() + timeoutMs;
+    do {
+      const timeout_ms = Math.ceil(Math.min(Math.max(0, end - performance.now()), LONGEST_WAIT_MS));
+      try {
+        const { standing } = await this.#node.inTopic("group.wait", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
+        if (standing === "active") return await this.read();
+      } catch (error) {
+        if (!this.#node.isJoined()) throw error;
+        if (this.#node.isDeath(error)) continue;
+        await this.refresh();
+        throw error;
+      }
+    } while (performance.now() < end);
+    throw this.#node.errorOf("group.wait", NOT_ADMITTED);
+  }
+
+  async invite(options = {}) {
+    checkOptions("invite", options, ["role", "uses", "expires"]);
+    const { role = "member", uses, expires } = typeof options === "string" ? { role: options } : options;
+    // JSON turns these into null, which would silently be the default.
+    if ([uses, expires].some((one) => one != null && !Number.isFinite(one))) throw new TypeError("uses and expires are finite numbers");
+    // An older sidecar refuses params that it does not know, even as null.
+    const terms = { ...(uses != null && { uses }), ...(expires != null && { expires_in_ms: Math.ceil(expires) }) };
+    return (await this.#node.inTopic("topic.invite", { role, ...terms })).invitation;
+  }
+
+  async link(options = {}) {
+    checkOptions("link", options, ["expires"]);
+    return await this.invite({ role: "device", expires: options.expires });
+  }
+
+  async invitations() {
+    const all = [];
+    let cursor = null;
+    do {
+      const page = await this.#call("group.invitations", { cursor });
+      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state } of page.invitations) {
+        all.push({ id, role, person, uses, usedBy, expiresAt, state });
+      }
+      cursor = page.cursor;
+    } while (cursor !== null);
+    return all;
+  }
+
+  withdraw(id) {
+    return this.#change("group.withdraw", { invitation_id: id });
+  }
+
+  async remove(id, options = {}) {
+    // A misspelt `deviceOnly` would remove the whole person.
+    const { deviceOnly = false, ...others } = options;
+    if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError("remove takes an id and { deviceOnly }");
+    return await this.#change("group.remove", { endpoint_id: id, device_only: deviceOnly });
+  }
+
+  async setRole(id, role) {
+    await this.#change("group.set_role", { endpoint_id: id, role });
+  }
+
+  async exportKey(options = {}) {
+    checkOptions("exportKey", options, ["forget"]);
+    return (await this.#change("group.export", { forget: options.forget ?? false })).recovery;
+  }
+
+  #call(method, params) {
+    return this.#node.inTopic(method, params).catch(explainGroups);
+  }
+
+  /** The answer can overtake the event, and the caller expects to see its own change. */
+  async #change(method, params) {
+    const result = await this.#call(method, params);
+    await this.refresh();
+    return result;
+  }
+}
