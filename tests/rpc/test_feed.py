@@ -30,6 +30,7 @@ def message(topic: str = TOPICS[0], payload: bytes = b"x") -> events.TopicMessag
         topic_id=topic,
         message_id=PEER,
         payload_b64=payload,
+        person=None,
         delivered_from=PEER,
         scope="swarm",
         round=0,

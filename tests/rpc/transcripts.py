@@ -39,6 +39,7 @@ LATER = {
     "payload_b64": ["roles"],
     "reason": ["role"],
 }
+OF_GROUPS = ("person", "standing", "invitation_id", "expires_at_ms")  # It may leave these out where null.
 # The members that some results had in that release, and what each has gained.
 GAINED = {
     ("topic_id", "state", "mode", "max_payload_bytes", "created"): {
@@ -108,6 +109,7 @@ class Transcript:
             if gained := GAINED.get(tuple(wanted)):
                 wanted = wanted | gained
             later = LATER.get(next(reversed(wanted), ""), [])
+            later = [*later, *(key for key in OF_GROUPS if got.get(key) is None)]
             got = {key: value for key, value in got.items() if key in wanted or key not in later}
             if list(got) not in (list(wanted), [*wanted, *ADDED.get(str(wanted.get("type")), [])]):
                 return f"{path}: members {list(got)} instead of {list(wanted)}"
