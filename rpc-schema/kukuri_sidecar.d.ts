@@ -110,7 +110,7 @@ export interface BlobGetParams {
   ticket?: string | null;
   /** The blob, if there is no ticket. Default: null. */
   hash?: string | null;
-  /** `hash` names a collection. A ticket says so itself. Default: false. */
+  /** true: `hash` names a collection. Not needed with a ticket. Default: false. */
   collection?: boolean;
   /** Further peers that may have it. Default: []. */
   peers?: Array<string>;
@@ -148,7 +148,7 @@ export interface BlobGetResult {
   name: string | null;
   /** How much of the blob this call has downloaded. */
   received_bytes: number;
-  /** false: the file is complete, but is not served on, as the store is full or fails. */
+  /** false: the file is complete, but is not offered to other peers, because the store is full or cannot be written. */
   served: boolean;
   /** true: this call could not mark a file as downloaded, on Windows or macOS. */
   mark_lost: boolean;
@@ -190,9 +190,9 @@ export interface BlobKeptParams {
 
 /** Result of `blob.kept`. */
 export interface BlobKeptResult {
-  /** The best that a keeper says. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered. */
+  /** The most favourable answer among the keepers. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered. */
   state: "dropped" | "kept" | "no_keeper" | "unknown" | "wanted";
-  /** Who has said so. */
+  /** The keeper that gave this answer. */
   keeper: string | null;
 }
 
@@ -223,7 +223,7 @@ export interface BlobProgressEvent {
   request_id: string | number | null;
   /** The blob's hash. For `add` it is all zeros until `bytes` equals `size`. */
   hash: string;
-  /** How much is through, with what an earlier attempt has left. A download is verified after its last byte, and goes back if a part was false. */
+  /** Bytes done so far, including those of an earlier attempt. A download is verified after its last byte, and the number drops again if a part was corrupt. */
   bytes: number;
   /** Size of the blob in bytes. */
   size: number;
@@ -286,7 +286,7 @@ export interface BlobUsageParams {
 export interface BlobUsageResult {
   /** How many blobs were added or fetched. A folder counts as one. */
   files: number;
-  /** What they and unfinished downloads take of `limits.blob_store_bytes`. */
+  /** How much of `limits.blob_store_bytes` these files and unfinished downloads use. */
   stored_bytes: number;
   /** The size of the files that only a mirror holds. */
   mirrored_bytes: number;
@@ -748,7 +748,7 @@ export interface GossipFigures {
 
 /** One change of a group's members. */
 export interface GroupChange {
-  /** The first three concern a person, each of whose devices has a change too. */
+  /** What happened. When a person joins or leaves, there is also a change for each of their devices. */
   change: "device_added" | "device_removed" | "joined" | "keeper_added" | "keeper_removed" | "removed" | "role";
   /** The person; null for a keeper. */
   person: string | null;
@@ -769,7 +769,7 @@ export interface GroupChangedEvent {
   type: "group.changed";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** `active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is. `in_doubt`: it keeps its data, and is out until an admin confirms it. */
+  /** `active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it. */
   standing: "active" | "expired" | "full" | "in_doubt" | "removed" | "used" | "waiting" | "withdrawn";
   /** A newcomer's first event lists everybody. */
   changes: Array<GroupChange>;
@@ -801,7 +801,7 @@ export interface GroupCreateResult {
   note: string | null;
 }
 
-/** Somebody who is out until an admin calls `group.confirm`. `group.remove` refuses them. */
+/** Somebody who cannot take part until an admin decides, with `group.confirm` or `group.remove`. */
 export interface GroupDoubt {
   /** One of `devices`, to pass to those two methods. */
   endpoint_id: string;
@@ -811,7 +811,7 @@ export interface GroupDoubt {
   devices: Array<string>;
   /** `invitation_withdrawn`: its invitation was withdrawn by somebody who had not heard of its arrival. `inviter_removed`: the device that invited it was removed, is in doubt, or is no longer an admin's. `admitter_removed`: the device that let it in was removed, is in doubt, or is no longer an admin's. `remover_removed`: it was removed by an admin who had lost that power without knowing it. */
   reason: "admitter_removed" | "invitation_withdrawn" | "inviter_removed" | "remover_removed";
-  /** true: the person is in, but not this device. Pass it on to `group.remove`. */
+  /** true: only this device is in doubt, not its person. Pass it on to `group.remove`. */
   device_only: boolean;
   /** true: it is confirmed, and has yet to come back online. */
   confirmed: boolean;
@@ -830,7 +830,7 @@ export interface GroupDoubtEvent {
 export interface GroupExportParams {
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
-  /** true: also erase the key here, so that a thief of this device lacks it. Keep the result of a call without it first. Default: false. */
+  /** true: also erase the key here, so that it cannot be stolen with this device. First export the key without `forget`, and save it. Default: false. */
   forget?: boolean;
 }
 
@@ -844,17 +844,17 @@ export interface GroupExportResult {
 export interface GroupInvitation {
   /** Its id, for `group.withdraw`. */
   invitation_id: string;
-  /** What it admits. */
+  /** Whether it is for a member, a keeper or a device. */
   role: "device" | "keeper" | "member";
   /** Who has made it. */
   person: string;
-  /** How many it admits. */
+  /** How many times it can be used. */
   uses: number;
   /** The devices that it has admitted. */
   used_by: Array<string>;
   /** Unix time in milliseconds at which it expires. */
   expires_at_ms: number;
-  /** Only an `open` one admits. */
+  /** Only an `open` invitation can be used. */
   state: "expired" | "open" | "used" | "withdrawn";
 }
 
@@ -901,13 +901,13 @@ export interface GroupLateEvent {
 
 /** Who is in a group, by what this node knows. The lists are empty until it is let in. */
 export interface GroupMembersResult {
-  /** `active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is. `in_doubt`: it keeps its data, and is out until an admin confirms it. */
+  /** `active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it. */
   standing: "active" | "expired" | "full" | "in_doubt" | "removed" | "used" | "waiting" | "withdrawn";
   /** This node's person; null: it is out, or a keeper. */
   person: string | null;
   /** The role of that person. */
   role: "admin" | "member" | "owner" | null;
-  /** true: this node can link and end its person's devices, and export the key. */
+  /** true: this node can link and remove its person's devices, and export the key. */
   has_person_key: boolean;
   /** true: some messages cannot be read until a member who has their key is online. */
   awaits_keys: boolean;
@@ -919,7 +919,7 @@ export interface GroupMembersResult {
   in_doubt: Array<GroupDoubt>;
   /** Why this node is in doubt; null: it is not. */
   doubt: "admitter_removed" | "invitation_withdrawn" | "inviter_removed" | "remover_removed" | null;
-  /** true: if this node leaves, no device can invite or remove. Ask before it does. */
+  /** true: if this node leaves, no device can invite or remove. Ask the user before leaving. */
   is_last_admin: boolean;
 }
 
@@ -935,7 +935,7 @@ export interface GroupRemoveParams {
   topic_id: string;
   /** The id of a device, a keeper or a person. */
   endpoint_id: string;
-  /** true: end only this device. false: its person, with all devices. Default: false. */
+  /** true: remove only this device. false: remove its person, with all their devices. Default: false. */
   device_only?: boolean;
 }
 
@@ -971,7 +971,7 @@ export interface GroupRevertParams {
 export interface GroupRevertResult {
   /** Number of values written back. */
   restored: number;
-  /** Values that stay listed: superseded, or another person's personal keys. */
+  /** Number of values that were not written back, because the key has been written since or belongs to another person. */
   skipped: number;
 }
 
@@ -1050,7 +1050,7 @@ export interface HistoryParams {
   max_messages?: number | null;
   /** Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB, at most 64. With `forever` the default is 1 GiB, and a node without a profile keeps at most 64 MiB. Default: null. */
   max_bytes?: number | null;
-  /** true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; then health warns, and only the last tenth rolls. null: keep the setting, unless `hours` or `max_messages` is given. Default: null. */
+  /** true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; after that `health.get` warns, and new messages replace older ones within the last tenth only. null: keep the setting, unless `hours` or `max_messages` is given. Default: null. */
   forever?: boolean | null;
 }
 
@@ -1239,7 +1239,7 @@ export interface LookupFigures {
 export interface Member {
   /** Its endpoint id, proven by a signature. */
   endpoint_id: string;
-  /** What it says of itself. */
+  /** The `presence.state` that the member has published. */
   state: Record<string, unknown>;
   /** The person whose device that is; null outside groups. */
   person: string | null;
@@ -1707,7 +1707,7 @@ export interface ProcessFigures {
 export interface ProfileBackupParams {
   /** Absolute path of the backup. */
   path: string;
-  /** Compared in NFC. null: the backup is not encrypted. Default: null. */
+  /** The backup's password; its Unicode normalisation does not matter. null: the backup is not encrypted. Default: null. */
   password?: string | null;
   /** true: include the files that are stored in the profile. Default: false. */
   files?: boolean;
@@ -1728,7 +1728,7 @@ export interface ProfileProgressEvent {
   type: "profile.progress";
   /** `id` of the call. */
   request_id: string | number | null;
-  /** How much is through. */
+  /** Bytes done so far. */
   bytes: number;
   /** The expected total. It equals `bytes` in the last event. */
   size: number;
@@ -1738,7 +1738,7 @@ export interface ProfileProgressEvent {
 export interface ProfileRestoreParams {
   /** Absolute path of the backup. */
   path: string;
-  /** Compared in NFC. null: the backup is not encrypted. Default: null. */
+  /** The backup's password; its Unicode normalisation does not matter. null: the backup is not encrypted. Default: null. */
   password?: string | null;
   /** Absolute path of a new or empty folder. Default: null. */
   data_dir?: string | null;
@@ -2010,7 +2010,7 @@ export interface StateChangedEvent {
   type: "state.changed";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** Counts these events of the topic from 1, anew in each process. After a jump, list the entries again. */
+  /** Numbers the topic's `state.changed` events, starting at 1 in each process. If a number is skipped, list the entries again. */
   version: number;
   /** The changes, to be applied in order. One write is never split over two events. */
   entries: Array<StateChange>;
@@ -2195,7 +2195,7 @@ export interface TopicEntryEvent {
   topic_id: string;
   /** Number of the cursor. */
   cursor: number;
-  /** Opaque. As `after` of `topic.follow` it goes on behind this. */
+  /** Opaque. Pass it as `after` to `topic.follow` to continue after this entry. */
   position: string;
   /** `retraction`: the author has taken back the message that the other fields name. */
   kind: "message" | "retraction";
@@ -2355,7 +2355,7 @@ export interface TopicInfo {
   shared_state: StateParams | null;
   /** As in `group.members`; null: it is no group. */
   standing: "active" | "expired" | "full" | "in_doubt" | "removed" | "used" | "waiting" | "withdrawn" | null;
-  /** Unix time in milliseconds at which this node first joined the topic. It survives restarts if the topic is remembered or private, or has history or state. null: an older version has joined it. */
+  /** Unix time in milliseconds at which this node first joined the topic. It survives restarts if the topic is remembered or private, or has history or state. null: it was joined with an older version, which did not record the time. */
   joined_at_ms: number | null;
   /** The limits in use; null: no history. */
   history: HistoryParams | null;
@@ -2398,9 +2398,9 @@ export interface TopicInviteParams {
   topic_id: string;
   /** `member`: may read, write and invite. `keeper`: may check, store and forward a private topic's messages, but neither read nor write them. A public topic has only members. `device`, in a group: a link that adds a device to this node's person. Default: "member". */
   role?: "device" | "keeper" | "member";
-  /** Only in a group: how many the invitation admits. null: one. Default: null. */
+  /** Only in a group: how many times the invitation can be used. null: one. Default: null. */
   uses?: number | null;
-  /** Only in a group: for how long it admits. null: 7 days. Default: null. */
+  /** Only in a group: how long the invitation is valid. null: 7 days. Default: null. */
   expires_in_ms?: number | null;
 }
 
@@ -2442,9 +2442,9 @@ export interface TopicJoinParams {
   presence?: PresenceParams | null;
   /** Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic. Default: null. */
   state?: StateParams | null;
-  /** Fetch and serve the files whose tickets stand in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic. Default: null. */
+  /** Fetch and serve the files whose tickets appear in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic. Default: null. */
   mirror?: MirrorParams | null;
-  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: at once after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages give way too. null: keep the setting, which is false for a new topic. Default: null. */
+  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: at once after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
   free_files?: boolean | "expired" | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
   password?: string | null;
@@ -2502,7 +2502,7 @@ export interface TopicLeaveParams {
   forget?: boolean;
   /** Also remove the topic's files, as `blob.clear` does. Default: false. */
   remove_blobs?: boolean;
-  /** For one of several windows: end the topic's cursors whose names begin with this. If another cursor is still open, nothing else happens. null: leave in any case. Default: null. */
+  /** For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case. Default: null. */
   cursor_prefix?: string | null;
 }
 
@@ -2541,7 +2541,7 @@ export interface TopicMemberEvent {
   endpoint_id: string;
   /** `joined`: it has come, or was there when this node came. `changed`: it has another state. `left`: it has said so. `timed_out`: it has crashed or is cut off. */
   change: "changed" | "joined" | "left" | "timed_out";
-  /** What it says of itself, or has said last. */
+  /** The latest `presence.state` that the member has published. */
   state: Record<string, unknown>;
   /** The person whose device that is; null outside groups. */
   person: string | null;
@@ -2732,7 +2732,7 @@ export interface TopicRespondParams {
   payload_b64?: string;
   /** Fails the request with `handler_failed`. The member gets the first 256 characters. Default: null. */
   error?: string | null;
-  /** true: this owner does not take it after all. Once all `owners` have said so, the member gets `no_handler`, or `not_delivered` for a message. Default: false. */
+  /** true: this owner declines to handle it. Once all `owners` have said so, the member gets `no_handler`, or `not_delivered` for a message. Default: false. */
   declined?: boolean;
 }
 
@@ -2847,7 +2847,7 @@ export interface TopicSyncedEvent {
   topic_id: string;
   /** true: this node has all that its neighbours can give. false: none of them keeps history, one has failed to answer, or this node's disk fails. */
   complete: boolean;
-  /** true: they hold more than the limits of `history` take. */
+  /** true: the neighbours have older messages that exceed this node's `history` limits. */
   older: boolean;
 }
 
@@ -2964,7 +2964,7 @@ export interface Methods {
   "events.grant": { params: EventsGrantParams; result: EventsGrantResult };
   /** End a subscription. None of the subscription's events arrive after the response to this call. */
   "events.unsubscribe": { params: EventsUnsubscribeParams; result: EventsUnsubscribeResult };
-  /** Make a profile of a backup. Call it before `initialize`, which then opens that profile. */
+  /** Create a profile from a backup. Call it before `initialize`, which then opens that profile. */
   "profile.restore": { params: ProfileRestoreParams; result: ProfileRestoreResult };
   /** Write the identity, topics, groups, history and state into one file, while the node runs. */
   "profile.backup": { params: ProfileBackupParams; result: ProfileBackupResult };
@@ -3040,7 +3040,7 @@ export interface Methods {
   "group.set_role": { params: GroupSetRoleParams; result: GroupChangeResult };
   /** List the invitations and links of a group, whoever has made them. */
   "group.invitations": { params: GroupInvitationsParams; result: GroupInvitationsResult };
-  /** Withdraw an invitation or a link. Whoever this node knows to have come by it stays. */
+  /** Withdraw an invitation or a link. People who are known to have used it already stay in the group. */
   "group.withdraw": { params: GroupWithdrawParams; result: GroupChangeResult };
   /** Export the key of this node's person; the owner's is the key of the group. */
   "group.export": { params: GroupExportParams; result: GroupExportResult };
@@ -3078,7 +3078,7 @@ export interface Methods {
   "blob.remove": { params: BlobRemoveParams; result: BlobRemoveResult };
   /** Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use. */
   "blob.clear": { params: BlobClearParams; result: BlobClearResult };
-  /** Tell what a topic's files take of the store. A file of several topics counts in each. */
+  /** Report the disk space that a topic's files use. A file in several topics counts towards each. */
   "blob.usage": { params: BlobUsageParams; result: BlobUsageResult };
   /** Begin a draft: a file that `blob.write` fills, and that `blob.add` then takes in place of a path. */
   "blob.begin": { params: BlobBeginParams; result: BlobBeginResult };

@@ -119,7 +119,7 @@ class BlobGetParams(TypedDict, total=False):
     hash: str | None
     """The blob, if there is no ticket."""
     collection: bool
-    """`hash` names a collection. A ticket says so itself."""
+    """true: `hash` names a collection. Not needed with a ticket."""
     peers: list[str]
     """Further peers that may have it."""
     topic_id: str | None
@@ -156,7 +156,7 @@ class BlobGetResult(TypedDict, total=False):
     received_bytes: Required[int]
     """How much of the blob this call has downloaded."""
     served: Required[bool]
-    """false: the file is complete, but is not served on, as the store is full or fails."""
+    """false: the file is complete, but is not offered to other peers, because the store is full or cannot be written."""
     mark_lost: Required[bool]
     """true: this call could not mark a file as downloaded, on Windows or macOS."""
 
@@ -195,9 +195,9 @@ class BlobKeptParams(TypedDict, total=False):
 class BlobKeptResult(TypedDict, total=False):
     """Result of `blob.kept`."""
     state: Required[Literal["dropped", "kept", "no_keeper", "unknown", "wanted"]]
-    """The best that a keeper says. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered."""
+    """The most favourable answer among the keepers. `kept`: it has the file. `wanted`: it is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has answered."""
     keeper: Required[str | None]
-    """Who has said so."""
+    """The keeper that gave this answer."""
 
 class BlobListParams(TypedDict, total=False):
     """Params of `blob.list`."""
@@ -225,7 +225,7 @@ class BlobProgressEvent(EventHeader, total=False):
     hash: Required[str]
     """The blob's hash. For `add` it is all zeros until `bytes` equals `size`."""
     bytes: Required[int]
-    """How much is through, with what an earlier attempt has left. A download is verified after its last byte, and goes back if a part was false."""
+    """Bytes done so far, including those of an earlier attempt. A download is verified after its last byte, and the number drops again if a part was corrupt."""
     size: Required[int]
     """Size of the blob in bytes."""
     bytes_per_s: Required[int]
@@ -281,7 +281,7 @@ class BlobUsageResult(TypedDict, total=False):
     files: Required[int]
     """How many blobs were added or fetched. A folder counts as one."""
     stored_bytes: Required[int]
-    """What they and unfinished downloads take of `limits.blob_store_bytes`."""
+    """How much of `limits.blob_store_bytes` these files and unfinished downloads use."""
     mirrored_bytes: Required[int]
     """The size of the files that only a mirror holds."""
 
@@ -698,7 +698,7 @@ class GossipFigures(TypedDict, total=False):
 class GroupChange(TypedDict, total=False):
     """One change of a group's members."""
     change: Required[Literal["device_added", "device_removed", "joined", "keeper_added", "keeper_removed", "removed", "role"]]
-    """The first three concern a person, each of whose devices has a change too."""
+    """What happened. When a person joins or leaves, there is also a change for each of their devices."""
     person: Required[str | None]
     """The person; null for a keeper."""
     endpoint_id: Required[str | None]
@@ -717,7 +717,7 @@ class GroupChangedEvent(EventHeader, total=False):
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     standing: Required[Literal["active", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"]]
-    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is. `in_doubt`: it keeps its data, and is out until an admin confirms it."""
+    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it."""
     changes: Required[list[GroupChange]]
     """A newcomer's first event lists everybody."""
 
@@ -745,7 +745,7 @@ class GroupCreateResult(TypedDict, total=False):
     """A warning in English."""
 
 class GroupDoubt(TypedDict, total=False):
-    """Somebody who is out until an admin calls `group.confirm`. `group.remove` refuses them."""
+    """Somebody who cannot take part until an admin decides, with `group.confirm` or `group.remove`."""
     endpoint_id: Required[str]
     """One of `devices`, to pass to those two methods."""
     person: Required[str | None]
@@ -755,7 +755,7 @@ class GroupDoubt(TypedDict, total=False):
     reason: Required[Literal["admitter_removed", "invitation_withdrawn", "inviter_removed", "remover_removed"]]
     """`invitation_withdrawn`: its invitation was withdrawn by somebody who had not heard of its arrival. `inviter_removed`: the device that invited it was removed, is in doubt, or is no longer an admin's. `admitter_removed`: the device that let it in was removed, is in doubt, or is no longer an admin's. `remover_removed`: it was removed by an admin who had lost that power without knowing it."""
     device_only: Required[bool]
-    """true: the person is in, but not this device. Pass it on to `group.remove`."""
+    """true: only this device is in doubt, not its person. Pass it on to `group.remove`."""
     confirmed: Required[bool]
     """true: it is confirmed, and has yet to come back online."""
 
@@ -772,7 +772,7 @@ class GroupExportParams(TypedDict, total=False):
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     forget: bool
-    """true: also erase the key here, so that a thief of this device lacks it. Keep the result of a call without it first."""
+    """true: also erase the key here, so that it cannot be stolen with this device. First export the key without `forget`, and save it."""
 
 class GroupExportResult(TypedDict, total=False):
     """Result of `group.export`."""
@@ -784,17 +784,17 @@ class GroupInvitation(TypedDict, total=False):
     invitation_id: Required[str]
     """Its id, for `group.withdraw`."""
     role: Required[Literal["device", "keeper", "member"]]
-    """What it admits."""
+    """Whether it is for a member, a keeper or a device."""
     person: Required[str]
     """Who has made it."""
     uses: Required[int]
-    """How many it admits."""
+    """How many times it can be used."""
     used_by: Required[list[str]]
     """The devices that it has admitted."""
     expires_at_ms: Required[int]
     """Unix time in milliseconds at which it expires."""
     state: Required[Literal["expired", "open", "used", "withdrawn"]]
-    """Only an `open` one admits."""
+    """Only an `open` invitation can be used."""
 
 class GroupInvitationsParams(TypedDict, total=False):
     """Params of `group.invitations`."""
@@ -837,13 +837,13 @@ class GroupLateEvent(EventHeader, total=False):
 class GroupMembersResult(TypedDict, total=False):
     """Who is in a group, by what this node knows. The lists are empty until it is let in."""
     standing: Required[Literal["active", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"]]
-    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is. `in_doubt`: it keeps its data, and is out until an admin confirms it."""
+    """`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an admin confirms it."""
     person: Required[str | None]
     """This node's person; null: it is out, or a keeper."""
     role: Required[Literal["admin", "member", "owner"] | None]
     """The role of that person."""
     has_person_key: Required[bool]
-    """true: this node can link and end its person's devices, and export the key."""
+    """true: this node can link and remove its person's devices, and export the key."""
     awaits_keys: Required[bool]
     """true: some messages cannot be read until a member who has their key is online."""
     people: Required[list[Person]]
@@ -855,7 +855,7 @@ class GroupMembersResult(TypedDict, total=False):
     doubt: Required[Literal["admitter_removed", "invitation_withdrawn", "inviter_removed", "remover_removed"] | None]
     """Why this node is in doubt; null: it is not."""
     is_last_admin: Required[bool]
-    """true: if this node leaves, no device can invite or remove. Ask before it does."""
+    """true: if this node leaves, no device can invite or remove. Ask the user before leaving."""
 
 class GroupParams(TypedDict, total=False):
     """Params of the methods that need only the group."""
@@ -869,7 +869,7 @@ class GroupRemoveParams(TypedDict, total=False):
     endpoint_id: Required[str]
     """The id of a device, a keeper or a person."""
     device_only: bool
-    """true: end only this device. false: its person, with all devices."""
+    """true: remove only this device. false: remove its person, with all their devices."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -901,7 +901,7 @@ class GroupRevertResult(TypedDict, total=False):
     restored: Required[int]
     """Number of values written back."""
     skipped: Required[int]
-    """Values that stay listed: superseded, or another person's personal keys."""
+    """Number of values that were not written back, because the key has been written since or belongs to another person."""
 
 class GroupSetRoleParams(TypedDict, total=False):
     """Params of `group.set_role`."""
@@ -973,7 +973,7 @@ class HistoryParams(TypedDict, total=False):
     max_bytes: int | None
     """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4 MiB, at most 64. With `forever` the default is 1 GiB, and a node without a profile keeps at most 64 MiB."""
     forever: bool | None
-    """true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; then health warns, and only the last tenth rolls. null: keep the setting, unless `hours` or `max_messages` is given."""
+    """true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; after that `health.get` warns, and new messages replace older ones within the last tenth only. null: keep the setting, unless `hours` or `max_messages` is given."""
 
 class IdentityDuplicateEvent(EventHeader, total=False):
     """Two running processes use the same endpoint id, usually because a profile folder was copied. Each process receives only some of the messages. Stop one process, or give it a new profile folder. This event repeats at most once every 5 minutes."""
@@ -1145,7 +1145,7 @@ class Member(TypedDict, total=False):
     endpoint_id: Required[str]
     """Its endpoint id, proven by a signature."""
     state: Required[dict[str, Any]]
-    """What it says of itself."""
+    """The `presence.state` that the member has published."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
 
@@ -1578,7 +1578,7 @@ class ProfileBackupParams(TypedDict, total=False):
     path: Required[str]
     """Absolute path of the backup."""
     password: str | None
-    """Compared in NFC. null: the backup is not encrypted."""
+    """The backup's password; its Unicode normalisation does not matter. null: the backup is not encrypted."""
     files: bool
     """true: include the files that are stored in the profile."""
     overwrite: bool
@@ -1597,7 +1597,7 @@ class ProfileProgressEvent(EventHeader, total=False):
     request_id: Required[str | int | None]
     """`id` of the call."""
     bytes: Required[int]
-    """How much is through."""
+    """Bytes done so far."""
     size: Required[int]
     """The expected total. It equals `bytes` in the last event."""
 
@@ -1606,7 +1606,7 @@ class ProfileRestoreParams(TypedDict, total=False):
     path: Required[str]
     """Absolute path of the backup."""
     password: str | None
-    """Compared in NFC. null: the backup is not encrypted."""
+    """The backup's password; its Unicode normalisation does not matter. null: the backup is not encrypted."""
     data_dir: str | None
     """Absolute path of a new or empty folder."""
     app: str | None
@@ -1854,7 +1854,7 @@ class StateChangedEvent(EventHeader, total=False):
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     version: Required[int]
-    """Counts these events of the topic from 1, anew in each process. After a jump, list the entries again."""
+    """Numbers the topic's `state.changed` events, starting at 1 in each process. If a number is skipped, list the entries again."""
     entries: Required[list[StateChange]]
     """The changes, to be applied in order. One write is never split over two events."""
 
@@ -2022,7 +2022,7 @@ class TopicEntryEvent(EventHeader, total=False):
     cursor: Required[int]
     """Number of the cursor."""
     position: Required[str]
-    """Opaque. As `after` of `topic.follow` it goes on behind this."""
+    """Opaque. Pass it as `after` to `topic.follow` to continue after this entry."""
     kind: Required[Literal["message", "retraction"]]
     """`retraction`: the author has taken back the message that the other fields name."""
     message_id: Required[str]
@@ -2175,7 +2175,7 @@ class TopicInfo(TypedDict, total=False):
     standing: Required[Literal["active", "expired", "full", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
     """As in `group.members`; null: it is no group."""
     joined_at_ms: Required[int | None]
-    """Unix time in milliseconds at which this node first joined the topic. It survives restarts if the topic is remembered or private, or has history or state. null: an older version has joined it."""
+    """Unix time in milliseconds at which this node first joined the topic. It survives restarts if the topic is remembered or private, or has history or state. null: it was joined with an older version, which did not record the time."""
     history: Required[HistoryParams | None]
     """The limits in use; null: no history."""
     presence: Required[PresenceParams | None]
@@ -2216,9 +2216,9 @@ class TopicInviteParams(TypedDict, total=False):
     role: Literal["device", "keeper", "member"]
     """`member`: may read, write and invite. `keeper`: may check, store and forward a private topic's messages, but neither read nor write them. A public topic has only members. `device`, in a group: a link that adds a device to this node's person."""
     uses: int | None
-    """Only in a group: how many the invitation admits. null: one."""
+    """Only in a group: how many times the invitation can be used. null: one."""
     expires_in_ms: int | None
-    """Only in a group: for how long it admits. null: 7 days."""
+    """Only in a group: how long the invitation is valid. null: 7 days."""
 
 class TopicInviteResult(TypedDict, total=False):
     """Result of `topic.invite`."""
@@ -2258,9 +2258,9 @@ class TopicJoinParams(TypedDict, total=False):
     state: StateParams | None
     """Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
     mirror: MirrorParams | None
-    """Fetch and serve the files whose tickets stand in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."""
+    """Fetch and serve the files whose tickets appear in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."""
     free_files: bool | Literal["expired"] | None
-    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: at once after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages give way too. null: keep the setting, which is false for a new topic."""
+    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: at once after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
     key_hex: str | None
@@ -2316,7 +2316,7 @@ class TopicLeaveParams(TypedDict, total=False):
     remove_blobs: bool
     """Also remove the topic's files, as `blob.clear` does."""
     cursor_prefix: str | None
-    """For one of several windows: end the topic's cursors whose names begin with this. If another cursor is still open, nothing else happens. null: leave in any case."""
+    """For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case."""
 
 class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
@@ -2351,7 +2351,7 @@ class TopicMemberEvent(EventHeader, total=False):
     change: Required[Literal["changed", "joined", "left", "timed_out"]]
     """`joined`: it has come, or was there when this node came. `changed`: it has another state. `left`: it has said so. `timed_out`: it has crashed or is cut off."""
     state: Required[dict[str, Any]]
-    """What it says of itself, or has said last."""
+    """The latest `presence.state` that the member has published."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
 
@@ -2530,7 +2530,7 @@ class TopicRespondParams(TypedDict, total=False):
     error: str | None
     """Fails the request with `handler_failed`. The member gets the first 256 characters."""
     declined: bool
-    """true: this owner does not take it after all. Once all `owners` have said so, the member gets `no_handler`, or `not_delivered` for a message."""
+    """true: this owner declines to handle it. Once all `owners` have said so, the member gets `no_handler`, or `not_delivered` for a message."""
 
 class TopicRespondResult(TypedDict, total=False):
     """Result of `topic.respond`."""
@@ -2636,7 +2636,7 @@ class TopicSyncedEvent(EventHeader, total=False):
     complete: Required[bool]
     """true: this node has all that its neighbours can give. false: none of them keeps history, one has failed to answer, or this node's disk fails."""
     older: Required[bool]
-    """true: they hold more than the limits of `history` take."""
+    """true: the neighbours have older messages that exceed this node's `history` limits."""
 
 class TopicSyncingEvent(EventHeader, total=False):
     """Messages are being fetched from a neighbour's history. At most four of these come in a second."""
@@ -2699,7 +2699,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["profile.restore"], /, *, timeout_s: float = ..., **params: Unpack[ProfileRestoreParams]
     ) -> ProfileRestoreResult:
-        """Make a profile of a backup. Call it before `initialize`, which then opens that profile."""
+        """Create a profile from a backup. Call it before `initialize`, which then opens that profile."""
     @overload
     def __call__(
         self, method: Literal["profile.backup"], /, *, timeout_s: float = ..., **params: Unpack[ProfileBackupParams]
@@ -2889,7 +2889,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["group.withdraw"], /, *, timeout_s: float = ..., **params: Unpack[GroupWithdrawParams]
     ) -> GroupChangeResult:
-        """Withdraw an invitation or a link. Whoever this node knows to have come by it stays."""
+        """Withdraw an invitation or a link. People who are known to have used it already stay in the group."""
     @overload
     def __call__(
         self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
@@ -2984,7 +2984,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["blob.usage"], /, *, timeout_s: float = ..., **params: Unpack[BlobUsageParams]
     ) -> BlobUsageResult:
-        """Tell what a topic's files take of the store. A file of several topics counts in each."""
+        """Report the disk space that a topic's files use. A file in several topics counts towards each."""
     @overload
     def __call__(
         self, method: Literal["blob.begin"], /, *, timeout_s: float = ..., **params: Unpack[BlobBeginParams]
@@ -3066,7 +3066,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["profile.restore"], /, *, timeout_s: float = ..., **params: Unpack[ProfileRestoreParams]
     ) -> ProfileRestoreResult:
-        """Make a profile of a backup. Call it before `initialize`, which then opens that profile."""
+        """Create a profile from a backup. Call it before `initialize`, which then opens that profile."""
     @overload
     async def __call__(
         self, method: Literal["profile.backup"], /, *, timeout_s: float = ..., **params: Unpack[ProfileBackupParams]
@@ -3256,7 +3256,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["group.withdraw"], /, *, timeout_s: float = ..., **params: Unpack[GroupWithdrawParams]
     ) -> GroupChangeResult:
-        """Withdraw an invitation or a link. Whoever this node knows to have come by it stays."""
+        """Withdraw an invitation or a link. People who are known to have used it already stay in the group."""
     @overload
     async def __call__(
         self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
@@ -3351,7 +3351,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["blob.usage"], /, *, timeout_s: float = ..., **params: Unpack[BlobUsageParams]
     ) -> BlobUsageResult:
-        """Tell what a topic's files take of the store. A file of several topics counts in each."""
+        """Report the disk space that a topic's files use. A file in several topics counts towards each."""
     @overload
     async def __call__(
         self, method: Literal["blob.begin"], /, *, timeout_s: float = ..., **params: Unpack[BlobBeginParams]

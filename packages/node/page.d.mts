@@ -37,7 +37,7 @@ export declare class KukuriError extends Error {
   is<Kind extends ErrorKind | PageErrorKind>(kind: Kind): this is { details: Kind extends keyof ErrorDetails ? ErrorDetails[Kind] : object };
 }
 
-/** The rooms of this page. `close` ends their loops; the sidecar belongs to the host and stays in the topics. */
+/** The rooms of this page. `close` ends their iterators; the sidecar belongs to the host and stays in the topics. */
 export interface Kukuri extends Rooms {
   call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;
 }

@@ -7,7 +7,7 @@ declare global {
   }
 }
 
-/** What a member says of itself, up to 256 bytes as JSON. Only its `id` is proven. */
+/** What a member publishes about itself, up to 256 bytes as JSON. Only its `id` is proven. */
 export type MemberState = Record<string, any>;
 
 /** A schema of Zod, Valibot or another library that implements Standard Schema. */
@@ -39,7 +39,7 @@ export interface JoinOptions<Data = any, Value = any> {
   schema?: RoomSchema<Data, Value>;
   /** Turns on `setName`, `rename` and the `name` of `people`. Pass it in every run. */
   names?: boolean;
-  /** Makes the room private. Another password is another room. Take six random words. */
+  /** Makes the room private. A different password leads to a different room. Use six random words. */
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
   key?: string;
@@ -51,7 +51,7 @@ export interface JoinOptions<Data = any, Value = any> {
   mirror?: boolean | { maxBytes?: number };
   /** Deletes the store's copies of files whose messages were retracted, and of replaced entries when space is needed. `"expired"`: also of expired messages. */
   freeFiles?: boolean | "expired";
-  /** Left out, it stays as it was. */
+  /** If you leave this out, the earlier value is kept. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
   remember?: boolean;
@@ -71,7 +71,7 @@ export interface RoomMember {
 
 export type CreateOptions<Data = any, Value = any> = Pick<JoinOptions<Data, Value>, "schema" | "names" | "history" | "state" | "mirror" | "freeFiles" | "me" | "peers" | "params">;
 
-/** `waiting`: no member has let this node in yet. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is. */
+/** `waiting`: no member has let this node in yet. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. */
 export type RoomStanding = "waiting" | "active" | "removed" | "expired" | "used" | "withdrawn" | "full" | "in_doubt";
 export type RoomRole = "owner" | "admin" | "member";
 
@@ -81,20 +81,20 @@ export interface RoomPerson {
   role: RoomRole;
   /** Endpoint ids, whether they are online or not. */
   devices: string[];
-  /** Its invitation or link was used more often than allowed: an admin should look who has come. */
+  /** Its invitation or link was used more often than allowed: an admin should check who has joined. */
   excess: boolean;
   /** Only with the option `names`: what the person has given to `setName`, or null. */
   name?: string | null;
 }
 
-/** Somebody who is out until an admin calls `confirm(id)`. `remove(id, { deviceOnly })` refuses them. */
+/** Somebody who cannot take part until an admin decides, with `confirm(id)` or `remove(id, { deviceOnly })`. */
 export interface RoomDoubt {
   id: string;
   /** null for a keeper. */
   person: string | null;
   devices: string[];
   reason: "invitation_withdrawn" | "inviter_removed" | "admitter_removed" | "remover_removed";
-  /** The person is in, but not this device. */
+  /** Only this device is in doubt, not its person. */
   deviceOnly: boolean;
   /** It is confirmed, and has yet to come back online. */
   confirmed: boolean;
@@ -102,9 +102,9 @@ export interface RoomDoubt {
 
 export interface InviteOptions {
   role?: "member" | "keeper";
-  /** Only in a group: how many it admits. Default 1. */
+  /** Only in a group: how many times it can be used. Default 1. */
   uses?: number;
-  /** Only in a group: for how many milliseconds it admits. Default 7 days. */
+  /** Only in a group: how long it is valid, in milliseconds. Default 7 days. */
   expires?: number;
 }
 
@@ -129,7 +129,7 @@ export interface RoomMessage<Data = any> {
   id: string;
   /** Whatever the author has sent: check it before you use it. */
   data: Data;
-  /** Of the payload, in bytes. */
+  /** The size of the payload in bytes. */
   size: number;
   /** The author's endpoint id, proven by a signature. */
   author: string;
@@ -149,16 +149,16 @@ export interface RoomMessage<Data = any> {
   seq: number | null;
   /** The neighbour that passed it on; null for a stored message. */
   via: string | null;
-  /** How many passed it on before that neighbour. */
+  /** How many members passed it on before that neighbour. */
   hops: number | null;
-  /** Save it once the message is handled, and `messages({ after })` goes on behind it. Null in a page of `history`. */
+  /** Save it once the message is handled, and `messages({ after })` continues with the next one. Null in a page of `history`. */
   position: string | null;
 }
 
 export interface MessagesOptions {
   /** The stored messages come first, oldest first. */
   past?: boolean;
-  /** Go on behind this `position` of a message, also in a later run. It overrides `past`, unless it is null. */
+  /** Continue after the message with this `position`, also in a later run. It overrides `past`, unless it is null. */
   after?: string | null;
 }
 
@@ -181,7 +181,7 @@ export interface Synced {
   state: "synced" | "syncing" | "alone";
   /** False if no neighbour keeps history, one has failed to answer, or our disk fails. */
   complete: boolean;
-  /** The neighbours hold more than this node's limits take. */
+  /** The neighbours have older messages that exceed this node's limits. */
   older: boolean;
   /** How many are stored. */
   messages: number;
@@ -226,7 +226,7 @@ export interface FetchOptions {
 }
 
 export interface RequestOptions {
-  /** With the dial. Default 20000, at most 300000, which `Infinity` stands for. */
+  /** Includes the time to connect. Default 20000, at most 300000. `Infinity` means that maximum. */
   timeoutMs?: number;
   /** Fails the request with the kind `cancelled`, and aborts the handler's signal. */
   signal?: AbortSignal;
@@ -252,7 +252,7 @@ export interface ListOptions {
   prefix?: string;
   /** Default: all. */
   limit?: number;
-  /** Begin behind this key, in the direction of the list. */
+  /** Start after this key, in the direction of the list. */
   after?: string | null;
   reverse?: boolean;
 }
@@ -266,7 +266,7 @@ export interface SharedState<Value = any> {
   readonly mine: string;
   /** This member cannot hold everything that its neighbours have. */
   readonly full: boolean;
-  /** Writes text, a JSON value or bytes, and resolves when that survives a kill. Writes keep the order of the calls. */
+  /** Writes text, a JSON value or bytes, and resolves once the write is saved. Writes keep the order of the calls. */
   set(key: string, value: Value): Promise<void>;
   /** Writes up to 256 keys, which members see together or not at all. `undefined` deletes. */
   setMany(changes: Record<string, Value | undefined> | Iterable<readonly [string, Value | undefined]>): Promise<void>;
@@ -293,15 +293,15 @@ export interface RoomEvents<Value = any> {
   people: RoomPerson[];
   /** Called at once, and whenever it changes. */
   standing: RoomStanding | null;
-  /** Data has come of the device `id`, which is out of the group. `revert(id)` writes back the values that it has `replaced`. */
+  /** Data has arrived from the device `id`, which is no longer in the group. `revert(id)` writes back the values that it has `replaced`. */
   late: { id: string; person: string; broughtBy: string; messages: number; retractions: number; writes: number; replaced: number; notKept: number };
   /** What became of a message that was sent while this listener was set. */
   delivery: { id: string; state: TopicPublishedEvent["state"] };
   /** Messages are missing. Without `author`, this program read too slowly, and `count` is an upper bound. */
   gap: { author: string | null; count: number; keep: boolean };
-  /** The sidecar has restarted and is back in the room. Only history makes up for the time between. */
+  /** The sidecar has restarted and is back in the room. Messages that were sent meanwhile arrive only if the room has history. */
   rejoin: undefined;
-  /** This node has what its neighbours can give. */
+  /** This node has caught up with its neighbours. */
   synced: Pick<Synced, "complete" | "older">;
   /** An author, or this node, has taken a message back. Reading with `past` or `after` reports earlier ones too. */
   retracted: { id: string; author: string; person?: string };
@@ -348,7 +348,7 @@ export interface Room<Data = any, Value = any> {
   /** This node's person and its role; null unless it is in a group, and for a keeper. */
   readonly person: string | null;
   readonly role: RoomRole | null;
-  /** This device can `link`, `exportKey`, and end its person's other devices. */
+  /** This device can `link`, `exportKey`, and remove its person's other devices. */
   readonly hasPersonKey: boolean;
   /** Why this device is in doubt, or null. */
   readonly doubt: RoomDoubt["reason"] | null;
@@ -370,7 +370,7 @@ export interface Room<Data = any, Value = any> {
   rename(name: string | null): Promise<void>;
   /** Sends to one member alone, and resolves once its program has the message. Nobody stores it. */
   send(data: Data, options: { to: string }): Promise<{ id: string; state: "delivered" }>;
-  /** Sends text, a JSON value or bytes, and waits for its turn. With `keep: false` it is for those here now. */
+  /** Sends text, a JSON value or bytes, and waits for its turn. With `keep: false`, only the members who are online get it. */
   send(
     data: Data,
     options?: { keep?: boolean },
@@ -383,7 +383,7 @@ export interface Room<Data = any, Value = any> {
   messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
   /** Returns the newest `limit` stored messages, by default 50, or those before an earlier page. */
   history(options?: { before?: string | null; limit?: number }): Promise<HistoryPage<Data>>;
-  /** Waits until this node has what its neighbours can give. A time-out is no error: see `state`. */
+  /** Waits until this node has caught up with its neighbours. A time-out is no error: see `state`. */
   synced(options?: SyncedOptions): Promise<Synced>;
   /** Says why nobody is found or data does not pass. `findings` has the likeliest cause first, and is empty if all is well. */
   diagnose(options?: { timeoutMs?: number }): Promise<TopicDiagnoseResult>;
@@ -398,9 +398,9 @@ export interface Room<Data = any, Value = any> {
   add(source: string | Uint8Array, options?: { name?: string; copy?: boolean | "required" }): Promise<SharedFile>;
   /** Removes this device's copy from the room, but no file at a path of yours. Returns whether there was one. */
   removeFile(file: Pick<SharedFile, "hash">): Promise<boolean>;
-  /** What the room's files take on this device. */
+  /** The disk space that the room's files use on this device. */
   fileUsage(): Promise<{ files: number; storedBytes: number; mirroredBytes: number }>;
-  /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the best that a keeper says. */
+  /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the keepers' most favourable answer. */
   kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
@@ -429,7 +429,7 @@ export interface Room<Data = any, Value = any> {
   setRole(id: string, role: "admin" | "member"): Promise<void>;
   /** Returns a secret that never expires, with which `join` restores this person. `forget` also erases the key here: save it first. */
   exportKey(options?: { forget?: boolean }): Promise<string>;
-  /** Leaves for good and deletes the history; in a group that ends this device. To keep it, close the node instead. `removeFiles` also frees the room's files in the store. */
+  /** Leaves for good and deletes the history; this device is then no longer a member of a group. To keep the history, close the node instead. `removeFiles` also frees the room's files in the store. */
   leave(options?: { removeFiles?: boolean }): Promise<void>;
   /** `await using` ends the iterators and deletes nothing. It pauses the topic until the next `join`, unless that is remembered or open in another window. */
   [Symbol.asyncDispose](): Promise<void>;

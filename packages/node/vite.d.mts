@@ -6,7 +6,7 @@ import type { ServeOptions } from "./bridge.d.mts";
 import type { Kukuri, OpenOptions } from "./client.d.cts";
 
 export interface ViteOptions extends ServeOptions, Omit<OpenOptions, "dataDir" | "network" | "ephemeral"> {
-  /** Holds a folder for each profile, or returns it. Vite must not serve it. Default: `APP-dev-PROFILE` among the user's data. */
+  /** The parent folder of the profiles, or a function that returns a profile's folder. Vite must not serve it. Default: `APP-dev-PROFILE` in the user's data folder. */
   dataDir?: string | ((profile: string) => string);
   /** `"test"` starts a test network, in which the profiles meet each other and nobody else. */
   network?: "test" | OpenOptions["network"];
@@ -25,5 +25,5 @@ export interface KukuriPlugin {
   transformIndexHtml(): Array<{ tag: string; attrs: Record<string, string>; injectTo: "head" }>;
 }
 
-/** Serves a node to each page. `?profile=ben` in the address chooses the person. A build is left as it is. */
+/** Serves a node to each page. `?profile=ben` in the address chooses the person. Production builds are not affected. */
 export declare function kukuri(options: ViteOptions): KukuriPlugin;

@@ -160,8 +160,9 @@ StandingField = Annotated[
     Standing,
     Meta(
         description="`active`: this node is in the group. `waiting`: no member has let it in yet. `removed`: "
-        "it is out. `expired`, `used`, `withdrawn`: its invitation is. `full`: the group is. "
-        "`in_doubt`: it keeps its data, and is out until an admin confirms it."
+        "it is no longer a member. `expired`, `used`, `withdrawn`: its invitation was refused for that "
+        "reason. `full`: the group is full. `in_doubt`: it keeps its data, but cannot take part until an "
+        "admin confirms it."
     ),
 ]
 DoubtReason = Literal["invitation_withdrawn", "inviter_removed", "admitter_removed", "remover_removed"]

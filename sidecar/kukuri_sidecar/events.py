@@ -394,7 +394,9 @@ class TopicMemberEvent(Event, tag="topic.member"):
             "state. `left`: it has said so. `timed_out`: it has crashed or is cut off."
         ),
     ]
-    state: Annotated[dict[str, Any], Meta(description="What it says of itself, or has said last.")]
+    state: Annotated[
+        dict[str, Any], Meta(description="The latest `presence.state` that the member has published.")
+    ]
     person: PersonOf
 
 
@@ -511,7 +513,9 @@ class TopicEntryEvent(Event, tag="topic.entry"):
 
     topic_id: TopicIdHex
     cursor: Annotated[int, Meta(description="Number of the cursor.")]
-    position: Annotated[str, Meta(description="Opaque. As `after` of `topic.follow` it goes on behind this.")]
+    position: Annotated[
+        str, Meta(description="Opaque. Pass it as `after` to `topic.follow` to continue after this entry.")
+    ]
     kind: Annotated[
         Literal["message", "retraction"],
         Meta(description="`retraction`: the author has taken back the message that the other fields name."),
@@ -577,7 +581,12 @@ class TopicSyncedEvent(Event, tag="topic.synced"):
             "history, one has failed to answer, or this node's disk fails."
         ),
     ]
-    older: Annotated[bool, Meta(description="true: they hold more than the limits of `history` take.")]
+    older: Annotated[
+        bool,
+        Meta(
+            description="true: the neighbours have older messages that exceed this node's `history` limits."
+        ),
+    ]
 
 
 class TopicMismatchEvent(Event, tag="topic.mismatch"):
@@ -603,7 +612,10 @@ class GroupChange(Struct):
         Literal[
             "joined", "role", "removed", "device_added", "device_removed", "keeper_added", "keeper_removed"
         ],
-        Meta(description="The first three concern a person, each of whose devices has a change too."),
+        Meta(
+            description="What happened. When a person joins or leaves, there is also a change for each of "
+            "their devices."
+        ),
     ]
     person: Annotated[PersonHex | None, Meta(description="The person; null for a keeper.")]
     endpoint_id: Annotated[EndpointIdHex | None, Meta(description="The device or keeper; null for a person.")]
@@ -619,7 +631,7 @@ class GroupChangedEvent(Event, tag="group.changed"):
 
 
 class GroupDoubt(Struct):
-    """Somebody who is out until an admin calls `group.confirm`. `group.remove` refuses them."""
+    """Somebody who cannot take part until an admin decides, with `group.confirm` or `group.remove`."""
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="One of `devices`, to pass to those two methods.")]
     person: Annotated[PersonHex | None, Meta(description="The person; null for a keeper.")]
@@ -628,7 +640,8 @@ class GroupDoubt(Struct):
         DoubtReason, Meta(description=" ".join(f"`{name}`: {text}." for name, text in DOUBT_TEXTS.items()))
     ]
     device_only: Annotated[
-        bool, Meta(description="true: the person is in, but not this device. Pass it on to `group.remove`.")
+        bool,
+        Meta(description="true: only this device is in doubt, not its person. Pass it on to `group.remove`."),
     ]
     confirmed: Annotated[bool, Meta(description="true: it is confirmed, and has yet to come back online.")]
 
@@ -676,8 +689,8 @@ class StateChangedEvent(Event, tag="state.changed"):
     version: Annotated[
         int,
         Meta(
-            description="Counts these events of the topic from 1, anew in each process. After a jump, "
-            "list the entries again."
+            description="Numbers the topic's `state.changed` events, starting at 1 in each process. If a "
+            "number is skipped, list the entries again."
         ),
     ]
     entries: Annotated[
@@ -827,8 +840,8 @@ class BlobProgressEvent(Event, tag="blob.progress"):
     bytes: Annotated[
         int,
         Meta(
-            description="How much is through, with what an earlier attempt has left. A download is verified "
-            "after its last byte, and goes back if a part was false."
+            description="Bytes done so far, including those of an earlier attempt. A download is verified "
+            "after its last byte, and the number drops again if a part was corrupt."
         ),
     ]
     size: Annotated[int, Meta(description="Size of the blob in bytes.")]
@@ -841,7 +854,7 @@ class ProfileProgressEvent(Event, tag="profile.progress"):
     """A backup is being written or restored. Each call reports up to five times a second."""
 
     request_id: Annotated[str | int | None, Meta(description="`id` of the call.")]
-    bytes: Annotated[int, Meta(description="How much is through.")]
+    bytes: Annotated[int, Meta(description="Bytes done so far.")]
     size: Annotated[int, Meta(description="The expected total. It equals `bytes` in the last event.")]
 
 

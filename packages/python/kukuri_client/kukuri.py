@@ -134,7 +134,7 @@ class Kukuri:
             )
 
     def create(self, name: str, **options: Unpack[CreateOptions]) -> Room:
-        """Make a group, which this node owns. It is remembered, and has state and a history for ever."""
+        """Make a group, which this node owns. It is remembered, has state, and keeps its history permanently."""
         return self._room(self._run(self._state.create(name, options)))
 
     def join(self, which: str, **options: Unpack[JoinOptions]) -> Room:
@@ -238,7 +238,7 @@ class Room(RoomBase):
         self._node._run(self._state.names.rename(name))
 
     def send(self, data: object, *, keep: bool = True, to: str = EVERYBODY) -> Sent:
-        """Send text, a JSON value or bytes, and wait for its turn. Without ``keep`` it is for those here.
+        """Send text, a JSON value or bytes, and wait for its turn. ``keep=False`` skips the history.
 
         With ``to`` it goes to that member alone, and the call returns once its program has the message.
         """
@@ -272,7 +272,7 @@ class Room(RoomBase):
     def messages(self, *, past: bool = False, after: str | None = None) -> Messages:
         """Iterate each message once, including your own.
 
-        With ``past``, the stored ones come first. With ``after``, it goes on behind that ``position``.
+        With ``past``, the stored ones come first. With ``after``, it continues from that ``position``.
         """
         return Messages(self._node._now(lambda: self._state.messages(past, after)), self._node)
 
@@ -281,7 +281,7 @@ class Room(RoomBase):
         return self._node._run(self._state.history(before, limit))
 
     def synced(self, *, timeout_s: float = 30.0, on_progress: Listener | None = None) -> Synced:
-        """Wait until this node has what its neighbours can give. A time-out is no error: see ``state``."""
+        """Wait until this node has caught up with its neighbours. A time-out is no error: see ``state``."""
         return self._node._run(self._state.synced(timeout_s, on_progress))
 
     def diagnose(self, *, timeout_s: float = 12.0) -> Diagnosis:
@@ -399,7 +399,7 @@ class Room(RoomBase):
     def leave(self, *, remove_files: bool = False) -> None:
         """Leave for good and delete the history, with ``remove_files`` also the files in the store.
 
-        In a group that ends this device. To keep the history, close the node instead.
+        This device then stops being a member of a group. To keep the history, close the node instead.
         """
         self._node._run(self._node._state.leave(self._state, remove_files))
 

@@ -41,7 +41,7 @@ class AsyncState(Generic[V]):
         return self._map.is_full
 
     async def set(self, key: str, value: V) -> None:
-        """Write text, a JSON value or bytes, and return when that survives a kill."""
+        """Write text, a JSON value or bytes, and return once the write is saved."""
         await self._node._run(self._map.set(key, value))
 
     async def set_many(
@@ -71,7 +71,7 @@ class AsyncState(Generic[V]):
     async def list(
         self, *, prefix: str = "", limit: int | None = None, after: str | None = None, reverse: bool = False
     ) -> builtins.list[Entry[V]]:
-        """Return entries in key order, beginning behind the key ``after``."""
+        """Return entries in key order, starting after the key ``after``."""
         return await self._node._run(self._map.entries(prefix, limit, after, reverse))
 
     def watch(self, *, prefix: str = "") -> AsyncWatch[V]:

@@ -104,5 +104,5 @@ class RoomBase:
 
     @property
     def has_person_key(self) -> bool:
-        """Whether this device can ``link``, ``export_key``, and end its person's other devices."""
+        """Whether this device can ``link``, ``export_key``, and remove its person's other devices."""
         return self._state.group.view.has_person_key

@@ -35,7 +35,7 @@ class Person:
     devices: list[str]
     """Endpoint ids, whether they are online or not."""
     excess: bool
-    """Its invitation or link was used more often than allowed: an admin should look who has come."""
+    """Its invitation or link was used more often than allowed: an admin should check who has joined."""
     name: str | None = None
     """With the option ``names``: what the person has given to ``set_name``."""
 
@@ -59,21 +59,21 @@ class Invitation:
 
 @dataclass(frozen=True)
 class Doubt:
-    """Somebody who is out until an admin calls ``confirm``. ``remove`` refuses them."""
+    """Somebody who cannot take part until an admin decides, with ``confirm`` or ``remove``."""
 
     id: str
     person: str | None
     devices: list[str]
     reason: DoubtReason
     device_only: bool
-    """The person is in, but not this device. Pass it on to ``remove``."""
+    """Only this device is in doubt, not its person. Pass it on to ``remove``."""
     confirmed: bool
     """It is confirmed, and has yet to come back online."""
 
 
 @dataclass(frozen=True)
 class Late:
-    """Counts of what has come of the device ``id``, which is out of the group."""
+    """How much data has arrived from the device ``id``, which is no longer in the group."""
 
     id: str
     person: str

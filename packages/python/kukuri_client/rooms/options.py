@@ -45,7 +45,7 @@ class CreateOptions(TypedDict, total=False):
     free_files: bool | Literal["expired"]
     """Delete the store's copies of files that the room no longer names."""
     me: Mapping[str, Any]
-    """What the others see of this member, up to 256 bytes as JSON. Left out, it stays as it was."""
+    """What the others see of this member, up to 256 bytes as JSON. By default the earlier value is kept."""
     schema: Schema
     """Leaves out the values of others that do not fit, and refuses our own. Pass it in every run."""
     names: bool
@@ -60,7 +60,7 @@ class JoinOptions(CreateOptions, total=False):
     """The keyword arguments of ``join``."""
 
     password: str
-    """Makes the room private. Another password is another room. Take six random words."""
+    """Makes the room private. A different password leads to a different room. Use six random words."""
     key: str
     """Makes the room private with 32 random bytes, as 64 hex digits."""
     remember: bool

@@ -167,7 +167,7 @@ class RoomState:
                 return Page(messages, before)
 
     def synced(self, timeout_s: float, on_progress: Listener | None) -> Steps[Synced]:
-        """Wait until this node has what its neighbours can give."""
+        """Wait until this node has caught up with its neighbours."""
         listener = on_progress or (lambda _: None)
         self._on_syncing.append(listener)
         try:

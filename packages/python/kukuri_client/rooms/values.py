@@ -21,7 +21,7 @@ class Message:
     id: str
     data: Any
     size: int
-    """Of the payload, in bytes."""
+    """The size of the payload in bytes."""
     author: str
     """The endpoint id, proven by a signature."""
     own: bool
@@ -92,7 +92,7 @@ class Synced:
     complete: bool
     """False if no neighbour keeps history, one has failed to answer, or our disk fails."""
     older: bool
-    """The neighbours hold more than this node's limits take."""
+    """The neighbours have older messages that exceed this node's limits."""
     messages: int | None = None
     """How many are stored; None in the event."""
 

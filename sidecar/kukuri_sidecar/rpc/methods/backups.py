@@ -35,7 +35,13 @@ _UNSAVED = (
 _T = TypeVar("_T")
 _Text = Annotated[str, Meta(min_length=1, max_length=4096)]
 _Path = Annotated[_Text, Meta(description="Absolute path of the backup.")]
-_Password = Annotated[_Text | None, Meta(description="Compared in NFC. null: the backup is not encrypted.")]
+_Password = Annotated[
+    _Text | None,
+    Meta(
+        description="The backup's password; its Unicode normalisation does not matter. null: the backup is "
+        "not encrypted."
+    ),
+]
 _Warnings = Annotated[list[str], Meta(description="Sentences to show to the user.")]
 
 
@@ -106,7 +112,7 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
     waits=True,
 )
 async def profile_restore(call: Call, params: ProfileRestoreParams) -> ProfileRestoreResult:
-    """Make a profile of a backup. Call it before `initialize`, which then opens that profile.
+    """Create a profile from a backup. Call it before `initialize`, which then opens that profile.
 
     It never replaces anything: a folder that is not empty gives `file_exists`. The call reports
     `profile.progress` and can be cancelled. A failure leaves nothing behind.

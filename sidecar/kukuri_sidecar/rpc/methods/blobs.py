@@ -115,9 +115,9 @@ class BlobGetParams(Params):
         Meta(description="An iroh blob ticket (`blob…`). Pasted text is cleaned."),
     ] = None
     hash: Annotated[HashText | None, Meta(description="The blob, if there is no ticket.")] = None
-    collection: Annotated[bool, Meta(description="`hash` names a collection. A ticket says so itself.")] = (
-        False
-    )
+    collection: Annotated[
+        bool, Meta(description="true: `hash` names a collection. Not needed with a ticket.")
+    ] = False
     peers: Annotated[list[PeerText], Meta(max_length=16, description="Further peers that may have it.")] = []  # noqa: RUF012
     topic_id: Annotated[
         TopicIdText | None,
@@ -184,7 +184,10 @@ class BlobGetResult(Result):
     received_bytes: Annotated[int, Meta(description="How much of the blob this call has downloaded.")]
     served: Annotated[
         bool,
-        Meta(description="false: the file is complete, but is not served on, as the store is full or fails."),
+        Meta(
+            description="false: the file is complete, but is not offered to other peers, because the store "
+            "is full or cannot be written."
+        ),
     ]
     mark_lost: Annotated[
         bool,
@@ -273,7 +276,8 @@ class BlobUsageResult(Result):
 
     files: Annotated[int, Meta(description="How many blobs were added or fetched. A folder counts as one.")]
     stored_bytes: Annotated[
-        int, Meta(description="What they and unfinished downloads take of `limits.blob_store_bytes`.")
+        int,
+        Meta(description="How much of `limits.blob_store_bytes` these files and unfinished downloads use."),
     ]
     mirrored_bytes: Annotated[int, Meta(description="The size of the files that only a mirror holds.")]
 
@@ -464,7 +468,7 @@ async def blob_clear(call: Call, params: BlobClearParams) -> BlobClearResult:
 
 @rpc("blob.usage", errors=(FileError,))
 async def blob_usage(call: Call, params: BlobUsageParams) -> BlobUsageResult:
-    """Tell what a topic's files take of the store. A file of several topics counts in each."""
+    """Report the disk space that a topic's files use. A file in several topics counts towards each."""
     topic = read_topic_id(params.topic_id, "topic_id").hex() if params.topic_id else None
     store = await call.server.node.blobs.transfers.loaded()
     rows = [(one, one.stored_bytes) for one in store.held.copy().values()]

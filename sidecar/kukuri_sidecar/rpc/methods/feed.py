@@ -135,7 +135,7 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
     longer stored, the replay starts with a `lagged` event that says how many are missing.
 
     An application that reads stdout into a queue of its own should pass the size of that queue as `credit`.
-    The node then keeps up to 4096 sent events more.
+    The node then keeps up to 4096 additional events that it has already sent.
     """
     feed = call.server.feed
     number = params.subscription

@@ -68,7 +68,11 @@ class GroupRevertResult(Result):
 
     restored: Annotated[int, Meta(description="Number of values written back.")]
     skipped: Annotated[
-        int, Meta(description="Values that stay listed: superseded, or another person's personal keys.")
+        int,
+        Meta(
+            description="Number of values that were not written back, because the key has been written since "
+            "or belongs to another person."
+        ),
     ]
 
 

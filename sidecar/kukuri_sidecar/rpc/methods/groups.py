@@ -98,7 +98,8 @@ class GroupMembersResult(Result):
     person: Annotated[PersonHex | None, Meta(description="This node's person; null: it is out, or a keeper.")]
     role: Annotated[GroupRole | None, Meta(description="The role of that person.")]
     has_person_key: Annotated[
-        bool, Meta(description="true: this node can link and end its person's devices, and export the key.")
+        bool,
+        Meta(description="true: this node can link and remove its person's devices, and export the key."),
     ]
     awaits_keys: Annotated[
         bool,
@@ -110,7 +111,10 @@ class GroupMembersResult(Result):
     doubt: Annotated[DoubtReason | None, Meta(description="Why this node is in doubt; null: it is not.")]
     is_last_admin: Annotated[
         bool,
-        Meta(description="true: if this node leaves, no device can invite or remove. Ask before it does."),
+        Meta(
+            description="true: if this node leaves, no device can invite or remove. Ask the user before "
+            "leaving."
+        ),
     ]
 
 
@@ -119,7 +123,8 @@ class GroupRemoveParams(GroupParams):
 
     endpoint_id: Whom
     device_only: Annotated[
-        bool, Meta(description="true: end only this device. false: its person, with all devices.")
+        bool,
+        Meta(description="true: remove only this device. false: remove its person, with all their devices."),
     ] = False
 
 
@@ -146,13 +151,17 @@ class GroupInvitation(Result):
     """An invitation or a link. Its string is not kept."""
 
     invitation_id: Annotated[str, Meta(description="Its id, for `group.withdraw`.")]
-    role: Annotated[Literal["member", "keeper", "device"], Meta(description="What it admits.")]
+    role: Annotated[
+        Literal["member", "keeper", "device"],
+        Meta(description="Whether it is for a member, a keeper or a device."),
+    ]
     person: Annotated[PersonHex, Meta(description="Who has made it.")]
-    uses: Annotated[int, Meta(description="How many it admits.")]
+    uses: Annotated[int, Meta(description="How many times it can be used.")]
     used_by: Annotated[list[EndpointIdHex], Meta(description="The devices that it has admitted.")]
     expires_at_ms: Annotated[int, Meta(description="Unix time in milliseconds at which it expires.")]
     state: Annotated[
-        Literal["open", "used", "expired", "withdrawn"], Meta(description="Only an `open` one admits.")
+        Literal["open", "used", "expired", "withdrawn"],
+        Meta(description="Only an `open` invitation can be used."),
     ]
 
 
@@ -182,8 +191,8 @@ class GroupExportParams(GroupParams):
     forget: Annotated[
         bool,
         Meta(
-            description="true: also erase the key here, so that a thief of this device lacks it. Keep the "
-            "result of a call without it first."
+            description="true: also erase the key here, so that it cannot be stolen with this device. First "
+            "export the key without `forget`, and save it."
         ),
     ] = False
 
@@ -247,7 +256,7 @@ async def group_remove(call: Call, params: GroupRemoveParams) -> GroupChangeResu
     key, and accept nothing new from the removed devices. Nothing is erased. Invitations for several people
     are withdrawn with it. Repeating the call does no harm.
 
-    It also refuses somebody who is in doubt.
+    Use it also to turn down somebody who is in doubt.
     """
     name, membership = read_topic_id(params.endpoint_id, "endpoint_id"), _admitted(call, params)
     group, topic, notes = membership.group, membership.topic, []
@@ -345,7 +354,7 @@ def group_invitations(call: Call, params: GroupInvitationsParams) -> GroupInvita
 
 @rpc("group.withdraw", errors=_WRITE_ERRORS)
 async def group_withdraw(call: Call, params: GroupWithdrawParams) -> GroupChangeResult:
-    """Withdraw an invitation or a link. Whoever this node knows to have come by it stays."""
+    """Withdraw an invitation or a link. People who are known to have used it already stay in the group."""
     membership = _admitted(call, params)
     group = membership.group
     grant = group.log.grants.get(read_topic_id(params.invitation_id, "invitation_id"))

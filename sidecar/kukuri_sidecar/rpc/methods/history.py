@@ -71,8 +71,8 @@ class HistoryParams(Params):
         bool | None,
         Meta(
             description="true: no limit of age or count. Up to 90 % of `max_bytes` nothing is ever deleted; "
-            "then health warns, and only the last tenth rolls. null: keep the setting, unless `hours` or "
-            "`max_messages` is given."
+            "after that `health.get` warns, and new messages replace older ones within the last tenth only. "
+            "null: keep the setting, unless `hours` or `max_messages` is given."
         ),
     ] = None
 

@@ -45,11 +45,11 @@ class TopicInviteParams(Params):
     ] = "member"
     uses: Annotated[
         Annotated[int, Meta(ge=1, le=10_000)] | None,
-        Meta(description="Only in a group: how many the invitation admits. null: one."),
+        Meta(description="Only in a group: how many times the invitation can be used. null: one."),
     ] = None
     expires_in_ms: Annotated[
         Annotated[int, Meta(ge=1, le=LONGEST_MS)] | None,
-        Meta(description="Only in a group: for how long it admits. null: 7 days."),
+        Meta(description="Only in a group: how long the invitation is valid. null: 7 days."),
     ] = None
 
 

@@ -53,12 +53,13 @@ class BlobKeptResult(Result):
     state: Annotated[
         Literal["kept", "wanted", "dropped", "unknown", "no_keeper"],
         Meta(
-            description="The best that a keeper says. `kept`: it has the file. `wanted`: it is fetching it, "
-            "or waits for a member that has it. `dropped`: it has no room for it. `unknown`: no message or "
-            "entry that it knows refers to the file. `no_keeper`: no keeper of files has answered."
+            description="The most favourable answer among the keepers. `kept`: it has the file. `wanted`: it "
+            "is fetching it, or waits for a member that has it. `dropped`: it has no room for it. `unknown`: "
+            "no message or entry that it knows refers to the file. `no_keeper`: no keeper of files has "
+            "answered."
         ),
     ]
-    keeper: Annotated[EndpointIdHex | None, Meta(description="Who has said so.")]
+    keeper: Annotated[EndpointIdHex | None, Meta(description="The keeper that gave this answer.")]
 
 
 @rpc("blob.kept", errors=(UnknownTopic, ModeMismatch, *OUTSIDE_GROUP), waits=True)

@@ -58,7 +58,7 @@ class Member(Result):
     """A node that has joined the topic with `presence`."""
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="Its endpoint id, proven by a signature.")]
-    state: Annotated[dict[str, Any], Meta(description="What it says of itself.")]
+    state: Annotated[dict[str, Any], Meta(description="The `presence.state` that the member has published.")]
     person: PersonOf
 
 

@@ -128,7 +128,7 @@ async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityR
     the two ids by their IP address.
 
     If the application supplied the key as `secret_key_hex`, the call fails with `host_identity`. Start a new
-    process with another key instead. In a group, whose log names the key, it fails with `mode_mismatch`.
+    process with another key instead. If the node is in a group, the call fails with `mode_mismatch`.
     """
     require_own_key(call.server.node)
     if call.server.node.groups.open:

@@ -123,8 +123,8 @@ class TopicRespondParams(Params):
     declined: Annotated[
         bool,
         Meta(
-            description="true: this owner does not take it after all. Once all `owners` have said so, the "
-            "member gets `no_handler`, or `not_delivered` for a message."
+            description="true: this owner declines to handle it. Once all `owners` have said so, the member "
+            "gets `no_handler`, or `not_delivered` for a message."
         ),
     ] = False
 

@@ -176,7 +176,7 @@ def state_set(call: Call, params: StateSetParams) -> StateSetResult | Awaitable[
 def state_delete(call: Call, params: StateKeyParams) -> StateSetResult | Awaitable[StateSetResult]:
     """Delete a key. Each member erases its name and value from disk on hearing of the deletion.
 
-    A mark without them stays for ever, so that a member who was away brings nothing back.
+    A small deletion marker is kept permanently, so that a member who was offline cannot bring the key back.
     """
     return _write(call, params.topic_id, {"key": (params.key, None)})
 

@@ -178,7 +178,7 @@ class TopicJoinParams(Params):
     mirror: Annotated[
         MirrorParams | None,
         Meta(
-            description="Fetch and serve the files whose tickets stand in the topic's stored messages and "
+            description="Fetch and serve the files whose tickets appear in the topic's stored messages and "
             "state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."
         ),
     ] = None
@@ -187,8 +187,8 @@ class TopicJoinParams(Params):
         Meta(
             description="true: delete the store's copy of a file that the topic's stored messages and state "
             "no longer name: at once after a retraction, and when space is needed after its entry was "
-            "replaced or deleted. `expired`: files of expired messages give way too. null: keep the "
-            "setting, which is false for a new topic."
+            "replaced or deleted. `expired`: files of expired messages may also be deleted when space is "
+            "needed. null: keep the setting, which is false for a new topic."
         ),
     ] = None
     password: Annotated[

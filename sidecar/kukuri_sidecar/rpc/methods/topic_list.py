@@ -138,8 +138,8 @@ class TopicInfo(Result):
         int | None,
         Meta(
             description="Unix time in milliseconds at which this node first joined the topic. It survives "
-            "restarts if the topic is remembered or private, or has history or state. null: an older version "
-            "has joined it."
+            "restarts if the topic is remembered or private, or has history or state. null: it was joined "
+            "with an older version, which did not record the time."
         ),
     ]
     history: Annotated[HistoryParams | None, Meta(description="The limits in use; null: no history.")]

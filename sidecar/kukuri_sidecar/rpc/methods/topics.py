@@ -60,8 +60,9 @@ class TopicLeaveParams(Params):
     cursor_prefix: Annotated[
         Annotated[str, Meta(max_length=256)] | None,
         Meta(
-            description="For one of several windows: end the topic's cursors whose names begin with this. "
-            "If another cursor is still open, nothing else happens. null: leave in any case."
+            description="For an application with several windows: close the topic's cursors whose names "
+            "begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any "
+            "case."
         ),
     ] = None
 
