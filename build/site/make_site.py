@@ -15,7 +15,16 @@ HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 OUT = ROOT / ".cache/docs"
 PICTURES = (".png", ".svg")
-GENERATED = {"Node client": "node", "Python client": "python", "Python client, async": "python-async"}
+GENERATED = {
+    "Node client": "client",
+    "Page client": "page",
+    "Hooks": "react",
+    "Stores": "stores",
+    "Vite plugin": "vite",
+    "Bridge": "bridge",
+    "Python client": "python",
+    "Python client, async": "python-async",
+}
 # Code comes first among the alternatives, so that what only looks like a link in it is skipped.
 CODE_OR_LINK = re.compile(
     r"^ *```.*?^ *```|`[^`]+`|\[(?P<text>[^\]]*)\]\((?P<file>[^)#:\s]+)(?:#[^)\s]*)?\)",
@@ -128,10 +137,13 @@ def write_references(folder: Path) -> None:
     typedoc = ["node", str(modules / "typedoc/bin/typedoc"), "--options", str(HERE / "typedoc.json")]
     plugin = modules / "typedoc-plugin-markdown/dist/index.js"
     subprocess.run([*typedoc, "--plugin", str(plugin), "--out", str(folder)], check=True)
-    (page,) = folder.iterdir()
-    # Only types and methods stay headings, or "Parameters" and "Returns" would fill contents and search.
-    text = re.sub(r"(?m)^#{4,} ([^(\n]+)$", r"**\1**", page.read_text("utf-8"))
-    write(page, re.sub(r"(?m)^#{5,}", "####", text).encode())
+    (folder / "modules.md").unlink()  # The navigation lists them.
+    titles = {name: title for title, name in GENERATED.items()}
+    for page in folder.iterdir():
+        text = re.sub(r"^# .*", f"# {titles[page.stem]}", page.read_text("utf-8"))
+        # Only types and methods stay headings, or "Parameters" and "Returns" would fill contents and search.
+        text = re.sub(r"(?m)^#{4,} ([^(\n]+)$", r"**\1**", text)
+        write(page, re.sub(r"(?m)^#{5,}", "####", text).encode())
     for source in HERE.glob("*.md.in"):
         shutil.copy(source, folder / source.stem)
 
