@@ -13,6 +13,7 @@ export class Requests {
   #node;
   #room;
   #handlers = new Map();
+  #abandoned = null; // the ids of the requests that were running when the room ended
   #running = new Map(); // request id → the AbortController of its handler
   #declared = Promise.resolve();
   #sending = new Map(); // member → its last message that is not through
@@ -99,12 +100,18 @@ export class Requests {
   /** Aborts the running handlers, when the event that would do so may never come. */
   abortAll(reason) {
     for (const id of this.#running.keys()) this.#abort(id, reason);
+    if (reason === "left") this.#abandoned ??= [...this.#running.keys()];
   }
 
   /** In Tauri the sidecar outlives the node, and must not keep members waiting for it. */
   close(topic_id) {
     this.abortAll("left");
-    if (!this.#node.isOlder) this.#node.call("topic.handle", { topic_id, owner: this.#node.name }).catch(() => {});
+    if (this.#node.isOlder) return;
+    const fail = (request_id) => this.#respond({ request_id }, { error: "the room was closed" });
+    this.#node
+      .call("topic.handle", { topic_id, owner: this.#node.name })
+      .then(() => Promise.all(this.#abandoned.map(fail)))
+      .catch(() => {});
   }
 
   #set(name, handler) {
@@ -135,9 +142,10 @@ export class Requests {
     try {
       if (!handler) return void (await this.#respond(event, { declined: true }));
       const answer = await handler(decode(fromBase64(event.payload_b64)), event.endpoint_id, controller.signal, event.person ?? undefined);
+      if (this.#abandoned) return; // The handler was cut short, so its result is no answer.
       await this.#respond(event, { payload_b64: toBase64(encode(answer ?? null, "an answer")) });
     } catch (error) {
-      await this.#respond(event, { error: textOf(error) }).catch(() => {}); // The sidecar is gone.
+      if (!this.#abandoned) await this.#respond(event, { error: textOf(error) }).catch(() => {}); // The sidecar is gone.
     } finally {
       this.#running.delete(event.request_id);
     }

@@ -5,11 +5,12 @@ import json
 import queue
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import anyio
 import pytest
-from kukuri_client import Kukuri, RpcError, TestNetwork, aio
+from kukuri_client import Kukuri, RpcError, Sidecar, TestNetwork, aio
 
 from packages.test_python_lasting_rooms import KEY, restart
 from packages.test_python_rooms import ENV
@@ -140,3 +141,34 @@ def test_an_async_handler_is_cancelled_with_its_caller(options, backend):
             assert (await room.messages().get(DEADLINE_S)).data == b"note"
 
     anyio.run(main, backend=backend)
+
+
+@pytest.mark.long
+def test_a_handler_that_was_stopped_with_its_room_gives_no_answer(options, monkeypatch):
+    began = threading.Event()
+
+    def wait(_data, _member, signal):
+        began.set()
+        signal.wait()
+        return "half done"
+
+    with (
+        Kukuri.open("requests-test", **options) as one,
+        Kukuri.open("requests-test", **options) as two,
+        ThreadPoolExecutor() as pool,
+    ):
+        ada = one.join("ending", key=KEY)
+        ben = two.join(ada.invite())
+        ada.handle("wait", wait)
+        asked = pool.submit(kind_of, ben.request, one.id, "wait", timeout_s=DEADLINE_S)
+        assert began.wait(DEADLINE_S)
+        request = Sidecar._request
+
+        def slowly(self, method, *arguments):  # Lets the handler's thread go first.
+            if method == "topic.leave":
+                time.sleep(0.5)
+            return request(self, method, *arguments)
+
+        monkeypatch.setattr(Sidecar, "_request", slowly)
+        ada.leave()
+        assert asked.result(DEADLINE_S) == "member_absent"

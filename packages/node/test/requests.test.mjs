@@ -97,6 +97,22 @@ test("members ask each other, and send to one alone", LIMIT, async (t) => {
   assert.ok(lastSignal.aborted);
 });
 
+test("a handler that was aborted with its room gives no answer", LIMIT, async (t) => {
+  const asker = await open(t);
+  const node = await Kukuri.open({ app: "requests-test", network, command, env, dataDir: join(folder, "ending") });
+  t.after(() => node.close());
+  const kinds = [];
+  for (const remember of [false, true]) {
+    const room = await node.join("ending", { key: randomBytes(32).toString("hex"), remember });
+    const { began } = await waiter(room);
+    const asked = (await asker.join(await room.invite())).request(node.id, "wait").catch(({ kind }) => kind);
+    await began;
+    await room[Symbol.asyncDispose]();
+    kinds.push(await asked);
+  }
+  assert.deepEqual(kinds, ["member_absent", "handler_failed"]);
+});
+
 test("handlers outlive the sidecar, and running ones are aborted", LIMIT, async (t) => {
   const node = await open(t);
   const room = await node.join("restart", { key });

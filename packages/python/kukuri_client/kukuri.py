@@ -134,7 +134,7 @@ class Kukuri:
             )
 
     def create(self, name: str, **options: Unpack[CreateOptions]) -> Room:
-        """Make a group, which this node owns. It is remembered, has state, and keeps its history permanently."""
+        """Make a group that this node owns. It is remembered, and has state and a permanent history."""
         return self._room(self._run(self._state.create(name, options)))
 
     def join(self, which: str, **options: Unpack[JoinOptions]) -> Room:

@@ -137,7 +137,7 @@ class AsyncKukuri:
             )
 
     async def create(self, name: str, **options: Unpack[CreateOptions]) -> AsyncRoom:
-        """Make a group, which this node owns. It is remembered, has state, and keeps its history permanently."""
+        """Make a group that this node owns. It is remembered, and has state and a permanent history."""
         return self._room(await self._run(self._state.create(name, options)))
 
     async def join(self, which: str, **options: Unpack[JoinOptions]) -> AsyncRoom:

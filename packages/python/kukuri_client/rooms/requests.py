@@ -52,6 +52,7 @@ class Requests:
         self._max_payload_bytes: int = joined["max_payload_bytes"]
         self._handlers: dict[str, Handler] = {}
         self._running: dict[str, threading.Event] = {}  # the signals of handlers, by request id
+        self._has_ended = False
         self._declaring = Turn()
         self._sending: WeakValueDictionary[str, Turn] = WeakValueDictionary()  # by member
 
@@ -146,6 +147,11 @@ class Requests:
         for signal in self._running.values():
             signal.set()
 
+    def end(self) -> None:
+        """Abort the handlers and drop their unfinished answers, which could overtake the leave."""
+        self._has_ended = True
+        self.abort_all()
+
     def _ask(
         self, method: str, member_id: str, payload: bytes, timeout_s: float, **params: object
     ) -> Steps[Any]:
@@ -170,13 +176,16 @@ class Requests:
             more = _taken(handler, signal=signal, person=event.get("person"))
             asked = decode(b64decode(event["payload_b64"]))
             answer = yield Tell(lambda data: handler(data, event["endpoint_id"], **more), asked)
+            if self._has_ended:
+                return
             yield Call(
                 "topic.respond", {"request_id": request_id, "payload_b64": b64encode(encode(answer)).decode()}
             )
         except Exception as error:  # The member is told whatever the handler raises.
             LOG.debug("the handler of %r has failed", event["name"], exc_info=True)
             text = (str(error) or type(error).__name__)[:MAX_ERROR_CHARS]
-            yield from _respond(request_id, error=text.encode(errors="replace").decode())
+            if not self._has_ended:
+                yield from _respond(request_id, error=text.encode(errors="replace").decode())
         finally:
             del self._running[request_id]
 

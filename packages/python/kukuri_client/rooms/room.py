@@ -335,7 +335,7 @@ class RoomState:
         """End the loops, and fail later calls with the text ``why``."""
         self.why_over = why
         self.loops.end(error)
-        self.requests.abort_all()
+        self.requests.end()
         self.shared.end(error)
 
     def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
