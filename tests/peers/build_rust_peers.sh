@@ -1,7 +1,7 @@
 #!/bin/sh
 # Build the real Rust peers into a target folder outside the tree; prints the folder of the programs.
-#   tests/peers/build_rust_peers.sh [--release | PEER...]
-# A cold build takes minutes for each peer, a warm one seconds. CARGO_TARGET_DIR and CARGO_BUILD_JOBS are respected.
+#   tests/peers/build_rust_peers.sh [--release]
+# A cold build takes minutes, a warm one seconds. CARGO_TARGET_DIR and CARGO_BUILD_JOBS are respected.
 set -eu
 
 if ! command -v cargo >/dev/null 2>&1; then
@@ -14,13 +14,13 @@ here=$(cd "$(dirname "$0")" && pwd)
 CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/kukuri-sidecar/cargo-target}
 export CARGO_TARGET_DIR
 
+build() { cargo build --locked --quiet --manifest-path "$here/Cargo.toml" "$@"; }
+
 if [ "${1:-}" = --release ]; then # only the peer that the bench uses
-    cargo build --release --locked --quiet --manifest-path "$here/iroh-peer/Cargo.toml"
+    build --release --package iroh-peer
     exit
 fi
 
-[ $# -gt 0 ] || set -- iroh-peer tracker-peer dht-peer record-servers iroh-relay
-for peer; do
-    cargo build --locked --quiet --manifest-path "$here/$peer/Cargo.toml" --package "$peer" --bin "$peer"
-    echo "$CARGO_TARGET_DIR/debug/$peer"
-done
+# Always all of them: cargo would build the dependencies again for the features of another selection.
+build --bins -p dht-peer -p iroh-peer -p record-servers -p tracker-peer -p pinned-relay -p iroh-relay
+echo "$CARGO_TARGET_DIR/debug"
