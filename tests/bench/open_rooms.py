@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from functools import partial
@@ -90,8 +91,9 @@ async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], sha
         began, before = time.monotonic(), [cpu_seconds(host.process.pid) for host in hosts]
         await anyio.sleep(share * IDLE_S)
         took_s, after = time.monotonic() - began, [cpu_seconds(host.process.pid) for host in hosts]
-        if any(event["type"] == "topic.member" for host in hosts for event in host.events):
-            raise RuntimeError("the lists of members changed, so the rooms were not idle")
+        for host, shape in zip(hosts, shapes, strict=True):
+            if changes := Counter(one["change"] for one in host.events if one["type"] == "topic.member"):
+                raise RuntimeError(f"the lists of members changed, so {shape} was not idle: {changes}")
         rows = []
         for host, (rooms, members), then, now in zip(hosts, shapes, before, after, strict=True):
             percent = 100 * (now - then) / took_s
