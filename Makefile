@@ -116,7 +116,7 @@ test: ##* the tests that need no Rust, without the long ones
 test-all: CHOSEN = not interop and not slow
 test-long: NODE_TESTS := $(filter $(LONG_NODE_TESTS),$(NODE_TESTS))
 test-long: CHOSEN = not interop and not slow and long
-test-long: released .cache/runtimes/.ready ## [WITHOUT=.ci/costly.txt]: what test-all adds to make test
+test-long: released .cache/runtimes/.ready ## what test-all adds to make test
 test-all: released .cache/runtimes/.ready ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and released sidecars
 test test-long test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready $(YJS) $(JS_TOOLS)
 	@build/need.sh node $(if $(filter-out test,$@),chromium)
@@ -124,7 +124,7 @@ ifdef ARGS
 	$(PY) -m pytest -m "$(CHOSEN)" $(ARGS)
 else
 	@rm -rf .cache/produced
-	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and not alone" -n $(WORKERS) $(BY_FILE) $(WITHOUT:%=--without=%)
+	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and not alone" -n $(WORKERS) $(BY_FILE)
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and alone"
 	echo $(NODE_TESTS) | xargs -P 3 -n 1 node --test --test-reporter=spec
 endif
@@ -340,7 +340,7 @@ mistakes: setup ## make the usual mistakes with rooms: does the first finding na
 
 adversary: $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
 	@build/need.sh cargo
-	@tests/peers/build_rust_peers.sh iroh-peer >/dev/null
+	@tests/peers/build_rust_peers.sh >/dev/null
 	@PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
 
 fuzz: setup .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md

@@ -28,13 +28,6 @@ settings.load_profile("sidecar")
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, default=None, help="seed of every test; a failure prints its own")
     parser.addoption("--produced", type=Path, help="folder in which workers leave data for test_produced")
-    parser.addoption("--without", type=Path, help="file of tests to leave out, each line the start of an id")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    if path := config.option.without:
-        listed = [line for line in path.read_text().splitlines() if line.startswith("tests/")]
-        config.option.deselect = [*(config.option.deselect or ()), *listed]
 
 
 def pytest_collection_finish() -> None:
