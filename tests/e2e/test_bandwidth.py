@@ -65,6 +65,7 @@ async def flood(
     return accepted
 
 
+@pytest.mark.long
 async def test_a_cap_is_kept_and_the_host_hears_of_it() -> None:
     topic = new_topic()
     with lab(delay_s=0.01) as net:

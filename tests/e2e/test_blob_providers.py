@@ -169,6 +169,7 @@ async def test_a_provider_with_an_allow_list_is_passed_over(trio, moment):
         await reader.call("blob.get", hash=added["hash"], peers=[picky, honest.address])
 
 
+@pytest.mark.long
 async def test_only_members_learn_the_hash_of_a_private_file(trio):
     member, reader, _ = trio
     async with nodes(2) as (keeper, outsider):

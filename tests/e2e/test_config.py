@@ -37,6 +37,7 @@ async def is_asked(host: Sidecar, source: str) -> bool:
     return errors != {source: "offline"}
 
 
+@pytest.mark.long
 async def test_every_switch_of_discovery_is_turned_while_topics_live() -> None:
     topic_id = new_topic()
     async with nodes(2, config={"enable_dht": True}) as (one, other):

@@ -171,6 +171,7 @@ async def test_a_profile_is_free_the_moment_its_owner_is_killed(tmp_path: Path) 
 
 
 @pytest.mark.alone
+@pytest.mark.long
 async def test_remembered_topics_and_known_peers_come_back_by_themselves(tmp_path: Path) -> None:
     """After a restart the learned peer is a neighbour again within 2 s, without any call."""
     profile = str(tmp_path)

@@ -51,6 +51,7 @@ async def test_all_see_all_come_change_leave_and_crash():
             assert host.messages(topic) == []
 
 
+@pytest.mark.long
 async def test_a_private_topics_members_meet_through_a_keeper_and_after_a_restart(tmp_path):
     async with node() as ada, node() as keeper:
         joined = await ada.call("topic.join", key_hex="5a" * 32, **named("Ada"))

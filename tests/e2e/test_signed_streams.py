@@ -13,6 +13,7 @@ from peers.sidecar import RpcError, node
 pytestmark = pytest.mark.anyio
 
 
+@pytest.mark.long
 async def test_5000_messages_at_1000_a_second() -> None:
     topic, said = new_topic(), numbered(5000, 256)
     async with nodes(2) as (a, b):

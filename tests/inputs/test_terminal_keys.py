@@ -19,6 +19,7 @@ def chat(*arguments: str):
     return terminal(*CHAT, *arguments, program=command(frozen=True), LC_ALL="C.UTF-8")
 
 
+@pytest.mark.long
 def test_a_half_typed_line_survives_an_incoming_message() -> None:
     with chat("--name", "ann") as ann, chat("--name", "bob", "--peer", ann.until(TICKET)[1]) as bob:
         ann.type(f"half{GARDEN}{GARDEN}!{LEFT}")

@@ -104,6 +104,7 @@ class TestRpc:
             details = await refused(host, "invalid_params", "topic.join", topic=" \u200b", derive="folded")
             assert "only spaces" in details["reason"]
 
+    @pytest.mark.long
     async def test_a_remembered_folded_topic_meets_another_spelling(self, tmp_path: Path) -> None:
         profile = str(tmp_path / "profile")
         async with node(data_dir=profile) as ours:

@@ -81,6 +81,7 @@ async def test_c1_every_node_answers(raw: RawClient, net: JsNet) -> None:
     assert len(ids) == NODES
 
 
+@pytest.mark.long
 async def test_c2_a_look_up_reaches_the_true_closest(ours: OurNode, raw: RawClient, net: JsNet) -> None:
     ids: set[DhtNodeId] = set()
     for addr in net.addrs:

@@ -656,6 +656,7 @@ def test_our_shuffle_is_answered(oracle: Oracle, cores: list[CoreNode]) -> None:
     assert not a.downs
 
 
+@pytest.mark.long
 def test_whom_our_core_turns_away_is_told_and_stays_in_the_topic(
     oracle: Oracle, cores: list[CoreNode]
 ) -> None:

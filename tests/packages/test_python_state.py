@@ -178,6 +178,7 @@ def test_a_watch_outlasts_the_repair_of_a_damaged_file(open_node, tmp_path):
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
 @pytest.mark.repeated
+@pytest.mark.long
 async def test_the_async_client_shares_it_and_is_told_when_it_is_full(options):
     async with (
         aio.Kukuri.open("state-test", **options) as one,

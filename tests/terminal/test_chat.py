@@ -103,6 +103,7 @@ def test_a_long_history_is_shown_page_by_page_and_survives_a_run_without_forever
     assert messages_in(run(*as_bob, "--history").stdout) == said
 
 
+@pytest.mark.long
 def test_it_says_that_members_hold_older_messages() -> None:
     async def main() -> None:
         async with node() as host:

@@ -82,6 +82,7 @@ def test_a_group_is_made_entered_opened_again_and_a_member_is_removed(tmp_path):
     assert "no longer in the group" in refusal("chat", "family", "--group", *as_bob)
 
 
+@pytest.mark.long
 def test_a_linked_device_is_listed_and_ended_and_other_topics_stay_apart(tmp_path):
     as_phone, as_laptop = (("--data-dir", str(tmp_path / one)) for one in ("phone", "laptop"))
     with terminal("chat", "fam\x1b[2Jily", "--group", *as_phone) as phone:

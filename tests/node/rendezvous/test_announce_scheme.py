@@ -93,6 +93,7 @@ async def running(*members: Member) -> AsyncIterator[None]:
     ],
 )
 @pytest.mark.repeated
+@pytest.mark.long
 async def test_the_record_is_never_absent(
     rng: Random, skews_s: tuple[int, int], neighbors: int, hours: int
 ) -> None:

@@ -186,6 +186,7 @@ async def test_leaving_and_joining_again_and_again_never_waits(
         await anyio.sleep(away_s)
 
 
+@pytest.mark.long
 async def test_a_member_who_rejoins_often_finds_a_place_in_a_full_swarm(village: Village) -> None:
     members = [await village.member() for _ in range(10)]
     for member in members:
