@@ -340,8 +340,8 @@ mistakes: setup ## make the usual mistakes with rooms: does the first finding na
 
 adversary: $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
 	@build/need.sh cargo
-	@tests/peers/build_rust_peers.sh >/dev/null
-	@PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
+	@tests/peers/build_rust_peers.sh --release
+	@KUKURI_RUST_PEER=$(CARGO_TARGET_DIR)/release/iroh-peer PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
 
 fuzz: setup .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md
 	@$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes -r tests/fuzz/requirements.lock

@@ -16,11 +16,13 @@ export CARGO_TARGET_DIR
 
 build() { cargo build --locked --quiet --manifest-path "$here/Cargo.toml" "$@"; }
 
-if [ "${1:-}" = --release ]; then # only the peer that the bench uses
+if [ "${1:-}" = --release ]; then # only the peer that is measured beside the sidecar
     build --release --package iroh-peer
     exit
 fi
 
+# A new clone gives this file a new time, for which cargo would build all of iroh again.
+touch -t 202601010000 "$here/iroh-relay/acme/lib.rs"
 # Always all of them: cargo would build the dependencies again for the features of another selection.
 build --bins -p dht-peer -p iroh-peer -p record-servers -p tracker-peer -p pinned-relay -p iroh-relay
 echo "$CARGO_TARGET_DIR/debug"
