@@ -192,6 +192,8 @@ class Sidecar:
             ):  # only the log has the cause, and it comes through another pipe
                 await anyio.sleep(0.2)
                 error.add_note("\n".join(self.log[-12:]))
+            elif error.kind == "cancelled":  # which is also the answer of a sidecar that is ending
+                error.add_note("\n".join(self.log[-12:]))
             assert method is None or error.kind in declared_errors(method), f"{method} may not answer {error}"
             raise error
         return answer["result"]

@@ -5,9 +5,13 @@ This module is separate from the plugin runner, so a node without plugins never 
 
 from __future__ import annotations
 
+import logging
+import sys
 from typing import Any, Protocol
 
 GROUP = "kukuri_sidecar.discovery"
+
+_log = logging.getLogger(__name__)
 
 
 class EntryPoint(Protocol):
@@ -26,8 +30,14 @@ def installed() -> list[EntryPoint]:
 
     The list is empty in the frozen binary, which does not include importlib.metadata.
     """
-    try:
-        from importlib.metadata import entry_points
-    except ImportError:
+    if getattr(sys, "frozen", False):
         return []
-    return list(entry_points(group=GROUP))
+    try:
+        # The HTTP client's thread imports this package before its submodules; another order can deadlock.
+        import importlib.resources  # noqa: F401
+        from importlib.metadata import entry_points
+
+        return list(entry_points(group=GROUP))
+    except Exception:  # Any installed package can have damaged metadata, which must not end the node.
+        _log.exception("the installed plugins cannot be listed, so none is used")
+        return []
