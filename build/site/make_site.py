@@ -137,7 +137,7 @@ def write_references(folder: Path) -> None:
     typedoc = ["node", str(modules / "typedoc/bin/typedoc"), "--options", str(HERE / "typedoc.json")]
     plugin = modules / "typedoc-plugin-markdown/dist/index.js"
     subprocess.run([*typedoc, "--plugin", str(plugin), "--out", str(folder)], check=True)
-    (folder / "modules.md").unlink()  # The navigation lists them.
+    (folder / "modules").with_suffix(".md").unlink()  # The navigation lists them.
     titles = {name: title for title, name in GENERATED.items()}
     for page in folder.iterdir():
         text = re.sub(r"^# .*", f"# {titles[page.stem]}", page.read_text("utf-8"))
