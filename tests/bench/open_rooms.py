@@ -72,9 +72,11 @@ async def _enter(host: Sidecar, contacts: list[str], members: int) -> None:
 async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], share: float) -> list[Row]:
     """Measure all shapes at once, which takes a third of the time."""
     async with AsyncExitStack() as stack:
-        crowds = [await _start_crowd(stack, *shape) for shape in shapes]
-        contacts, hosts = [await _contacts(one) for one in crowds], []
-        for addresses, (_, members) in zip(contacts, shapes, strict=True):
+        crowds, hosts = [], []
+        for rooms, members in shapes:
+            # Crowds that fill their rooms together get so slow that their members keep suspecting each other.
+            crowds.append(await _start_crowd(stack, rooms, members))
+            addresses = await _contacts(crowds[-1])
             # In a common DHT the programs would find each other, and merge their rooms.
             dht = await stack.enter_async_context(serving("dht", "--bind", "127.0.0.1:0"))
             config = {"dht": {"bootstrap_nodes": dht.line["addresses"]}}
