@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
+import threading
 import time
 
 from kukuri_sidecar.net.file_limit import raise_file_limit
@@ -34,6 +35,12 @@ class _Loop(asyncio.SelectorEventLoop):
         def __init__(self) -> None:
             super().__init__()
             self._clock_resolution = 1e-6
+            self._waking = threading.RLock()  # Reentrant, because a signal handler may also wake the loop.
+
+        def _write_to_self(self) -> None:
+            # Wine refuses a send while another thread is sending, and asyncio would drop that wake-up.
+            with self._waking:
+                super()._write_to_self()  # type: ignore[misc]
 
         def time(self) -> float:
             return time.perf_counter()  # ``time.monotonic`` advances in steps of 16 ms before Python 3.13.
