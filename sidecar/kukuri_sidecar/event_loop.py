@@ -40,7 +40,7 @@ class _Loop(asyncio.SelectorEventLoop):
         def _write_to_self(self) -> None:
             # Wine refuses a send while another thread is sending, and asyncio would drop that wake-up.
             with self._waking:
-                super()._write_to_self()  # type: ignore[misc]
+                super()._write_to_self()  # type: ignore[misc]  # The type stubs omit private methods.
 
         def time(self) -> float:
             return time.perf_counter()  # ``time.monotonic`` advances in steps of 16 ms before Python 3.13.
