@@ -27,6 +27,7 @@ FIRST = "6784e806202d5dd99a9022a64a858746fb332133"
 SECOND = "3a91b9f036efc73f2090e1d5c77d66504788be00"  # the first with history and direct messages
 THIRD = "e5cf3de50e676e499b88121c9a0724d9a07417db"  # the first with private topics, rooms and files
 FOURTH = "fc595bdc05d6f378a73bd7bc10df9fd19283688a"  # 0.2.0, the first with state and groups
+FIFTH = "62985e8cfc97a4f099d948ac18b57572c7121528"  # 0.3.0, the first with backups
 COMMITS = (FIRST, SECOND, THIRD, FOURTH)
 WITHOUT_GROUPS = (FIRST, SECOND, THIRD)  # and without shared state
 WITHOUT_ROOMS = (FIRST, SECOND)
