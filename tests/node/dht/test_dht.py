@@ -95,7 +95,7 @@ async def test_a_poll_is_one_query_in_one_family(net: DhtNet, ipv6: bool) -> Non
     assert (peers.sender, finished.report.questions) == (node.addr, 1)
 
 
-@pytest.mark.parametrize(("is_up", "pings"), [(True, 1), (False, 3)])
+@pytest.mark.parametrize(("is_up", "pings"), [(True, 1), (False, 4)])
 async def test_a_probe_ends_with_the_first_response(net: DhtNet, is_up: bool, pings: int) -> None:
     hosts = [f"127.0.0.{number}" for number in range(1, 5)]
     for host in hosts:

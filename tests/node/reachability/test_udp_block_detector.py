@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
+from kukuri_sidecar.node.insight import health
 from kukuri_sidecar.node.reachability.udp_block_detector import (
     LOOK_S,
     MIN_DENIED,
@@ -28,6 +30,7 @@ class World:
 
     hosts: int = 3  # number of hosts that never answer a probe
     has_server: bool = True
+    is_open: bool = False  # whether a probe is answered
     now: float = 1000.0
     seen: Seen = field(default_factory=Seen)
     verdict: UdpBlockDetector = field(init=False)
@@ -40,7 +43,9 @@ class World:
         self.seen = replace(self.seen, **seen)
         if wish := self.verdict.observe(self.seen, self.now):
             self.wishes.append((self.now, wish))
-        if Wish.ASK_HOSTS in wish:  # the next observation sees that they are silent
+        if Wish.ASK_HOSTS in wish and self.is_open:
+            self.seen = replace(self.seen, received=self.seen.received + 1, silent_hosts=0)
+        elif Wish.ASK_HOSTS in wish:  # the next observation sees that they are silent
             self.seen = replace(self.seen, sent=self.seen.sent + 1, silent_hosts=self.hosts)
         if Wish.ASK_SERVER in wish and self.has_server:
             self.seen = replace(self.seen, tcp_answered_at=self.now + 0.1)
@@ -49,7 +54,7 @@ class World:
     def wait(self, seconds: float) -> Udp:
         end = self.now + seconds
         while self.now < end:
-            self.now += LOOK_S if self.verdict.is_unanswered else 1.0
+            self.now += LOOK_S if self.verdict.is_in_doubt else 1.0
             self.look()
         return self.verdict.udp
 
@@ -153,3 +158,63 @@ def test_another_network_is_judged_anew() -> None:
     assert world.look() is Udp.UNKNOWN
     world.look(sent=9, silent_hosts=0)
     assert world.wait(NOTICED_S) is Udp.BLOCKED
+
+
+def working() -> World:
+    world = World(is_open=True)
+    world.look(sent=1, received=1)
+    return world
+
+
+@pytest.mark.parametrize("gap_s", [3, 7, 25])
+@pytest.mark.parametrize("has_relay", [False, True])
+def test_dead_hosts_cost_a_ping_and_prove_nothing(gap_s: int, has_relay: bool) -> None:
+    world = working()
+    for _ in range(10):
+        world.look(sent=world.seen.sent + 5, silent_hosts=5)
+        for _ in range(gap_s):
+            world.look(tcp_answered_at=world.now if has_relay else None)
+            assert world.wait(1.0) is Udp.WORKS
+    assert {wish for _, wish in world.wishes} == {Wish.ASK_HOSTS}
+
+
+def test_datagrams_that_nobody_must_answer_seldom_cause_a_probe() -> None:
+    world = working()
+    for _ in range(3600 // 5):
+        world.look(sent=world.seen.sent + 1, tcp_answered_at=world.now)
+        assert world.wait(5.0) is Udp.WORKS
+    assert {wish for _, wish in world.wishes} == {Wish.ASK_HOSTS}
+    gaps_s = [later[0] - one[0] for one, later in pairwise(world.wishes)]
+    assert 25 <= min(gaps_s) <= max(gaps_s) < health.SILENCE_S
+
+
+def test_an_unanswered_dial_is_reason_to_probe() -> None:
+    world = working()
+    world.look(sent=2)
+    world.wait(PAUSE_S + 1)
+    world.is_open = False
+    world.look(sent=9, is_dialling=True)
+    assert world.wait(NOTICED_S - 1.0) is Udp.BLOCKED
+
+
+@pytest.mark.parametrize("has_server", [True, False])
+@pytest.mark.parametrize("quiet_s", [0, 60])
+def test_a_block_after_a_good_probe_is_told_from_an_outage(quiet_s: int, has_server: bool) -> None:
+    world = working()
+    world.look(sent=2)
+    world.wait(2.0)
+    world.look(sent=9, tcp_answered_at=world.now if quiet_s else None)
+    world.wait(quiet_s)
+    world.is_open, world.has_server = False, has_server
+    world.look(sent=20, silent_hosts=MIN_SILENT_HOSTS)
+    assert world.wait(NOTICED_S - 1.0) is (Udp.BLOCKED if has_server else Udp.WORKS)
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_a_probe_that_was_lost_in_an_outage_is_repeated(is_open: bool) -> None:
+    world = World(has_server=False)
+    world.look(sent=3)
+    world.wait(65.0)
+    world.is_open = is_open
+    assert world.look(tcp_answered_at=world.now) is Udp.UNKNOWN
+    assert world.wait(2.0) is (Udp.WORKS if is_open else Udp.BLOCKED)

@@ -192,6 +192,16 @@ def test_a_look_around_asks_a_few_and_remembers_who_is_silent() -> None:
     assert core.core.silent_hosts == ()
 
 
+def test_a_probe_asks_who_answered_last_and_a_bootstrap_node() -> None:
+    core = Wired(bootstrap=[addr(900), addr(901)]).quiet()
+    for i in (1, 2, 4, 6, 8, 7, 3, 5):
+        core.know(info(i))
+        core.run(1.0)
+    core.do(ProbeConnectivity())
+    core.run(STAGGER_S)
+    assert [to for to, _ in core.queries(krpc.Ping)] == [*(info(i).addr for i in (5, 3, 7)), addr(900)]
+
+
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_silent_hosts_are_bounded(over: int) -> None:
     core = Wired(bootstrap=[addr(i) for i in range(900, 900 + MAX_SILENT + over)])

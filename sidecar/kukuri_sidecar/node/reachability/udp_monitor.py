@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import aclosing, suppress
+from math import inf
 
 import anyio
 from anyio.abc import TaskStatus
@@ -11,7 +12,7 @@ from kukuri_sidecar.errors import DialTimeout, SidecarError, UdpBlocked
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery import Discovery
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
-from kukuri_sidecar.node.reachability.udp_block_detector import LOOK_S, Seen, UdpBlockDetector, Wish
+from kukuri_sidecar.node.reachability.udp_block_detector import LOOK_S, PAUSE_S, Seen, UdpBlockDetector, Wish
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import Udp
 from kukuri_sidecar.node.transport import Transport
@@ -39,6 +40,7 @@ class UdpMonitor(Service):
         self._tallies = discovery.tallies
         self._detector: UdpBlockDetector | None = None  # The detector is created by the first call of look().
         self._was_blocked = False  # Set when UDP becomes blocked, and cleared when UDP works again.
+        self._dials, self._dialled_at = 0, -inf
         self._wants_answer = anyio.Event()
 
     @property
@@ -83,7 +85,7 @@ class UdpMonitor(Service):
             self._dht.probe_udp()
         if Wish.ASK_SERVER in wish:
             self._wants_answer.set()
-        if detector.is_unanswered:
+        if detector.is_in_doubt:
             self._context.timer_queue.set(self, now + LOOK_S, self.look)
         if detector.udp is before:
             return
@@ -118,7 +120,10 @@ class UdpMonitor(Service):
 
     def _seen(self, detector: UdpBlockDetector, now: float) -> Seen:
         udp, answers = self._endpoint.udp_counters, [self._tallies["pkarr"].ok_at, self._relays.heard_at]
+        if (dials := self._endpoint.dials.attempts) != self._dials:
+            self._dials, self._dialled_at = dials, now
         return Seen(
+            is_dialling=now < self._dialled_at + PAUSE_S,
             sent=udp.sent,
             received=udp.received,
             denied=udp.send_denied,
