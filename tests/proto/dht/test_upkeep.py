@@ -11,6 +11,8 @@ from kits.dht_kit import OWN, info, key
 from kukuri_sidecar.proto.dht.routing_table import FRESH_S, RECHECK_S, RoutingTable
 from kukuri_sidecar.proto.dht.upkeep import (
     CHECK_SPACING_S,
+    CLIENT_SPACING_S,
+    ENOUGH_GOOD,
     RETRY_LEAST_S,
     RETRY_MOST_S,
     WALK_S,
@@ -44,6 +46,19 @@ def test_at_once_a_walk_home_and_then_into_the_far_buckets(rng: Random) -> None:
     assert walks == [0, 1, 2]
     assert now <= 8.0 + WARM_WALKS * CHECK_SPACING_S
     assert not upkeep.walked_home(5, now)  # the lookup of our own id is not repeated
+
+
+@pytest.mark.parametrize("is_serving", [True, False])
+@pytest.mark.parametrize("good", [ENOUGH_GOOD - 1, ENOUGH_GOOD, ENOUGH_GOOD + 1])
+def test_a_client_with_enough_contacts_pings_slowly(rng: Random, good: int, is_serving: bool) -> None:
+    upkeep, known = Upkeep(rng), table(*(2**159 + i for i in range(good + 1)))
+    next(iter(known)).check_at = 0.0
+    upkeep.due(known, 0.0)
+    now = upkeep.deadline()
+    assert isinstance(upkeep.due(known, now, is_serving=is_serving), CheckContact)
+    assert upkeep.deadline() - now == (
+        CHECK_SPACING_S if is_serving or good < ENOUGH_GOOD else CLIENT_SPACING_S
+    )
 
 
 def test_every_fifteen_minutes_again_but_not_all_at_once(rng: Random) -> None:

@@ -222,7 +222,7 @@ class Engine:
         if now >= self._silent_at:
             self._silent_at = inf
             self._outbox.tell(BootstrapWanted())
-        while (chore := self._upkeep.due(self.table, now)) is not None:
+        while (chore := self._upkeep.due(self.table, now, is_serving=self.is_serving)) is not None:
             match chore:
                 case LookUpOwnId():
                     self._walk_home(now)

@@ -1,6 +1,6 @@
 """Schedules routing table maintenance: the bootstrap, bucket refreshes and liveness pings.
 
-An idle node with 100 contacts sends about ten datagrams a minute.
+An idle server with 100 contacts sends about ten datagrams a minute.
 """
 
 from __future__ import annotations
@@ -24,6 +24,9 @@ RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0
 WARM_WALKS = 3
 # Pause between maintenance pings, and between the bucket refreshes that follow the bootstrap.
 CHECK_SPACING_S = 2.0
+# A client passes its contacts on to nobody, so it pings at this slower rate while ENOUGH_GOOD of them are good.
+# The rate keeps 45 good, and a ping that fails brings the next one forward.
+CLIENT_SPACING_S, ENOUGH_GOOD = 20.0, 32
 
 
 class LookUpOwnId(Struct, frozen=True):
@@ -75,7 +78,7 @@ class Upkeep:
         """Schedule the next maintenance ping soon, because a contact timed out or a bucket has room."""
         self._check_at = min(self._check_at, now + CHECK_SPACING_S)
 
-    def due(self, table: RoutingTable, now: float) -> Chore | None:
+    def due(self, table: RoutingTable, now: float, *, is_serving: bool = True) -> Chore | None:
         """Return the next maintenance step, None if nothing is due."""
         if now >= self._home_at:
             self._home_at = now + self._jittered(WALK_S)
@@ -98,6 +101,8 @@ class Upkeep:
                 return Try(spare)
             stalest = table.stalest()
             if stalest is not None and now >= stalest.check_at:
+                if not is_serving and sum(one.is_good(now) for one in table) >= ENOUGH_GOOD:
+                    self._check_at = now + CLIENT_SPACING_S
                 stalest.check_at = now + RECHECK_S
                 return CheckContact(stalest)
             self._check_at = max(self._check_at, now + WALK_S if stalest is None else stalest.check_at)
