@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from random import Random
@@ -42,6 +42,8 @@ class DhtNet:
         self.is_up = True
         # These hosts are behind a symmetric NAT: their source port depends on destination and time.
         self.symmetric: list[str] = []
+        # Answers for hosts that are no service: (data, sender, to) -> [(delay, answer)].
+        self.outside: Callable[[bytes, SocketAddr, SocketAddr], list[tuple[float, bytes]]] = lambda *_: []
         self._tasks, self._timer_queue, self._rng = tasks, timer_queue, rng
         self._services: dict[SocketAddr, Dht] = {}
         self._scopes: dict[Dht, anyio.CancelScope] = {}
@@ -95,6 +97,14 @@ class DhtNet:
             if self.is_up and to in self._services:
                 at = anyio.current_time() + LATENCY_S
                 self._timer_queue.set(object(), at, partial(self._deliver, data, sender, to))
+            elif self.is_up:
+                for delay_s, answer in self.outside(data, sender, to):
+                    at = anyio.current_time() + delay_s
+                    self._timer_queue.set(object(), at, partial(self._come_back, answer, to, sender))
+
+    def _come_back(self, data: bytes, sender: SocketAddr, to: SocketAddr, now: float) -> None:
+        self.carried.append(Carried(now, sender, to, decode(data)))
+        self._deliver(data, sender, to, now)
 
     def _deliver(self, data: bytes, sender: SocketAddr, to: SocketAddr, now: float) -> None:
         self._services[to].datagrams([(data, sender)])

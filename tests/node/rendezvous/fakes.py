@@ -49,6 +49,9 @@ class FakeDht:
         self.running = 0
         self._network, self._address = network, address
 
+    def load(self) -> tuple[int, int]:
+        return 0, self.running
+
     @asynccontextmanager
     async def lookup(self, make: Callable[[LookupId], Command]) -> AsyncIterator[AsyncIterator[Finding]]:
         command = make(LookupId(1))

@@ -19,7 +19,7 @@ from kukuri_sidecar.node.rendezvous.announce_scheme import (
     AnnounceScheme,
 )
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
-from kukuri_sidecar.node.rendezvous.pace import ROUNDS_PER_S, UNPACED_TOPICS, Pace
+from kukuri_sidecar.node.rendezvous.pace import ROUNDS_PER_S, Pace, Turns
 from kukuri_sidecar.proto.dht.events import AnnouncePeer, GetPeers
 from kukuri_sidecar.proto.dht.storage import PEER_S
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -74,7 +74,7 @@ class Member:
 
 
 @asynccontextmanager
-async def running(*members: Member) -> AsyncIterator[None]:
+async def running(*members: Member | Turns) -> AsyncIterator[None]:
     async with anyio.create_task_group() as tasks:
         for member in members:
             tasks.start_soon(member.run)
@@ -200,22 +200,14 @@ async def test_a_port_that_opens_or_closes_is_announced_with_the_next_lookup(rng
     assert [announce.forwarded for announce in member.announces] == states
 
 
-@pytest.mark.parametrize("count", [UNPACED_TOPICS - 1, UNPACED_TOPICS, UNPACED_TOPICS + 1])
-async def test_only_many_topics_take_turns(rng: Random, count: int) -> None:
-    pace = Pace(lambda: count)
-    topics = [Member(Network(), A, rng, clock_s=BORDER_S + HOUR_S, pace=pace) for _ in range(count)]
-    async with running(*topics):
-        await anyio.sleep(LOOKUP_S / 2)
-        assert sum(one.dht.running for one in topics) == (count if count <= UNPACED_TOPICS else 1)
-
-
 @pytest.mark.long
 async def test_many_topics_stay_announced(rng: Random) -> None:
-    networks = [Network() for _ in range(4 * UNPACED_TOPICS)]
-    pace, key = Pace(lambda: 1_000), announce_key(TOPIC, None, int(BORDER_S // EPOCH_S))
-    topics = [Member(network, A, rng, clock_s=BORDER_S + HOUR_S, pace=pace) for network in networks]
-    async with running(*topics):
-        await anyio.sleep(len(topics) / ROUNDS_PER_S + LOOKUP_S)
+    networks = [Network() for _ in range(256)]
+    turns = Turns(lambda: 1_000, lambda: (2_000, 0))  # The table never has room.
+    key = announce_key(TOPIC, None, int(BORDER_S // EPOCH_S))
+    topics = [Member(network, A, rng, clock_s=BORDER_S + HOUR_S, pace=Pace(turns)) for network in networks]
+    async with running(turns, *topics):
+        await anyio.sleep(1.05 * len(topics) / ROUNDS_PER_S + LOOKUP_S)
         for _ in range(2 * int(PEER_S) // 30):
             assert all(network.holds(key, A) for network in networks)
             await anyio.sleep(30)

@@ -65,6 +65,7 @@ class Internet:
 
     def __init__(self, net: DhtNet, tasks: TaskGroup, servers: dict[str, Dht], rng: Random) -> None:
         self.net, self.servers, self._tasks, self._rng = net, servers, tasks, rng
+        self.bootstrap = BOOTSTRAP
         self._hosts = (f"120.0.{number}.1" for number in range(256))
         self._ahead_s = 80_000.5 * EPOCH_S - anyio.current_time()
 
@@ -78,7 +79,7 @@ class Internet:
         host, rng = next(self._hosts), self._rng
         if is_symmetric:
             self.net.symmetric.append(host)
-        dht = await self.net.service(host, bootstrap=BOOTSTRAP, config=DhtCoreConfig(mode="client"))
+        dht = await self.net.service(host, bootstrap=self.bootstrap, config=DhtCoreConfig(mode="client"))
         context = NodeContext(SecretKey(rng.randbytes(32)), Config(), lambda _: None, rng, self._wall_ms)
         member = Member(dht, host, context, ["https://relay.example/"] * has_relay)
         await self._tasks.start(member.rendezvous.run)

@@ -30,6 +30,7 @@ from kukuri_sidecar.proto.dht.events import (
     Datagram,
     DhtEffect,
     DhtInput,
+    GetPeers,
     InterfacesChanged,
     ItemFound,
     LookupFinished,
@@ -42,12 +43,14 @@ from kukuri_sidecar.proto.dht.events import (
     SendDatagram,
     ValueFound,
 )
+from kukuri_sidecar.proto.dht.flows import Flows
 from kukuri_sidecar.proto.dht.node import DhtCore
 from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.proto.dht.storage import Storage
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal
 
 RawDatagram = tuple[bytes, tuple[str, int]]
+_QUERY_END = b"1:y1:qe"  # Bencode sorts its keys, so the message type comes last.
 
 
 class Dht:
@@ -76,6 +79,8 @@ class Dht:
         self._public: dict[bool, tuple[str, int | None]] = {}
         self._readers: dict[LookupId, Findings] = {}
         self._next_lookup = 1
+        self._polls: set[LookupId] = set()  # The look-ups that ask only one node.
+        self._flows = Flows()
         self._tasks: TaskGroup | None = None
         self._bound: Sequence[SocketAddr] = ()
         self._hosts: tuple[HostPort, ...] = ()
@@ -142,6 +147,7 @@ class Dht:
             sender = SocketAddr(*address)
             core = self._cores.get(sender.is_ipv6)
             if core:
+                self._flows.received(sender)
                 self._perform(sender.is_ipv6, core.handle(Datagram(sender, data), now))
         self._arm_all()
 
@@ -164,12 +170,21 @@ class Dht:
             self._readers[lookup] = findings
         try:
             for lookup, is_v6 in running.items():
-                self._feed(is_v6, make(lookup))
+                command = make(lookup)
+                if isinstance(command, GetPeers) and command.only:
+                    self._polls.add(lookup)
+                self._feed(is_v6, command)
             yield findings
         finally:
             for lookup, is_v6 in running.items():
+                self._polls.discard(lookup)
                 if self._readers.pop(lookup, None):
                     self._feed(is_v6, Cancel(lookup))
+
+    def load(self) -> tuple[int, int]:
+        """Return our estimated entries in the router's table, and the number of running full look-ups."""
+        running = {findings for lookup, findings in self._readers.items() if lookup not in self._polls}
+        return self._flows.count(anyio.current_time()), len(running)
 
     def network_changed(self) -> None:
         """Refresh the routing tables and our public address, because our interfaces have changed."""
@@ -303,6 +318,9 @@ class Dht:
             match effect:
                 case SendDatagram(to, data):
                     out.append((data, to))
+                    # Answers do not count, or strangers could use up the budget of our topics.
+                    if data.endswith(_QUERY_END):
+                        self._flows.sent(to, anyio.current_time())
                 case ItemFound() | ValueFound() | PeersFound():
                     self._tell(effect.lookup, effect)
                 case LookupFinished():

@@ -20,7 +20,7 @@ from kukuri_sidecar.node.rendezvous.announce_scheme import AnnounceScheme
 from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateDialer
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
-from kukuri_sidecar.node.rendezvous.pace import Pace
+from kukuri_sidecar.node.rendezvous.pace import Pace, Turns
 from kukuri_sidecar.node.rendezvous.pkarr_service import PkarrRendezvous
 from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
 from kukuri_sidecar.node.rendezvous.roster import Roster
@@ -68,12 +68,13 @@ class Rendezvous(Service):
         self._tasks: TaskGroup | None = None
         self._running: dict[TopicId, tuple[Plan, anyio.CancelScope, Roster]] = {}
         self._wanted: dict[TopicId, TopicSearch] = {}
-        self._pace = Pace(lambda: len(self._running))
+        self._turns = Turns(lambda: len(self._running), dht.load)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Run the searches for topic members until cancelled, including those requested before this call."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
+            tasks.start_soon(self._turns.run)
             for search in self._wanted.values():
                 self._begin(search)
             task_status.started()
@@ -174,7 +175,6 @@ class Rendezvous(Service):
         if not change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
             return
         self._nearby.network_changed()
-        self._pace = Pace(lambda: len(self._running))  # The turns of the ended searches are free again.
         for topic_id, search in self._wanted.items():
             if running := self._running.pop(topic_id, None):
                 running[1].cancel()
@@ -209,7 +209,7 @@ class Rendezvous(Service):
         runs.
         """
         if self._tasks and self._usable(search.plan):
-            scope = anyio.CancelScope()
+            scope, pace = anyio.CancelScope(), Pace(self._turns)
             roster = Roster(
                 self._dht,
                 search,
@@ -218,12 +218,14 @@ class Rendezvous(Service):
                 rng=self._context.rng,
                 wall_ms=self._context.wall_ms,
                 counters=self._counters_of(search.topic_id, "announce"),
-                pace=self._pace,
+                pace=pace,
             )
             self._running[search.topic_id] = search.plan, scope, roster
-            self._tasks.start_soon(self._run_search, search, scope, roster)
+            self._tasks.start_soon(self._run_search, search, scope, roster, pace)
 
-    async def _run_search(self, search: TopicSearch, scope: anyio.CancelScope, roster: Roster) -> None:
+    async def _run_search(
+        self, search: TopicSearch, scope: anyio.CancelScope, roster: Roster, pace: Pace
+    ) -> None:
         meet = CandidateDialer(
             search.topic_id,
             self._peers,
@@ -239,11 +241,13 @@ class Rendezvous(Service):
             async with anyio.create_task_group() as tasks:
                 for scheme in self._usable(search.plan):
                     counters = self._counters_of(search.topic_id, scheme)
-                    tasks.start_soon(_run, meet, self._candidates(scheme, search, counters), counters)
+                    tasks.start_soon(_run, meet, self._candidates(scheme, search, counters, pace), counters)
                     if scheme == "announce":
                         tasks.start_soon(_run, meet, roster.meet(), counters)
 
-    def _candidates(self, scheme: Scheme, search: TopicSearch, counters: RendezvousCounters) -> Candidates:
+    def _candidates(
+        self, scheme: Scheme, search: TopicSearch, counters: RendezvousCounters, pace: Pace
+    ) -> Candidates:
         if scheme == "provider":
             return ProviderScheme(
                 self._providers,
@@ -267,6 +271,7 @@ class Rendezvous(Service):
                 rng=self._context.rng,
                 wall_ms=self._context.wall_ms,
                 counters=counters,
+                pace=pace,
             ).meet()
         return AnnounceScheme(
             self._dht,
@@ -279,7 +284,7 @@ class Rendezvous(Service):
             rng=self._context.rng,
             wall_ms=self._context.wall_ms,
             counters=counters,
-            pace=self._pace,
+            pace=pace,
         ).meet()
 
 

@@ -111,11 +111,13 @@ class Roster:
                 with anyio.CancelScope(deadline=min(read_at, renew_at)):
                     await self._news.wait()
                 continue
+            await self._pace.turn(lambda: self._is_read_wanted)
+            now = anyio.current_time()
+            read_at = self._read_at(now)  # A dial may have timed out while we waited.
             if now >= read_at:
                 self._reads.take(now)
                 self._is_read_wanted, self._last_read_at = False, now
                 self._reread_at = now + next(self._pauses, inf)
-            await self._pace.turn()
             stored = []
             for epoch in epochs_at(self._wall_ms() / 1000):
                 keys = roster_keys(self._search.topic_id, self._search.plan.secret, epoch)

@@ -24,6 +24,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.pace import Pace
 from kukuri_sidecar.proto.core import Rng, sample
 from kukuri_sidecar.proto.dht.events import (
     GetMutable,
@@ -90,7 +91,9 @@ class TrackerScheme:
         rng: Rng,
         wall_ms: WallMs,
         counters: RendezvousCounters,
+        pace: Pace | None = None,
     ) -> None:
+        self._pace = pace or Pace()
         self._dht = dht
         self._topic_id = topic_id
         self._secret = secret
@@ -107,6 +110,7 @@ class TrackerScheme:
         started = anyio.current_time()
         publish_at = -inf
         while True:
+            await self._pace.turn(lambda: not self._pace.rounds)
             present, past = self._slots()
             records = await self._read_all([present, past])
             for candidate in self._choose(records):
