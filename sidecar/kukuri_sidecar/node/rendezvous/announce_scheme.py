@@ -118,7 +118,7 @@ class AnnounceScheme:
                 if not self._can_poll(current):
                     wanted.insert(0, current)
             if wanted:
-                await self._pace.turn()
+                await self._pace.turn(partial(self._is_due, current))
             async with aclosing(self._look_up(wanted, current)) as peers:
                 async for peer in peers:
                     yield peer

@@ -123,8 +123,8 @@ class Pace:
         """Return a pause between polls, so lengthened that more topics do not poll more in all."""
         return min(pause_s * max(1.0, self._turns.topics() / FULLY_POLLED_TOPICS), LONGEST_PAUSE_S)
 
-    async def turn(self, is_urgent: Callable[[], bool] = lambda: True) -> None:
-        """Wait until the topic may run a round of full look-ups; ``is_urgent`` if it looks for members."""
+    async def turn(self, is_urgent: Callable[[], bool]) -> None:
+        """Wait until the topic may run a round of full look-ups; ``is_urgent`` if a meeting needs it."""
         if self._turns.topics() > UNPACED_TOPICS:
             await self._turns.wait(self, is_urgent)
         self.rounds += 1

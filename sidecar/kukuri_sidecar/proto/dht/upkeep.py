@@ -24,7 +24,7 @@ RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0
 WARM_WALKS = 3
 # Pause between maintenance pings, and between the bucket refreshes that follow the bootstrap.
 CHECK_SPACING_S = 2.0
-# A client passes its contacts on to nobody, so it pings at this slower rate while ENOUGH_GOOD of them are good.
+# A client passes its contacts on to nobody, so it pings at this slower rate while ENOUGH_GOOD are good.
 # The rate keeps 45 good, and a ping that fails brings the next one forward.
 CLIENT_SPACING_S, ENOUGH_GOOD = 20.0, 32
 
