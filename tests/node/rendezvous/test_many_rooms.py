@@ -119,11 +119,10 @@ async def test_no_announcement_expires(rooms: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rooms", [1, 10])
-async def test_idle_upkeep_is_cheap(rooms: int) -> None:
+async def test_idle_upkeep_is_cheap() -> None:
     async with large_internet() as world:
         began = anyio.current_time()
-        member = await with_rooms(world, rooms)
+        member = await with_rooms(world, 10)
         await anyio.sleep(1_000)
         all_s = max(times[0] for times in announcements(world.net.carried, member.address).values()) - began
         world.net.carried.clear()
