@@ -458,9 +458,9 @@ export interface ConnectConfig {
   dead_after_ms?: number;
   /** QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections. Default: 30000. */
   idle_timeout_ms?: number;
-  /** Pause after the first failed attempt to connect to a peer; it doubles with each further failure. Default: 500. */
+  /** Pause after the first failed attempt to connect to a peer; it doubles with each further failure, until the peer counts as away. Default: 500. */
   backoff_min_ms?: number;
-  /** Longest pause between two attempts to connect to a peer. Default: 60000. */
+  /** Longest pause between two attempts to connect to a peer. A peer that is away gets one attempt after between half of this time and all of it, or at once when there is news of it. Default: 1800000. */
   backoff_max_ms?: number;
 }
 

@@ -440,9 +440,9 @@ class ConnectConfig(TypedDict, total=False):
     idle_timeout_ms: int
     """QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections."""
     backoff_min_ms: int
-    """Pause after the first failed attempt to connect to a peer; it doubles with each further failure."""
+    """Pause after the first failed attempt to connect to a peer; it doubles with each further failure, until the peer counts as away."""
     backoff_max_ms: int
-    """Longest pause between two attempts to connect to a peer."""
+    """Longest pause between two attempts to connect to a peer. A peer that is away gets one attempt after between half of this time and all of it, or at once when there is news of it."""
 
 class ConnectionFigures(TypedDict, total=False):
     """Peer connection metrics. Two connections to the same peer count as one."""

@@ -39,6 +39,7 @@ class SimTransport:
         self.endpoint = net.endpoint(own_id, lambda connection: self.accept(connection))
         self.connection_moved, self.note_received = Signal(), Signal()
         self.endpoint.noted = self.note_received
+        self.nudged = self.endpoint.nudged = Signal()
 
 
 @dataclass(eq=False)

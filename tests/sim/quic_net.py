@@ -152,6 +152,8 @@ class SimEndpoint:
         self.bound = (self.address,)
         self.is_up = True
         self.noted: Callable[[SimConnection, bytes], None] = lambda connection, data: None
+        self.nudged = lambda batch: None
+        self.datagrams: list[tuple[bytes, SocketAddr, float]] = []
         self.sent = self.received = 0  # bytes
         self.bytes_per_s = inf  # capacity of the link; data beyond it waits in a queue
         self.packet_bytes = 0  # If set, a write arrives in pieces of this size.
@@ -176,6 +178,13 @@ class SimEndpoint:
 
     def carried(self) -> tuple[int, int]:
         return self.sent, self.received
+
+    def send_datagrams(self, datagrams: Sequence[tuple[bytes, SocketAddr]]) -> None:
+        now = anyio.current_time()
+        for data, address in datagrams:
+            self.datagrams.append((data, address, now))
+            if (target := self.net.at.get(address)) and self.net.is_open(self, target):
+                self.net._at(now + LATENCY_S, partial(target.nudged, [(data, self.address)]))
 
     def accept_alpn(self, alpn: str) -> None:
         """Do nothing: every ALPN is accepted here."""

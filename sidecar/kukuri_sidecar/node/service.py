@@ -29,11 +29,18 @@ class NetworkChange(Flag):
     INTERFACE_LOST = auto()  # a local IP address disappeared, which may break connections
     ADDRESSES = auto()  # the addresses at which peers can dial us changed
     HOME_RELAY = auto()
+    RELAY_RETURNED = auto()  # we have a home relay, after a time without one
     REBOUND = auto()  # our sockets were replaced
     UDP_RETURNED = auto()  # UDP was blocked and works again
     DHT_RESTARTED = auto()  # the DHT was enabled, disabled or restarted, cancelling pending lookups
     # The bootstrap nodes changed, so we joined a different DHT network that does not have our records yet.
     DHT_REPLACED = auto()
+
+
+REACHES_MORE = (
+    NetworkChange.MOVED | NetworkChange.ADDRESSES | NetworkChange.UDP_RETURNED | NetworkChange.RELAY_RETURNED
+)
+"""The changes after which peers that were silent may answer."""
 
 
 class Service:

@@ -24,6 +24,7 @@ from kukuri_sidecar.node.config.public_servers import (
     relay_token,
 )
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service, Signal
+from kukuri_sidecar.proto.demux import Kind, classify
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.relay_url import distinct_relays
 
@@ -44,6 +45,7 @@ class Transport(Service):
         self.connection_moved: Signal[Connection] = Signal()
         self.note_received: Signal[Connection, bytes] = Signal()
         self.dht_datagrams: Signal[list[Datagram]] = Signal()
+        self.nudged: Signal[list[Datagram]] = Signal()
         self.relay_changed: Signal[[]] = Signal()
         relayed: Signal[list[Datagram]] = Signal()
         self.relays = RelayPaths(
@@ -61,7 +63,7 @@ class Transport(Service):
             alpns=[GOSSIP_ALPN],
             accept=self._accept,
             rng=context.rng,
-            other_datagrams=self.dht_datagrams,
+            other_datagrams=self._sort,
             relays=self.relays,
             moved=self.connection_moved,
             noted=self.note_received,
@@ -135,6 +137,11 @@ class Transport(Service):
 
     def _accept(self, connection: Connection) -> ConnectionUser | None:
         return self.accept(connection) if self.accept else None
+
+    def _sort(self, batch: list[Datagram]) -> None:
+        nudges = [one for one in batch if classify(one[0], ()) is Kind.NUDGE]
+        self.nudged(nudges)
+        self.dht_datagrams([one for one in batch if one not in nudges])
 
     def _proxy_for(self, url: str) -> str | None:
         return proxy_of(self._config, url)

@@ -73,6 +73,10 @@ class BucketPerKey:
     def __len__(self) -> int:
         return len(self._buckets)
 
+    def forget(self, key: Hashable) -> None:
+        """Let ``key`` start again with a full bucket."""
+        self._buckets.pop(key, None)
+
     def of(self, key: Hashable) -> TokenBucket:
         """Return the token bucket for ``key``, creating it if needed, and mark it as most recently used."""
         bucket = self._buckets.pop(key, None) or TokenBucket(self._rate, self._burst)

@@ -6,6 +6,8 @@ from collections.abc import Container
 from enum import Enum, auto
 
 CID_BYTES = 8  # length of our own QUIC connection ids
+# The smallest packet that gets a stateless reset, and that reset (RFC 9000 section 10.3).
+NUDGE_BYTES, NUDGE_ANSWER_BYTES = 22, 21
 
 
 class Kind(Enum):
@@ -13,6 +15,7 @@ class Kind(Enum):
 
     QUIC = auto()
     KRPC = auto()
+    NUDGE = auto()
     UNKNOWN = auto()
 
 
@@ -30,6 +33,8 @@ def classify(datagram: bytes, our_cids: Container[bytes]) -> Kind:
         return Kind.QUIC
     if first == 0x64 and 0x30 <= datagram[1] <= 0x39:
         return Kind.KRPC
+    if first & 0x40 and len(datagram) in (NUDGE_BYTES, NUDGE_ANSWER_BYTES):
+        return Kind.NUDGE
     # The connection id is unknown. If QUIC's fixed bit is set, pass the packet to QUIC anyway, because it may
     # be a stateless reset.
     return Kind.QUIC if first & 0x40 else Kind.UNKNOWN

@@ -60,7 +60,7 @@ def test_the_defaults_are_the_contracts() -> None:
         15_000,
         30_000,
     )
-    assert (connect.backoff_min_ms, connect.backoff_max_ms) == (500, 60_000)
+    assert (connect.backoff_min_ms, connect.backoff_max_ms) == (500, 1_800_000)
     assert (config.gossip.mode, config.gossip.max_message_bytes, config.gossip.active_view) == (
         "auto",
         4096,

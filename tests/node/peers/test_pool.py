@@ -339,21 +339,6 @@ async def test_gossip_about_private_networks_that_are_not_ours_is_dropped(world:
     assert [host.host for host in a.peers.book.hosts(somebody)] == ["10.1.7.7", "45.1.2.3"]
 
 
-async def test_whoever_is_away_is_dialled_twice_a_minute_at_most_and_found_when_back(world: World) -> None:
-    """The longest backoff applies, because no event reports that the network is back."""
-    a, b = await world.node(), await world.node()
-    await a.join(b.hint)
-    await b.join()
-    await until(lambda: a.neighbors() == 1)
-    world.net.partition([a.endpoint], [b.endpoint])
-    await anyio.sleep(1200)
-    since = anyio.current_time() - 600
-    for node in (a, b):
-        assert 5 <= sum(at >= since for _, at in node.endpoint.dials) <= 20
-    world.net.heal()
-    await until(lambda: a.neighbors() == b.neighbors() == 1, 65)
-
-
 # --- free slots ---------------------------------------------------------------------------------------------
 
 

@@ -11,7 +11,6 @@ import pytest
 from kukuri_sidecar.errors import NoAddresses
 from kukuri_sidecar.node.discovery.provider import Discovered
 from kukuri_sidecar.node.peers.dial import HEAD_START_S
-from kukuri_sidecar.node.peers.searches import SEARCH_PAUSE_MAX_S
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from sim.nodes import Node, World, simulated_world, until
@@ -128,8 +127,9 @@ async def test_searches_for_somebody_who_is_away_become_rare(world: World, finde
     await anyio.sleep(3600)
     gaps = [y - x for x, y in zip(finder.asked, finder.asked[1:], strict=False)]
     assert gaps[0] < 5
-    assert gaps[-1] > SEARCH_PAUSE_MAX_S / 2
-    assert len(finder.asked) < 35
+    assert gaps[-1] > 500
+    assert len(finder.asked) < 20
     finder.knows[b.id] = (b.endpoint.address,)
     await b.join()
-    await until(lambda: a.neighbors() == 1, SEARCH_PAUSE_MAX_S + 70)
+    await anyio.sleep_until(a.peers.retry_at(b.id))
+    await until(lambda: a.neighbors() == 1, 70)

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from random import Random
 
 import anyio
 
 from kukuri_sidecar.errors import DialTimeout
+from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.findings import Finding
+from kukuri_sidecar.node.peers.absences import Absences
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.dht.events import (
     AnnouncePeer,
     Command,
@@ -22,6 +27,7 @@ from kukuri_sidecar.proto.dht.events import (
 from kukuri_sidecar.proto.dht.storage import PEER_S
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, Target, TopicId
+from kukuri_sidecar.wire.keys import SecretKey
 from sim.dht_service import SimDht
 
 LOOKUP_S = 0.6
@@ -82,6 +88,12 @@ class FakeDht:
         yield LookupFinished(LookupId(1), report)
 
 
+def absences() -> Absences:
+    """Return the production back-offs for a pool without peers."""
+    context = NodeContext(SecretKey(bytes(32)), Config(), lambda _: None, Random(0), lambda: 0)
+    return Absences(context, {}, AddressBook(), lambda _: None)
+
+
 class FakePeers:
     """A connection pool: ``members`` answer a dial at once, other addresses never."""
 
@@ -91,6 +103,7 @@ class FakePeers:
         self.connected: dict[SocketAddr, EndpointId] = {}
         self.dialled: list[SocketAddr] = []
         self.dialling = self.most = 0
+        self.absences = absences()
 
     async def meet(self, address: SocketAddr) -> EndpointId:
         self.dialled.append(address)
@@ -99,10 +112,12 @@ class FakePeers:
         try:
             if address not in self.members:
                 await anyio.sleep(DIAL_S)
+                self.absences.unanswered(address)
                 raise DialTimeout("nobody there", tried=[str(address)])
             await anyio.sleep(0.1)
         finally:
             self.dialling -= 1
+        self.absences.forget_address(address)
         self.connected[address] = self.members[address]
         return self.members[address]
 

@@ -18,6 +18,7 @@ from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import decode_relay_payload, parse_key
 from kukuri_sidecar.wire.rendezvous_key import EPOCH_S
+from node.rendezvous.fakes import absences
 
 EPOCH, HOUR_S = 80_000, 3600
 PLAN = Plan(("announce",), is_default=True)
@@ -43,7 +44,8 @@ class Member:
         self.service = PkarrRendezvous(
             self.context, self, self.home, is_record_due=lambda: self.is_record_due, has_listed_schemes=bool
         )
-        self.learn = self.end_backoff = self.want = lambda *_: None
+        self.learn = self.want = lambda *_: True
+        self.absences = absences()
         self.connection = world.members.get
 
     def join(self, number=0, plan=PLAN):

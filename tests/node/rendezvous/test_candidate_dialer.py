@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
-from itertools import pairwise
 
 import anyio
 import pytest
 
 from kukuri_sidecar.events import Event, PeerFoundEvent
+from kukuri_sidecar.node.peers.dial_backoff import QUICK_DIALS
 from kukuri_sidecar.node.rendezvous.candidate_dialer import (
     ASK_AGAIN_S,
     FIRST_PARALLEL_DIALS,
-    FIRST_REDIALS,
     FIRST_S,
     MAX_PER_HOST,
     MAX_REMEMBERED,
@@ -75,8 +74,8 @@ class Search:
 
 
 @asynccontextmanager
-async def search(age_s: float = FIRST_S) -> AsyncIterator[Search]:
-    search = Search(FakePeers())
+async def search(age_s: float = FIRST_S, peers: FakePeers | None = None) -> AsyncIterator[Search]:
+    search = Search(peers or FakePeers())
     await anyio.sleep(age_s)
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(search.meet.run, search.candidates())
@@ -99,32 +98,34 @@ async def look_up(found: Search, addresses: list[SocketAddr], seconds: float, ev
         await anyio.sleep(every_s)
 
 
-@pytest.mark.parametrize("every_s", [7.2, 8.0, 9.0, 12.0, 14.0])
-async def test_a_newcomer_keeps_its_router_open_until_the_next_dial_of_a_lonely_member(
-    every_s: float,
-) -> None:
-    hole_s = 30.0 + DIAL_S
+@pytest.mark.parametrize("neighbors", [[], [PEER]])
+async def test_a_silent_address_gets_a_few_dials_and_then_only_nudges(neighbors: list[EndpointId]) -> None:
     async with search() as found:
-        await look_up(found, [PLACE], 3600, every_s)
-    gaps = [later - at for (at, _), (later, _) in pairwise(found.timeouts)]
-    assert max(gaps[:FIRST_REDIALS]) < hole_s
-    assert max(gaps) < sum(gaps[:FIRST_REDIALS]) + hole_s
-    assert [is_new for _, is_new in found.timeouts] == [True] + [False] * len(gaps)
+        found.topic.neighbors += neighbors
+        await look_up(found, [PLACE], 900, 12)
+        assert len(found.peers.dialled) == QUICK_DIALS
+        assert len(found.peers.absences.nudges) == 1
+        await look_up(found, [PLACE], 1000, 12)
+        assert len(found.peers.dialled) - QUICK_DIALS in (1, 2)
+    assert sum(is_new for _, is_new in found.timeouts) == 1
 
 
-async def test_with_a_neighbour_the_dead_are_left_alone_after_the_first_redials() -> None:
-    async with search() as found:
-        found.topic.neighbors.append(PEER)
-        await look_up(found, [PLACE], ASK_AGAIN_S)
-        assert (len(found.peers.dialled), len(found.events)) == (1 + FIRST_REDIALS, 1)
-        await look_up(found, [PLACE], ASK_AGAIN_S)
-        assert (len(found.peers.dialled), len(found.events)) == (2 + FIRST_REDIALS, 2)
+async def test_topics_share_the_backoff_of_an_address_but_a_new_join_ends_it() -> None:
+    async with search() as first, search(peers=first.peers) as second:
+        await look_up(first, [PLACE], 120, 12)
+        await look_up(second, [PLACE], 120, 12)
+        assert len(first.peers.dialled) == QUICK_DIALS
+        assert second.timeouts[0][1], "the second topic must still read its roster"
+        async with search(peers=first.peers) as third:
+            await look_up(third, [PLACE], 12, 12)
+        assert len(first.peers.dialled) == QUICK_DIALS + 1
 
 
 async def test_a_member_that_dialled_back_is_not_redialled() -> None:
     async with search() as found:
         await look_up(found, [PLACE], 10)
         found.peers.connected[PLACE] = PEER
+        found.topic.neighbors.append(PEER)
         await look_up(found, [PLACE], 200)
         assert found.peers.dialled == [PLACE]
 
@@ -133,7 +134,7 @@ async def test_a_member_that_dialled_back_is_not_redialled() -> None:
 async def test_so_many_redials_go_to_one_host(over: int) -> None:
     addresses = ports("8.8.8.8", REDIALS_PER_HOST + over)
     async with search() as found:
-        await look_up(found, addresses, 35, 1)
+        await look_up(found, addresses, 30, 15)
         assert len(found.peers.dialled) - len(addresses) == REDIALS_PER_HOST + min(over, 0)
 
 

@@ -15,7 +15,7 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.provider import select
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
-from kukuri_sidecar.node.rendezvous.announce_scheme import CALM_NEIGHBORS, EAGER_FOR_S, POLLED_NODES
+from kukuri_sidecar.node.rendezvous.announce_scheme import CALM_NEIGHBORS, POLLED_NODES
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
@@ -36,7 +36,7 @@ NODES = 24  # An item is stored on 20 nodes.
 BOOTSTRAP = ["11.0.0.1:4000"]
 # About 5 queries a minute are expected. The margin covers chance differences in routing table upkeep.
 FEW = 6.5
-SETTLE_S = 2 * EAGER_FOR_S
+SETTLE_S = 600.0
 
 
 class Member:
@@ -132,7 +132,7 @@ async def test_a_quiet_topic_costs_a_few_queries_a_minute(span_s: int) -> None:
     print(f"\nDHT queries a minute without a topic: {rates[idle]:.1f}")
     for name, (one, _) in cases.items():
         print(f"added by a topic, {name}: {rates[one] - rates[idle]:.1f}")
-    assert [name for name, (one, most) in cases.items() if not 1 < rates[one] - rates[idle] <= most] == []
+    assert [name for name, (one, most) in cases.items() if not 0 < rates[one] - rates[idle] <= most] == []
 
 
 @pytest.mark.long
@@ -152,7 +152,7 @@ async def test_a_settled_member_dials_a_newcomer_in_time() -> None:
         for has_relay in (True, False):
             for gap_s in (5, 35, 60, 240):
                 tasks.start_soon(check, gap_s, 0, has_relay, 10)
-        for case in ((0, False, 10), (0, True, 30), (1, True, 30), (CALM_NEIGHBORS, True, 60)):
+        for case in ((0, False, 10), (1, False, 30), (CALM_NEIGHBORS, False, 60), (1, True, 270)):
             tasks.start_soon(check, SETTLE_S, *case)
 
 

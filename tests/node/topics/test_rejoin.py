@@ -113,7 +113,7 @@ async def test_a_member_who_shows_up_is_dialled_in_spite_of_the_backoff(
     await anyio.sleep(LONG_ALONE_S)
     await until(lambda: a.peers.retry_at(b.id) > anyio.current_time() + 10, 600)
     village.net.heal()
-    a.topics.met(id_of(keys), b.id)
+    a.peers.absences.has_news(b.id)
     assert await meeting_s(a, b, keys) < ANSWER_S + AT_ONCE_S
 
 

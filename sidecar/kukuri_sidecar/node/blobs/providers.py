@@ -31,6 +31,9 @@ class Providers:
         self._topics = topics
         self._passed = 0
         self._author = wanted.ticket_peer and wanted.ticket_peer.endpoint_id
+        # Members call when they come back, so only the first round of the host's call dials absent ones.
+        self._skips_absent = wanted.is_cache
+        self._chosen = {hint.endpoint_id for hint in wanted.peers}
         self._has_fallback = wanted.fallback is not None
         for hint in wanted.peers:
             peers.learn(hint, "ticket")
@@ -39,6 +42,8 @@ class Providers:
             # In a topic any member may have written the ticket, so its addresses are hearsay.
             peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket")
             self._named.insert(0, wanted.ticket_peer.endpoint_id)
+            if not wanted.is_cache:
+                peers.absences.end(wanted.ticket_peer.endpoint_id)
 
     def next_round(self) -> Sequence[EndpointId]:
         """Return whom to ask, the likeliest first. In a large topic each round has other distant members."""
@@ -46,6 +51,9 @@ class Providers:
         if topic := self.topic:
             near = [*near, *topic.join.neighbors]
             far = [*topic.part(Presence).present(), *self._topics.known_members(topic.topic_id)]
+        if self._skips_absent:
+            near, far = [*filter(self._may_dial, near)], [*filter(self._may_dial, far)]
+        self._skips_absent = self.topic is not None
         first = dict.fromkeys(filter(self.is_possible, near))
         rest = [peer for peer in dict.fromkeys(far) if peer not in first and self.is_possible(peer)]
         room = max(0, MAX_PROVIDERS - len(first))
@@ -69,6 +77,9 @@ class Providers:
         """Raise UnknownTopic if the topic has been left."""
         if self.topic and self._topics.find(self.topic.topic_id) is not self.topic:
             raise UnknownTopic("the topic was left meanwhile")
+
+    def _may_dial(self, peer: EndpointId) -> bool:
+        return peer in self._chosen or not self._peers.absences.is_paused(peer)
 
     def _may_learn(self, topic: Topic, peer: EndpointId) -> bool:
         """A released sidecar does not say whether it is a keeper, but no keeper makes tickets."""

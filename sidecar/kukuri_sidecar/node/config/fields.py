@@ -116,13 +116,18 @@ class ConnectConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
             ge=10,
             le=60_000,
             description="Pause after the first failed attempt to connect to a peer; it doubles with each "
-            "further failure.",
+            "further failure, until the peer counts as away.",
         ),
     ] = 500
     backoff_max_ms: Annotated[
         int,
-        Meta(ge=100, le=3_600_000, description="Longest pause between two attempts to connect to a peer."),
-    ] = 60_000
+        Meta(
+            ge=100,
+            le=3_600_000,
+            description="Longest pause between two attempts to connect to a peer. A peer that is away gets "
+            "one attempt after between half of this time and all of it, or at once when there is news of it.",
+        ),
+    ] = 1_800_000
 
 
 class GossipConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

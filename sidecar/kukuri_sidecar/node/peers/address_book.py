@@ -109,6 +109,11 @@ class AddressBook:
             if entry.proven
         ]
 
+    def proof(self, endpoint_id: EndpointId) -> tuple[HostPort, int] | None:
+        """Return the peer's last working address, and when it last worked in Unix ms."""
+        entry = self._entries.get(endpoint_id)
+        return (entry.proven, entry.proven_ms) if entry and entry.proven else None
+
     def hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
         """Return the peer's addresses without duplicates, starting with the one that worked most recently."""
         entry = self._entries.get(endpoint_id)

@@ -36,4 +36,5 @@ class BootstrapDialer(Service):
         for hint in self._dialled:
             if hint not in before:
                 self._peers.learn(hint, "bootstrap")
+                self._peers.absences.end(hint.endpoint_id)
                 self._peers.want(hint.endpoint_id, for_host=True)

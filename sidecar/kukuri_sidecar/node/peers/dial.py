@@ -55,6 +55,7 @@ class Dial:
         self.done = anyio.Event()
         self.scope = anyio.CancelScope()
         self.is_given_up = False
+        self.has_news = False  # True if the peer has shown up since the dial began.
         self.has_slot = False  # False while the dial waits behind others.
         self.is_urgent = is_urgent
         self.by_relay = by_relay

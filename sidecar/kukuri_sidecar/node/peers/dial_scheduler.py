@@ -9,18 +9,18 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from copy import copy
 from functools import partial
-from math import inf
 
 import anyio
 from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint
 from msgspec import Struct, field
 
-from kukuri_sidecar.errors import DnsFailure, NoAddresses, Offline, SidecarError
+from kukuri_sidecar.errors import DialTimeout, DnsFailure, NoAddresses, Offline, SidecarError
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.net.offline import SWITCHED_OFF
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, LossKind, QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
@@ -28,8 +28,6 @@ from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords, drop_forgotten
 from kukuri_sidecar.node.peers.searches import PeerSearches
 from kukuri_sidecar.node.states import PeerState
-from kukuri_sidecar.proto.backoff import backoff
-from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -81,7 +79,7 @@ class DialScheduler:
         rate_limit: DialRateLimit,
         eviction: EvictionPolicy,
         searches: PeerSearches,
-        rng: Rng,
+        absences: Absences,
         established: Callable[[Connection, str | None], ConnectionUser],
         announce: Callable[[EndpointId, PeerState, str | None], None],
         unreachable: Callable[[EndpointId, SidecarError], None],
@@ -97,7 +95,8 @@ class DialScheduler:
         self._rate_limit = rate_limit
         self._eviction = eviction
         self._searches = searches
-        self._rng = rng
+        self._absences = absences
+        absences.on_answer.connect(self._meet_soon)
         self._established = established
         self._announce = announce
         self._unreachable = unreachable
@@ -192,14 +191,12 @@ class DialScheduler:
             peer.dial.scope.cancel()
 
     def network_changed(self, *, lost_address: bool) -> None:
-        """Reset all dial backoffs and ping all peers. Failures on the old network no longer matter.
+        """Ping all peers.
 
         If we lost an address, we also redial inbound peers. They may still be sending to that address, and
         only the QUIC client can migrate a connection (RFC 9000 section 9).
         """
         for peer in self._records.values():
-            peer.failures = 0
-            peer.retry_at = peer.search_at = -inf
             if lost_address and self._tasks and any(one.inbound for one in peer.connections):
                 self._tasks.start_soon(self._replace, peer.connections[-1])
         if self.endpoint:
@@ -221,11 +218,21 @@ class DialScheduler:
             meeting.peer = await self._meet(address)
         except SidecarError as exc:
             meeting.error = exc.to_keep()
+            if isinstance(exc, DialTimeout):
+                self._absences.unanswered(address)
             raise
         finally:
             del self._meetings[address]
             meeting.done.set()
         return meeting.peer
+
+    def _meet_soon(self, address: SocketAddr) -> None:
+        async def meet() -> None:
+            with suppress(SidecarError):
+                await self.meet(address)
+
+        if self._tasks:
+            self._tasks.start_soon(meet)
 
     async def _meet(self, address: SocketAddr) -> EndpointId:
         assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
@@ -241,7 +248,7 @@ class DialScheduler:
         return connection.peer
 
     def roll_call(self, endpoint_ids: Iterable[EndpointId]) -> None:
-        """Dial the peers briefly in the background, at the addresses that worked or that the host named.
+        """Dial the peers briefly in the background, at their relays and their trusted addresses.
 
         Most are expected to be gone, so nothing is looked up and a failure has no consequences.
         """
@@ -257,14 +264,17 @@ class DialScheduler:
             await self._take_turn()
             hosts = self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
             places = [(host, True) for host in hosts if self._book.is_vouched_for(endpoint_id, host)]
-            if places and self._is_worth_a_call(endpoint_id):
-                dial = Dial(endpoint_id, self.endpoint, self._rate_limit, by_relay=False)
+            relays = self._book.relays(endpoint_id) if self._config.relay.mode != "disabled" else ()
+            if (places or relays) and self._is_worth_a_call(endpoint_id):
+                prefers_relays = self._config.relay.mode == "prefer"
+                dial = Dial(endpoint_id, self.endpoint, self._rate_limit, prefers_relays=prefers_relays)
                 with suppress(SidecarError):
                     await dial.run(
                         self._alpn,
                         lambda connection: self._established(connection, None),
                         places,
                         None,
+                        relay_urls=relays,
                         timeout_s=ROLL_CALL_S,
                         is_here=partial(self._is_connected, endpoint_id),
                         make_room=lambda: None,
@@ -347,7 +357,6 @@ class DialScheduler:
         if is_withdrawn:
             return
         if peer.connections:  # The peer is connected, either by our dial or by its own.
-            peer.failures = 0
             return
         # Either the dial was cancelled, or it succeeded and the connection has already closed.
         if failure is None:
@@ -355,15 +364,10 @@ class DialScheduler:
                 self._announce(endpoint_id, PeerState.DISCONNECTED, LossKind.LOCAL)
             drop_forgotten(self._records, endpoint_id, peer)
             return
-        peer.failures += 1
         peer.last_error = failure
-        connect = self._config.connect
-        peer.retry_at = anyio.current_time() + backoff(
-            peer.failures,
-            self._rng,
-            least_s=connect.backoff_min_ms / 1000,
-            most_s=connect.backoff_max_ms / 1000,
-        )
+        self._absences.failed(endpoint_id, peer, failure)
+        if dial.has_news:
+            self._absences.tell(endpoint_id)
         self._announce(endpoint_id, PeerState.DISCONNECTED, failure.kind)
         self._unreachable(endpoint_id, failure)
         drop_forgotten(self._records, endpoint_id, peer)
@@ -398,7 +402,7 @@ class DialScheduler:
                 self._alpn,
                 lambda connection: self._established(connection, None),
                 [(host, self._book.is_vouched_for(endpoint_id, host)) for host in hosts],
-                partial(self._searches.run, endpoint_id, peer) if can_search else None,
+                partial(self._searches.run, endpoint_id) if can_search else None,
                 relay_urls=relays,
                 timeout_s=self._config.connect.timeout_ms / 1000,
                 is_here=is_here,

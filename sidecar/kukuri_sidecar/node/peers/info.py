@@ -65,7 +65,7 @@ def describe(
     else:
         state = PeerState.CONNECTING if peer.dial else PeerState.DISCONNECTED
     now = anyio.current_time()
-    waits = peer.retry_at > now and not connection
+    waits = peer.backoff.retry_at > now and not connection
     return PeerStatus(
         endpoint_id=endpoint_id,
         state=state,
@@ -75,7 +75,7 @@ def describe(
         rtt_ms=rtt_ms(connection) if connection else None,
         topics=topics,
         connected_ms=peer.connected_ms if connection else None,
-        retry_at_ms=instants.at_ms(peer.retry_at, now) if waits else None,
+        retry_at_ms=instants.at_ms(peer.backoff.retry_at, now) if waits else None,
         last_error=peer.last_error.kind if peer.last_error else None,
         is_sidecar=peer.capabilities is not None,
         standing=standing,

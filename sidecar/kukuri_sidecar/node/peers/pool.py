@@ -24,6 +24,7 @@ from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.admission import PeerAdmission
 from kukuri_sidecar.node.peers.dial_back import DialBack
@@ -45,7 +46,7 @@ from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
 from kukuri_sidecar.node.peers.side_dials import SideDials
 from kukuri_sidecar.node.peers.third_party_addresses import may_reach_relay, worth_learning
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
-from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service, Signal
+from kukuri_sidecar.node.service import REACHES_MORE, NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.node.transport import Transport
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
@@ -55,7 +56,6 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # Beside a peer's connection of one ALPN we keep at most this many spares, enough for simultaneous dials.
 MAX_SPARE_CONNECTIONS = 3
-HEALTHY_AFTER_S = 60.0  # A connection that lasts this long resets the peer's dial backoff.
 # If the host names other addresses of a connected peer, the connection has this long and three round trips
 # to answer a ping. Otherwise the peer has probably restarted.
 DOUBT_S = 1.0
@@ -106,7 +106,8 @@ class PeerPool(Service):
             rng=rng,
             dial_directly=self._dial_directly,
         )
-        self._searches = PeerSearches(config=config, rng=rng, learn=self.learn)
+        self._searches = PeerSearches(config=config, learn=self.learn)
+        self.absences = Absences(context, self._peers, book, transport.endpoint.send_datagrams)
         self._dials = DialScheduler(
             own_id=self.own_id,
             alpn=GOSSIP_ALPN,
@@ -116,7 +117,7 @@ class PeerPool(Service):
             rate_limit=self._rate_limit,
             eviction=self._eviction,
             searches=self._searches,
-            rng=rng,
+            absences=self.absences,
             established=self._established,
             announce=self._announce,
             unreachable=self._unreachable,
@@ -128,6 +129,7 @@ class PeerPool(Service):
             book=book,
             rate_limit=self._rate_limit,
             searches=self._searches,
+            absences=self.absences,
             make_room=lambda: self._eviction.make(for_host=True),
         )
         self.leases = Leases(
@@ -146,6 +148,7 @@ class PeerPool(Service):
         self.on_punching = self._punches.on_punching
         transport.accept = self.accepted
         transport.connection_moved.connect(self.moved)
+        transport.nudged.connect(self.absences.nudges.received)
         transport.note_received.connect(self.noted)
 
     def serve(self, alpn: str, handler: AlpnHandler, per_peer: int = 1 + MAX_SPARE_CONNECTIONS) -> None:
@@ -255,15 +258,10 @@ class PeerPool(Service):
         peer.is_for_host = peer.is_for_host or for_host
         if peer.connections or peer.dial:
             return True
-        if not self._dials.is_open or endpoint_id == self.own_id or anyio.current_time() < peer.retry_at:
+        if not self._dials.is_open or endpoint_id == self.own_id or self.absences.is_paused(endpoint_id):
             return False
         self._dials.start(endpoint_id, peer)
         return True
-
-    def end_backoff(self, endpoint_id: EndpointId) -> None:
-        """Allow the next dial and lookup at once, because the peer has shown up or the host has named it."""
-        if peer := self._peers.get(endpoint_id):
-            peer.retry_at = peer.search_at = -inf
 
     def roll_call(self, endpoint_ids: Iterable[EndpointId]) -> None:
         """Connect to those of the peers that are still at a known address, whatever their backoff."""
@@ -271,6 +269,7 @@ class PeerPool(Service):
 
     def let_go(self, *, but: Container[EndpointId]) -> None:
         """Cancel the dials and close the connections that we began and that nobody needs."""
+        self.absences.nudges.keep_only(but)
         for endpoint_id, peer in list(self._peers.items()):
             is_ours = peer.is_ours or peer.dial
             if is_ours and not (peer.is_for_host or peer.is_leased() or endpoint_id in but):
@@ -311,7 +310,7 @@ class PeerPool(Service):
     def retry_at(self, endpoint_id: EndpointId) -> float:
         """Return the monotonic time at which the peer's dial backoff ends, or -inf if it has none."""
         peer = self._peers.get(endpoint_id)
-        return peer.retry_at if peer else -inf
+        return peer.backoff.retry_at if peer else -inf
 
     def last_error(self, endpoint_id: EndpointId) -> SidecarError | None:
         """Return why the last dial failed; None after a success."""
@@ -360,8 +359,12 @@ class PeerPool(Service):
         fresh = [host for host in self.book.hosts(hint.endpoint_id) if host not in before]
         fresh_relays = [url for url in self.book.relays(hint.endpoint_id) if url not in relays_before]
         peer = self._peers.get(hint.endpoint_id)
+        if origin == "ticket":
+            self.absences.end(hint.endpoint_id)
         if (fresh or fresh_relays) and peer:
-            peer.retry_at = -inf
+            if not peer.backoff.has_tried((*fresh, *fresh_relays)):
+                peer.backoff.note_tried((*fresh, *fresh_relays))
+                self.absences.has_news(hint.endpoint_id)
             for dial in filter(None, (peer.dial, *peer.side_dials.values())):
                 for host in fresh if self._config.relay.mode != "only" else ():
                     dial.add(host, is_trusted=self.book.is_vouched_for(hint.endpoint_id, host))
@@ -419,6 +422,8 @@ class PeerPool(Service):
 
     def network_changed(self, change: NetworkChange) -> None:
         """Recover from a network change: ping all peers, redial if a local IP is gone, and probe paths."""
+        if change & REACHES_MORE:
+            self.absences.end_all()
         if change & (NetworkChange.MOVED | NetworkChange.ADDRESSES):
             self._dials.network_changed(lost_address=NetworkChange.INTERFACE_LOST in change)
             self._punches.network_changed()
@@ -458,8 +463,6 @@ class PeerPool(Service):
             peer = record_of(self._peers, endpoint_id)
             if not peer.connections:
                 self._dials.withdraw(peer)
-                if peer.dial is None:
-                    peer.search_at = -inf  # An explicit request bypasses the backoff between address lookups.
                 dial = peer.dial or self._dials.start(endpoint_id, peer, is_urgent=True)
                 await dial.done.wait()
                 if not peer.connections and dial.is_given_up:
@@ -525,6 +528,7 @@ class PeerPool(Service):
 
     def _expel(self, endpoint_id: EndpointId, why: str) -> None:
         self.give_up(endpoint_id)
+        self.absences.nudges.stop(endpoint_id)
         self._eviction.expel(endpoint_id, why)
 
     def _unreachable(self, endpoint_id: EndpointId, error: SidecarError) -> None:
@@ -591,6 +595,7 @@ class PeerPool(Service):
         return {
             "max_peers": (self.connected, self._config.max_peers),
             **self._dials.fill(),
+            **self.absences.fill(),
             "spare_connections": (max(0, spares), MAX_SPARE_CONNECTIONS),
             "peer_records": (len(self._peers), MAX_RECORDS),
             **self._rate_limit.fill(),
@@ -627,6 +632,7 @@ class PeerPool(Service):
             connection.close(0, "not wanted")
             return NOBODY
         self.leases.watch(peer, alpn)
+        self.absences.has_news(peer)
         return handler(connection)
 
     def _established(self, connection: Connection, origin: str | None) -> ConnectionUser:
@@ -651,8 +657,8 @@ class PeerPool(Service):
         if peer.connections[-1] is not connection:
             self._check_tie(peer.connections[-1], connection)
         peer.last_error = None
-        peer.searches = 0
-        peer.search_at = peer.retry_at = -inf
+        peer.is_iroh = connection.is_iroh
+        self.absences.connected(endpoint_id, peer, address)
         peer.is_forgotten = False
         for spare in peer.connections[: -1 - MAX_SPARE_CONNECTIONS]:
             spare.close(0, "superseded")
@@ -679,8 +685,8 @@ class PeerPool(Service):
         if peer.connections:
             self._report_path(connection.peer, peer)
             return
-        if anyio.current_time() - connection.established_at >= HEALTHY_AFTER_S:
-            peer.failures = 0
+        if connection.address and (proof := self.book.proof(connection.peer)):
+            self.book.prove(connection.peer, proof[0], self._wall_ms())  # The address has worked until now.
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
@@ -698,6 +704,7 @@ class PeerPool(Service):
             return
         if address := connection.address:
             self.book.prove(connection.peer, address, self._wall_ms())
+            self.absences.forget_address(address)
         self._report_path(connection.peer, peer)
 
     def noted(self, connection: Connection, data: bytes) -> None:

@@ -11,6 +11,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.peers.dial import Dial
+from kukuri_sidecar.node.peers.dial_backoff import DialBackoff
 from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
@@ -35,8 +36,8 @@ class PeerRecord(Struct):
     doubted_for: tuple[HostPort, ...] = ()
     dial: Dial | None = None  # This is None unless a dial is in progress.
     side_dials: dict[str, Dial] = field(default_factory=dict)  # The running dials of other ALPNs.
-    failures: int = 0
-    retry_at: float = -inf  # The dial backoff ends at this monotonic time.
+    backoff: DialBackoff = field(default_factory=DialBackoff)
+    is_iroh: bool | None = None  # Whether it is a Rust node; None until it has been connected.
     last_error: SidecarError | None = None
     connected_ms: int | None = None
     # The path that we last reported to the application: "direct" or "relay". It is None while disconnected.
@@ -46,9 +47,6 @@ class PeerRecord(Struct):
     # True if the host application asked for this peer, False if only gossip needs it.
     is_for_host: bool = False
     is_kept: bool = False  # If True, the peer is dialled again after a restart.
-    # Counts the address lookups since the peer last connected. The lookup backoff grows with this count.
-    searches: int = 0
-    search_at: float = -inf  # Earliest monotonic time of the next automatic address search.
     is_forgotten: bool = False  # If True, this record is deleted once the peer has no connection or dial.
     # None if the peer has announced no capabilities, in which case we treat it as a plain iroh node.
     capabilities: Capability | None = None

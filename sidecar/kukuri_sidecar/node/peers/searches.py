@@ -7,20 +7,14 @@ from typing import Protocol
 
 import anyio
 
-from kukuri_sidecar.errors import RelayUnavailable
+from kukuri_sidecar.errors import Refused, RelayUnavailable
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.discovery.provider import Discovered
 from kukuri_sidecar.node.peers.records import PeerRecord
-from kukuri_sidecar.proto.backoff import backoff
-from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId
 
 SEARCH_TIMEOUT_S = 15.0  # The timeout leaves room for a public DHT lookup, which takes 2 to 8 s.
-# Initial backoff between lookups of one peer. We back off for privacy: each lookup reveals the peer's id to
-# about 30 DHT nodes.
-SEARCH_PAUSE_MIN_S = 0.5
-SEARCH_PAUSE_MAX_S = 300.0  # Maximum backoff between lookups of one peer.
 PARALLEL_SEARCHES = 16  # Further dials wait for their lookup, so that no source refuses it.
 
 
@@ -41,12 +35,11 @@ class Finder(Protocol):
 
 
 class PeerSearches:
-    """Looks up peers' addresses, with a backoff per peer, and passes the results to ``learn``."""
+    """Looks up peers' addresses and passes the results to ``learn``."""
 
-    def __init__(self, *, config: Config, rng: Rng, learn: Callable[[PeerHint, str], bool]) -> None:
+    def __init__(self, *, config: Config, learn: Callable[[PeerHint, str], bool]) -> None:
         self.finder: Finder | None = None
         self._config = config
-        self._rng = rng
         self._learn = learn
         self._slots = anyio.Semaphore(PARALLEL_SEARCHES)
 
@@ -55,17 +48,13 @@ class PeerSearches:
         self._config = config
 
     def may_begin(self, peer: PeerRecord) -> bool:
-        """Return whether discovery is enabled and the peer's lookup backoff has expired."""
-        can_find = self.finder is not None and self.finder.can_find
-        return can_find and anyio.current_time() >= peer.search_at
+        """Return whether discovery is enabled and could help: a peer that has just refused us was found."""
+        is_found = peer.backoff.failures and isinstance(peer.last_error, Refused)
+        return self.finder is not None and self.finder.can_find and not is_found
 
-    async def run(self, endpoint_id: EndpointId, peer: PeerRecord) -> dict[str, str]:
+    async def run(self, endpoint_id: EndpointId) -> dict[str, str]:
         """Look up the peer in all discovery sources. Return {source name: error kind} for the failures."""
         assert self.finder is not None  # noqa: S101 - callers check may_begin() first
-        peer.searches += 1
-        peer.search_at = anyio.current_time() + backoff(
-            peer.searches, self._rng, least_s=SEARCH_PAUSE_MIN_S, most_s=SEARCH_PAUSE_MAX_S
-        )
         relays: set[str] = set()
 
         def found(discovered: Discovered) -> None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from kukuri_sidecar.errors import DialTimeout, NoAddresses
 from kukuri_sidecar.net.quic import Connection, QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
@@ -29,6 +31,7 @@ class SideDials:
         book: AddressBook,
         rate_limit: DialRateLimit,
         searches: PeerSearches,
+        absences: Absences,
         make_room: Callable[[], None],
     ) -> None:
         self._config = config
@@ -37,6 +40,7 @@ class SideDials:
         self._book = book
         self._rate_limit = rate_limit
         self._searches = searches
+        self._absences = absences
         self._make_room = make_room
 
     def configure(self, config: Config) -> None:
@@ -62,6 +66,8 @@ class SideDials:
         places = [(HostPort(*one.address), True) for one in peer.connections if one.address]
         places += [(host, book.is_vouched_for(endpoint_id, host)) for host in book.hosts(endpoint_id)]
         relays = [*filter(None, (one.relay_url for one in peer.connections)), *book.relays(endpoint_id)]
+        is_paused = self._absences.is_paused(endpoint_id)
+        can_search = self._searches.may_begin(peer) and not is_paused
         self._make_room()
         dial = Dial(endpoint_id, self._endpoint, self._rate_limit, prefers_relays=mode == "prefer")
         peer.side_dials[alpn] = dial
@@ -70,14 +76,19 @@ class SideDials:
                 alpn,
                 handler,
                 places if mode != "only" else (),
-                partial(self._searches.run, endpoint_id, peer) if self._searches.may_begin(peer) else None,
+                partial(self._searches.run, endpoint_id) if can_search else None,
                 relay_urls=relays if mode != "disabled" else (),
                 timeout_s=self._config.connect.timeout_ms / 1000,
                 is_here=lambda: False,
                 make_room=self._make_room,
             )
+        except (DialTimeout, NoAddresses) as exc:
+            if not (peer.connections or is_paused):
+                self._absences.failed(endpoint_id, peer, exc)
+            raise
         finally:
             del peer.side_dials[alpn]
             dial.done.set()
         assert connection is not None  # noqa: S101 - only ``is_here`` ends a dial without one
+        self._absences.has_news(endpoint_id)
         return connection

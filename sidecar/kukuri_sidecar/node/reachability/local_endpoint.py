@@ -75,6 +75,8 @@ class LocalEndpoint(Service):
             change |= NetworkChange.ADDRESSES
         if self._reported and status.relay_url != self._reported.relay_url:
             change |= NetworkChange.HOME_RELAY
+            if self._reported.relay_url is None:
+                change |= NetworkChange.RELAY_RETURNED
         if self._reported and change:
             self._context.network_changed(change)
         if status != self._reported:

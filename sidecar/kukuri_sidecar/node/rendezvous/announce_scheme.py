@@ -43,9 +43,10 @@ ANNOUNCE_INTERVAL_S = 25 * 60.0
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
 # Pause between DHT polls while we have no neighbour. Even with jitter, we find a new member within 10 s.
 EAGER_INTERVAL_S = 8.0
-# If we have a relay, fast DHT polling ends after this long without a neighbour. New members can reach us
-# through the relay, so they need not wait for us to find them.
-EAGER_FOR_S = 300.0
+# If we have a relay, we poll at this interval once the number of neighbours has been the same for SETTLE_S.
+# New members can reach us through the relay, so they need not wait for us to find them.
+SLOW_INTERVAL_S = 240.0
+SETTLE_S = 260.0
 # Normal pause between DHT polls; it must stay below 30 s. If our NAT blocks a new member's dial, we have 30 s
 # to find the member and dial back. After that, the member's NAT mapping expires.
 QUIET_INTERVAL_S = 25.0
@@ -95,7 +96,8 @@ class AnnounceScheme:
         self._polled_key: Target | None = None
         # The DHT nodes that stored our latest announce, per address family.
         self._holders: dict[bool, set[SocketAddr]] = {}
-        self._alone_since = inf
+        self._last_neighbors, self._settled_at = 0, anyio.current_time() + SETTLE_S
+        self._polled_at = -inf
 
     async def meet(self) -> AsyncGenerator[SocketAddr, None]:
         """Keep announcing ourselves in the DHT, and yield topic members' addresses, including duplicates."""
@@ -112,7 +114,8 @@ class AnnounceScheme:
             # infohash, so we need to poll only one.
             current = keys[0]
             wanted = [key for key in keys if is_newcomer or self._is_due(key)]
-            if current not in wanted:
+            if current not in wanted and self._is_poll_due():
+                self._polled_at = anyio.current_time()
                 for peer in await self._poll(current):
                     yield peer
                 if not self._can_poll(current):
@@ -134,12 +137,21 @@ class AnnounceScheme:
         return max(pause_s, min(self._pace.stretched(pause_s), self._renew_at[key] - anyio.current_time()))
 
     def _pause_s(self, key: Target) -> float:
-        now, neighbors = anyio.current_time(), self._neighbors()
-        self._alone_since = inf if neighbors else min(self._alone_since, now)
+        neighbors = self._neighbors()
         if neighbors >= CALM_NEIGHBORS:
             return CALM_INTERVAL_S
-        is_settled = neighbors or (self._has_relay() and now >= self._alone_since + EAGER_FOR_S)
-        return QUIET_INTERVAL_S if is_settled and not self._is_due(key) else EAGER_INTERVAL_S
+        is_quiet = neighbors or self._is_settled()
+        return QUIET_INTERVAL_S if is_quiet and not self._is_due(key) else EAGER_INTERVAL_S
+
+    def _is_poll_due(self) -> bool:
+        """Slow polling skips turns instead of sleeping, so that it ends soon after the relay is lost."""
+        return not self._is_settled() or anyio.current_time() >= self._polled_at + SLOW_INTERVAL_S
+
+    def _is_settled(self) -> bool:
+        now, neighbors = anyio.current_time(), self._neighbors()
+        if neighbors != self._last_neighbors:
+            self._last_neighbors, self._settled_at = neighbors, now + SETTLE_S
+        return self._has_relay() and now >= self._settled_at
 
     def _is_due(self, key: Target) -> bool:
         return anyio.current_time() >= self._renew_at[key]

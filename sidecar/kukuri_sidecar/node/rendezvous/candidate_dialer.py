@@ -3,18 +3,14 @@
 If rendezvous found an id instead of an address, we report the id without dialling.
 
 Two peers behind NATs can connect only if they dial each other within about 30 s, the lifetime of a NAT
-mapping. So peers redial an unresponsive address when a lookup returns it again:
-
-- A new member redials three times, about 15 s apart. This keeps its NAT open for more than a minute.
-- A member that still has no neighbour then redials once a minute. This is often enough to reach any new
-  member while that NAT is open.
+mapping. So a silent address is dialled again when a lookup returns it, as far as the pool's back-off allows.
+Between those dials the pool keeps our NAT open for it (see ``node.peers.absences``).
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
-from math import inf
 from typing import Protocol, TypeAlias
 
 import anyio
@@ -47,10 +43,6 @@ PARALLEL_DIALS = 4
 # member who left in the last 30 minutes, and those who are online must not wait behind them.
 FIRST_PARALLEL_DIALS = 32
 FIRST_S = 10.0
-FIRST_REDIALS = 3
-# Minimum wait between a dial timeout and a redial: short for the first redials, longer afterwards.
-FIRST_REDIAL_S = 15.0
-LATER_REDIAL_S = 55.0
 # We redial one IP address at most this many times every ASK_AGAIN_S seconds, counting all its ports together.
 REDIALS_PER_HOST = 6
 
@@ -102,11 +94,11 @@ class CandidateDialer:
         # Number of recently dialled ports per IP address.
         self._per_host: Counter[str] = Counter()
         self._waiting: dict[SocketAddr, None] = {}
-        # Key: an unresponsive address. Value: (consecutive dial timeouts, time of the last timeout).
-        self._silent: dict[SocketAddr, tuple[int, float]] = {}
+        self._silent: dict[SocketAddr, None] = {}  # The addresses that ``unanswered`` has been told of.
         self._redials = BucketPerKey(REDIALS_PER_HOST / ASK_AGAIN_S, REDIALS_PER_HOST, MAX_REMEMBERED)
+        self._running: set[SocketAddr] = set()
         self._dialling = 0
-        self._first_until = anyio.current_time() + FIRST_S
+        self._began_at = anyio.current_time()
 
     async def run(
         self, candidates: AsyncIterator[Candidate], counters: RendezvousCounters | None = None
@@ -117,15 +109,22 @@ class CandidateDialer:
         retries. This method runs until cancelled, and several calls may run concurrently, each with
         ``counters`` of its own for the candidates.
         """
+        absences = self._peers.absences
         async with anyio.create_task_group() as tasks:
             async for candidate in candidates:
-                if self._is_worth_a_try(candidate):
+                is_first = self._is_worth_a_try(candidate)
+                if is_first:
                     (counters or self._counters).candidates += 1
                     self._report(candidate)
-                elif isinstance(candidate, EndpointId) or not self._take_redial(candidate):
-                    continue
                 if isinstance(candidate, EndpointId):
-                    self._meet(candidate)
+                    if is_first:  # The join that began this search is news, but reading an id again is not.
+                        absences.end(candidate, self._began_at)
+                        self._meet(candidate)
+                    continue
+                if not absences.claim_dial(candidate, self._began_at):
+                    self._note_silence(candidate)
+                    continue
+                if not (is_first or self._take_redial(candidate)):
                     continue
                 self._waiting[candidate] = None
                 if self._dialling < self._parallel_dials():
@@ -133,7 +132,7 @@ class CandidateDialer:
                     tasks.start_soon(self._dial_waiting)
 
     def _parallel_dials(self) -> int:
-        is_first = self._is_isolated() and anyio.current_time() < self._first_until
+        is_first = self._is_isolated() and anyio.current_time() < self._began_at + FIRST_S
         return FIRST_PARALLEL_DIALS if is_first else PARALLEL_DIALS
 
     def _report(self, candidate: Candidate) -> None:
@@ -154,8 +153,7 @@ class CandidateDialer:
             self._forget_oldest()
         if candidate in self._asked or not self._can_be_dialled(candidate):
             return False
-        known = candidate if isinstance(candidate, EndpointId) else self._peers.peer_at(candidate)
-        if known and self._topics.knows(self._topic_id, known):
+        if self._is_neighbor(candidate):
             return False
         if len(self._asked) >= MAX_REMEMBERED:
             self._forget_oldest()
@@ -164,21 +162,23 @@ class CandidateDialer:
             self._per_host[candidate.host] += 1
         return True
 
+    def _is_neighbor(self, candidate: Candidate) -> bool:
+        known = candidate if isinstance(candidate, EndpointId) else self._peers.peer_at(candidate)
+        return known is not None and self._topics.knows(self._topic_id, known)
+
     def _take_redial(self, address: SocketAddr) -> bool:
         """Return whether an address that timed out may be redialled now; if so, consume a rate limit token.
 
         Redials are allowed only while the dial queue is short, so they never crowd out new addresses.
         """
-        now = anyio.current_time()
-        timeouts, last_at = self._silent.get(address, (0, inf))
-        later_s = LATER_REDIAL_S if self._is_isolated() else inf
         return (
-            now >= last_at + (FIRST_REDIAL_S if timeouts <= FIRST_REDIALS else later_s)
+            address in self._silent
             and len(self._waiting) < PARALLEL_DIALS
             and address not in self._waiting
             and address not in self._own_addresses()
-            and self._peers.peer_at(address) is None
-            and self._redials.of(address.host).take(now)
+            and address not in self._running
+            and not self._is_neighbor(address)
+            and self._redials.of(address.host).take(anyio.current_time())
         )
 
     def _can_be_dialled(self, candidate: Candidate) -> bool:
@@ -209,22 +209,30 @@ class CandidateDialer:
             self._dialling -= 1
 
     async def _dial(self, address: SocketAddr) -> None:
-        timeouts, _ = self._silent.pop(address, (0, inf))
+        self._running.add(address)
         try:
             peer = await self._peers.meet(address)
         except DialTimeout:  # the announced address is stale, or a NAT drops our packets
-            if len(self._silent) >= MAX_REMEMBERED:
-                del self._silent[next(iter(self._silent))]
-            # When a new peer does not answer, the caller tries to reach it through a relay. Normally only a
-            # new IP counts as a new peer, because a symmetric NAT gives one peer many ports. While we have no
-            # neighbour, a new port counts too.
-            is_new = self._is_isolated() or all(other.host != address.host for other in self._silent)
-            self._silent[address] = timeouts + 1, anyio.current_time()
-            self._unanswered(is_new and not timeouts)
+            self._note_silence(address)
         except SidecarError:
-            return
+            self._silent.pop(address, None)
         else:
+            self._silent.pop(address, None)
             self._meet(peer)
+        finally:
+            self._running.discard(address)
+
+    def _note_silence(self, address: SocketAddr) -> None:
+        # When a new peer does not answer, the caller tries to reach it through a relay. Normally only a new
+        # IP counts as a new peer, because a symmetric NAT gives one peer many ports. While we have no
+        # neighbour, a new port counts too.
+        is_new = address not in self._silent and (
+            self._is_isolated() or all(other.host != address.host for other in self._silent)
+        )
+        self._silent[address] = None
+        if len(self._silent) > MAX_REMEMBERED:
+            del self._silent[next(iter(self._silent))]
+        self._unanswered(is_new)
 
     def _meet(self, peer: EndpointId) -> None:
         self._counters.meetings += 1

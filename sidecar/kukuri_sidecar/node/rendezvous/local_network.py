@@ -130,6 +130,7 @@ class LocalNetworkRendezvous:
         return bool(shared)
 
     def _learn(self, discovered: Discovered) -> None:
+        self._peers.absences.end(discovered.endpoint_id)
         hosts = tuple(HostPort(*address) for address in discovered.addresses)
         self._peers.learn(
             PeerHint(discovered.endpoint_id, hosts, discovered.relay_urls), discovered.provenance

@@ -20,6 +20,7 @@ from kukuri_sidecar.wire.pkarr_roster import Entry
 ANSWER_S = 3.0  # Listed members have this long to answer before we list ourselves.
 SPREAD_S = 3.0  # Neighbours learn the same news together; within this time one writes and the others see it.
 ALONE_S, JOINED_S = 120.0, 600.0  # The longest pauses between reads, without and with a neighbour.
+SETTLING_READS = 5  # After so many, a member that is listed with its relay waits as if it had a neighbour.
 EARLY_READS = 2  # So many reads after a join or a write go before the routine ones of other topics.
 RECALL_MIN_S, RECALL_MAX_S = 10.0, 3_600.0
 REWRITE_MAX_S = 3_600.0
@@ -99,7 +100,8 @@ class PkarrRoster:
             self._epoch, self._writes = epoch, 0
         self.entries = entries
         self.reads += 1
-        self._plan_read(now, is_calm=bool(self.search.neighbors()))
+        is_callable = own.relay_url and own in entries and self.quiet_reads >= SETTLING_READS
+        self._plan_read(now, is_calm=bool(self.search.neighbors() or is_callable))
         if self._leads_to_us(own):
             self.write_at = inf
         elif self.write_at == inf:

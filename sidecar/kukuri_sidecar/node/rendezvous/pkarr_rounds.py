@@ -17,7 +17,7 @@ from kukuri_sidecar.node.discovery.pkarr import RelayClient
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
-from kukuri_sidecar.node.rendezvous.pkarr_roster import EARLY_READS, Call, PkarrRoster, Progress
+from kukuri_sidecar.node.rendezvous.pkarr_roster import ALONE_S, EARLY_READS, Call, PkarrRoster, Progress
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.backoff import backoff
@@ -109,10 +109,10 @@ class RelayRounds:
 
     def relay_changed(self) -> None:
         """Read all rosters again, as our entries name our home relay."""
-        if self._home.url:
-            for roster in self._rosters.values():
-                roster.read_soon(anyio.current_time())
-            self._news.set()
+        now = anyio.current_time()
+        for roster in self._rosters.values():
+            roster.read_soon(now if self._home.url else now + ALONE_S)
+        self._news.set()
 
     def progress(self, topic_id: TopicId) -> Progress | None:
         """Return what the relay has shown of the topic, if we follow it."""
@@ -255,10 +255,10 @@ class RelayRounds:
                 )
             )
         if not peers.connection(peer):
-            self._gets.bucket.charge(anyio.current_time(), 1)  # The dial may look up the peer's record.
             peers.learn(PeerHint(peer, (), tuple(relays)), "rendezvous")
-            peers.end_backoff(peer)
-            peers.want(peer)
+            peers.absences.end(peer, roster.joined_at)  # The join is news, but reading an entry again is not.
+            if peers.want(peer):
+                self._gets.bucket.charge(anyio.current_time(), 1)  # The dial may look up the peer's record.
         is_met, deadline = False, anyio.current_time() + CALL_S
         while anyio.current_time() < deadline and self._rosters.get(search.topic_id) is roster:
             if not is_met and peers.connection(peer):

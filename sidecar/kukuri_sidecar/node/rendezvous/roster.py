@@ -38,7 +38,7 @@ RETRY_MIN_S = 1.0
 # While we have no neighbour, we reread the topic's member list in the DHT after each of these delays. Their
 # sum must exceed 45 s, because a member may take that long to notice us and add its id to the list.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
-# While we have no neighbour and dials keep timing out, we read the member list from the DHT at this interval.
+# Without a neighbour or a relay, we read the member list at this interval while addresses stay silent.
 STILL_SILENT_S = 300.0
 # Rate limit on reads of the topic's member list. A dial timeout triggers a read, and an attacker can cause
 # timeouts by announcing unreachable addresses.
@@ -89,7 +89,7 @@ class Roster:
         if is_new or before - self._last_neighbors:
             self._is_read_wanted = True
             self._pauses = iter(REREAD_PAUSES_S)
-        else:
+        elif not self._has_relay():  # With a relay we are listed, and whoever comes back calls us.
             self._reread_at = min(self._reread_at, self._last_read_at + STILL_SILENT_S)
         self.wake()
 

@@ -187,6 +187,8 @@ class SealedShelf:
         members = [peer for peer in topic.join.neighbors if topic.roles.get(peer) == "member"]
         is_near = self._peers.connection(file.author) is not None
         for peer in dict.fromkeys([*([file.author] if is_near else ()), *members, file.author]):
+            if self._peers.absences.is_paused(peer):
+                continue
             resume = await to_thread.run_sync(_resume_of, path.with_suffix(INTERRUPTED))
             try:
                 async with asking(

@@ -65,6 +65,8 @@ class Joining(Part):
         topic, settings = self.topic, self.topic.settings
         before, topic.join = topic.join, JoinSupervisor(self._peers.own_id, self._context.rng)
         topic.join.recall(before.likeliest(MAX_CANDIDATES)[::-1], before.named, anyio.current_time())
+        for peer in topic.join.candidates:
+            self._peers.absences.end(peer)
         topic.last_error = self._shown = None
         gate = topic.new_gate() if topic.new_gate else None
         if topic.keys and not gate:
@@ -156,7 +158,6 @@ class Joining(Part):
     def met(self, peer: EndpointId) -> None:
         """Add a peer found by rendezvous as a candidate; it may turn out not to be a member."""
         topic, now = self.topic, anyio.current_time()
-        self._peers.end_backoff(peer)
         topic.join.found(peer, now)
         if topic.join.neighbors:
             self._swarm.handle(PeersDiscovered(topic.topic_id, (peer,)))
@@ -166,7 +167,7 @@ class Joining(Part):
 
     def call(self, peer: EndpointId) -> None:
         """Send a member a Join at once."""
-        self._peers.end_backoff(peer)
+        self._peers.absences.end(peer)
         self._swarm.handle(JoinTopic(self.topic.topic_id, (peer,)))
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
@@ -174,6 +175,7 @@ class Joining(Part):
         topic = self.topic
         if peer in topic.join.candidates:
             topic.last_error = error.kind
+            self._peers.absences.wait_for(peer, error)
             topic.join.unreachable(peer, anyio.current_time())
             self._book_attempt()
 
@@ -182,7 +184,7 @@ class Joining(Part):
         topic = self.topic
         for hint in hints:
             self._peers.learn(hint, "bootstrap")
-            self._peers.end_backoff(hint.endpoint_id)
+            self._peers.absences.end(hint.endpoint_id)
         wanted = [hint.endpoint_id for hint in hints if hint.endpoint_id != self._peers.own_id]
         fresh = topic.join.add(wanted, now, by_host=True)
         if fresh and topic.join.neighbors:

@@ -27,7 +27,7 @@ from kukuri_sidecar.node.config.lower_layers import gossip_config
 from kukuri_sidecar.node.peers.bootstrap import bootstrap_peers
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
-from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
+from kukuri_sidecar.node.service import REACHES_MORE, NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.common_topics import CommonTopics
 from kukuri_sidecar.node.topics.comparison import Comparison
@@ -149,6 +149,7 @@ class Topics(Service):
             Place.COMPARISON: partial(Comparison, streams=streams),
         }
         peers.rank_by(self.topics_of)
+        peers.absences.on_news.connect(self._call_back)
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
         # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
         self.is_flushed = False
@@ -357,7 +358,7 @@ class Topics(Service):
         """After a network change, gossip our new addresses and try to reach lost topic members again."""
         if change & (NetworkChange.ADDRESSES | NetworkChange.HOME_RELAY):
             self.swarm.handle(SetOwnData(self._own_data()))
-        if not change & (NetworkChange.MOVED | NetworkChange.ADDRESSES | NetworkChange.UDP_RETURNED):
+        if not change & REACHES_MORE:
             return
         now = anyio.current_time()
         self.swarm.handle(NetworkChanged())
@@ -550,6 +551,15 @@ class Topics(Service):
         """Return whether, in all topics, the neighbours that make progress have all our messages."""
         now = anyio.current_time()
         return all(topic.part(Delivery).driver.core.is_settled(now) for topic in self._topics.values())
+
+    def _call_back(self, peer: EndpointId) -> None:
+        waiting = [topic for topic in self._topics.values() if peer in topic.join.candidates]
+        if waiting:
+            self._peers.want(peer)
+        else:
+            self._peers.absences.nudges.stop(peer)
+        for topic in waiting:
+            topic.part(Joining).met(peer)
 
     def _offer_lonely(self, peer: EndpointId) -> None:
         for topic in self._topics.values():

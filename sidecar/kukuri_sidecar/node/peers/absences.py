@@ -1,0 +1,183 @@
+"""Waits quietly for peers that are away: whoever comes back calls.
+
+Each peer has one back-off, which all topics, the rendezvous and address look-ups share. It allows a few quick
+dials, and then one every 15 to 30 minutes. An announced address, whose peer is unknown, has one too.
+
+Only news ends a back-off: contact from the peer, an address that we have not tried, a call of the host, or a
+change on our side, such as waking. Meanwhile ``nudges`` keeps our router open for the peer's call.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from math import inf
+
+import anyio
+from msgspec import Struct, field
+
+from kukuri_sidecar.errors import IdentityMismatch, LimitReached, Refused, SidecarError
+from kukuri_sidecar.net.udp import Datagram
+from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS, AddressBook
+from kukuri_sidecar.node.peers.dial_backoff import DialBackoff
+from kukuri_sidecar.node.peers.nudges import MAX_NUDGED, Nudges
+from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
+from kukuri_sidecar.node.service import Fill, NodeContext, Signal
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.ids import EndpointId
+
+# All of these are ours.
+NUDGE_FOR_S = 3 * 86_400.0  # This outlasts a weekend; later the address is probably somebody else's.
+# Addresses that the host has named, but that never worked, get a shorter time and so yield to proven ones.
+NAMED_FOR_S = 86_400.0
+MAX_NAMED = 4
+ANNOUNCED_FOR_S = 600.0  # An address that no poll has returned for this long is no longer announced.
+MAX_SILENT_ADDRESSES = 1_024
+
+
+class _Announced(Struct):
+    until: float = -inf
+    backoff: DialBackoff = field(default_factory=DialBackoff)
+
+
+class Absences:
+    """Keeps the back-offs. ``on_news`` and ``on_answer`` name a peer or an address that is worth a dial."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        records: PeerRecords,
+        book: AddressBook,
+        send: Callable[[Sequence[Datagram]], None],
+    ) -> None:
+        self.on_news: Signal[EndpointId] = Signal()
+        self.on_answer: Signal[SocketAddr] = Signal()
+        self.nudges = Nudges(context, send, self._heard)
+        self._context = context
+        self._records = records
+        self._book = book
+        self._announced: dict[SocketAddr, _Announced] = {}
+
+    def fill(self) -> Fill:
+        """Return the usage of each limit."""
+        return {
+            "nudged_addresses": (len(self.nudges), MAX_NUDGED),
+            "silent_addresses": (len(self._announced), MAX_SILENT_ADDRESSES),
+        }
+
+    # --- peers -----------------------------------------------------------------------------------------
+
+    def is_paused(self, endpoint_id: EndpointId) -> bool:
+        """Return whether the back-off forbids a dial that the host has not asked for."""
+        peer = self._records.get(endpoint_id)
+        return peer is not None and anyio.current_time() < peer.backoff.retry_at
+
+    def failed(self, endpoint_id: EndpointId, peer: PeerRecord, error: SidecarError) -> None:
+        """Begin the pause after a failed dial."""
+        now, config, rng = anyio.current_time(), self._context.config.connect, self._context.rng
+        if _is_for_lack_of_room(error):
+            peer.backoff.refused(now, config, rng)
+        else:
+            peer.backoff.unanswered(now, config, rng, will_call=self._will_call(endpoint_id, peer))
+        peer.backoff.note_tried((*self._book.hosts(endpoint_id), *self._book.relays(endpoint_id)))
+
+    def wait_for(self, endpoint_id: EndpointId, error: SidecarError) -> None:
+        """Nudge the last address of a topic's member, if its dial found nobody there."""
+        peer = self._records.get(endpoint_id)
+        if peer is None or _is_for_lack_of_room(error) or isinstance(error, IdentityMismatch):
+            self.nudges.stop(endpoint_id)
+            return
+        hosts = self._book.from_host(endpoint_id).hosts[:MAX_NAMED]
+        for_s = NAMED_FOR_S - max(0.0, anyio.current_time() - peer.backoff.first_at)
+        if proof := self._book.proof(endpoint_id):
+            hosts, for_s = proof[:1], NUDGE_FOR_S - max(0, self._context.wall_ms() - proof[1]) / 1000
+        for host, port in hosts:
+            with suppress(ValueError):  # A name would cost a look-up each time.
+                self.nudges.start(SocketAddr(str(ipaddress.ip_address(host)), port), endpoint_id, for_s)
+
+    def end(self, endpoint_id: EndpointId, news_at: float = inf) -> None:
+        """End the peer's back-off, unless a dial has failed since ``news_at``."""
+        if (peer := self._records.get(endpoint_id)) and peer.backoff.last_at < news_at:
+            peer.backoff.end()
+
+    def has_news(self, endpoint_id: EndpointId) -> None:
+        """End the peer's back-off, if it has one, and have its topics call it."""
+        if (peer := self._records.get(endpoint_id)) and peer.backoff.failures:
+            peer.backoff.end()
+            self.tell(endpoint_id)
+
+    def tell(self, endpoint_id: EndpointId) -> None:
+        """Allow one dial, and fire ``on_news`` once the caller's work is done."""
+        if (peer := self._records.get(endpoint_id)) is None:
+            return
+        peer.backoff.retry_at = -inf
+        if peer.dial:  # It may time out without sending again.
+            peer.dial.has_news = True
+            return
+        queue = self._context.timer_queue
+        queue.set((self, endpoint_id), anyio.current_time(), lambda _: self.on_news(endpoint_id))
+
+    def connected(self, endpoint_id: EndpointId, peer: PeerRecord, address: SocketAddr | None) -> None:
+        """Stop waiting for a peer that is here."""
+        peer.backoff = DialBackoff()
+        self.nudges.stop(endpoint_id)
+        if address:
+            self.forget_address(address)
+
+    def end_all(self) -> None:
+        """End every back-off, as the silence may have been our network's."""
+        self._announced.clear()
+        for peer in self._records.values():
+            peer.backoff.end()
+
+    # --- announced addresses ---------------------------------------------------------------------------
+
+    def claim_dial(self, address: SocketAddr, news_at: float) -> bool:
+        """Return whether to dial an announced address, or else go on nudging it.
+
+        Failures before ``news_at`` do not count.
+        """
+        now, known = anyio.current_time(), self._announced.get(address)
+        if known and now < known.until and known.backoff.last_at >= news_at:
+            self._renew(address, known)
+            return now >= known.backoff.retry_at and self.nudges.peer_at(address) is None
+        self._announced.pop(address, None)
+        owner = self.nudges.peer_at(address)
+        peer = self._records.get(owner) if owner else None
+        return peer is None or peer.backoff.last_at < news_at or not peer.backoff.failures
+
+    def unanswered(self, address: SocketAddr) -> None:
+        """Begin the pause after a silent dial of an announced address."""
+        known = self._announced[address] = self._announced.pop(address, None) or _Announced()
+        if len(self._announced) > MAX_SILENT_ADDRESSES:
+            del self._announced[next(iter(self._announced))]
+        known.backoff.unanswered(anyio.current_time(), self._context.config.connect, self._context.rng)
+        self._renew(address, known)
+
+    def forget_address(self, address: SocketAddr) -> None:
+        """Stop waiting at an address that has completed a handshake."""
+        self._announced.pop(address, None)
+        self.nudges.stop_at(address)
+
+    def _renew(self, address: SocketAddr, known: _Announced) -> None:
+        known.until = anyio.current_time() + ANNOUNCED_FOR_S
+        self.nudges.start(address, None, ANNOUNCED_FOR_S)
+
+    def _heard(self, address: SocketAddr, endpoint_id: EndpointId | None) -> None:
+        if endpoint_id:
+            self.tell(endpoint_id)
+        else:
+            self.on_answer(address)
+
+    def _will_call(self, endpoint_id: EndpointId, peer: PeerRecord) -> bool:
+        """A peer that only the host has named may never hear of us, and a Rust node forgets us."""
+        if not any(origin in HOST_ORIGINS for origin in self._book.origins(endpoint_id)):
+            return True
+        return self._book.proof(endpoint_id) is not None if peer.is_iroh is None else not peer.is_iroh
+
+
+def _is_for_lack_of_room(error: SidecarError) -> bool:
+    if isinstance(error, LimitReached):
+        return error.details["limit"] != "dials_per_address"
+    return isinstance(error, Refused)

@@ -1,0 +1,111 @@
+"""Sends a tiny datagram, a nudge, to each address at which we wait for somebody.
+
+That keeps our router open for their call, and an answer shows that they are back. A nudge looks like a packet
+of an unknown QUIC connection, so released sidecars answer it too, with a stateless reset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Sequence
+
+import anyio
+from msgspec import Struct
+
+from kukuri_sidecar.net.udp import Datagram
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.proto.buckets import BucketPerKey, TokenBucket
+from kukuri_sidecar.proto.demux import NUDGE_ANSWER_BYTES, NUDGE_BYTES
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.ids import EndpointId
+
+PAUSE_MIN_S, PAUSE_MAX_S = 20.0, 25.0  # Linux routers forget an unanswered flow after 30 s.
+# The rest is ours.
+MAX_NUDGED = 32  # These cost 6 MB a day.
+ANSWERS_PER_S = 10
+# Anybody can forge a nudge, so those of one address lead to this many dials, and then to one in this time.
+NEWS_BURST, NEWS_EVERY_S = 3, 900.0
+
+
+class _Wait(Struct, frozen=True):
+    peer: EndpointId | None  # None if we know only the address.
+    until: float
+
+
+class Nudges:
+    """Calls ``heard`` with an awaited address that has nudged or answered, and with its peer."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        send: Callable[[Sequence[Datagram]], None],
+        heard: Callable[[SocketAddr, EndpointId | None], None],
+    ) -> None:
+        self._context = context
+        self._send = send
+        self._heard = heard
+        self._waits: dict[SocketAddr, _Wait] = {}
+        self._answers = TokenBucket(ANSWERS_PER_S, ANSWERS_PER_S)
+        self._news = BucketPerKey(1 / NEWS_EVERY_S, NEWS_BURST, 2 * MAX_NUDGED)
+
+    def __len__(self) -> int:
+        return len(self._waits)
+
+    def start(self, address: SocketAddr, peer: EndpointId | None, for_s: float) -> None:
+        """Nudge the address for this long. If there are too many, the one that ends first is left out."""
+        now, waits = anyio.current_time(), self._waits
+        if peer is None and self.peer_at(address):
+            return
+        if not waits:
+            self._book(now)
+        waits[address] = _Wait(peer, now + for_s)
+        if len(waits) > MAX_NUDGED:
+            del waits[min(reversed(waits), key=lambda one: waits[one].until)]
+
+    def peer_at(self, address: SocketAddr) -> EndpointId | None:
+        """Return the peer for which we wait at the address."""
+        wait = self._waits.get(address)
+        return wait.peer if wait and anyio.current_time() < wait.until else None
+
+    def stop(self, peer: EndpointId) -> None:
+        """Stop waiting for a peer."""
+        self._waits = {address: wait for address, wait in self._waits.items() if wait.peer != peer}
+
+    def stop_at(self, address: SocketAddr) -> None:
+        """Stop waiting at an address, where a handshake has shown who is there."""
+        self._waits.pop(address, None)
+        self._news.forget(address)
+
+    def keep_only(self, peers: Container[EndpointId]) -> None:
+        """Stop waiting for anybody else."""
+        self._waits = {address: wait for address, wait in self._waits.items() if wait.peer in peers}
+
+    def received(self, batch: Iterable[Datagram]) -> None:
+        """Handle nudges and their answers."""
+        now = anyio.current_time()
+        for data, source in batch if self._is_on else ():
+            address = SocketAddr(*source)
+            if len(data) == NUDGE_BYTES and self._answers.take(now):
+                self._send([(self._noise(NUDGE_ANSWER_BYTES), address)])
+            if (wait := self._waits.get(address)) and self._news.of(address).take(now):
+                self._heard(address, wait.peer)
+
+    @property
+    def _is_on(self) -> bool:
+        config = self._context.config
+        return not config.offline and config.relay.mode != "only"
+
+    def _book(self, now: float) -> None:
+        pause_s = PAUSE_MIN_S + (PAUSE_MAX_S - PAUSE_MIN_S) * self._context.rng.random()
+        self._context.timer_queue.set(self, now + pause_s, self._nudge)
+
+    def _nudge(self, now: float) -> None:
+        self._waits = {address: wait for address, wait in self._waits.items() if now < wait.until}
+        if self._waits:
+            self._book(now)
+            if self._is_on:
+                self._send([(self._noise(NUDGE_BYTES), address) for address in self._waits])
+
+    def _noise(self, size: int) -> bytes:
+        """Return random bytes that begin with the bits 010: a QUIC short header, but never KRPC's 'd'."""
+        bits = 8 * size - 3
+        return (0b010 << bits | self._context.rng.getrandbits(bits)).to_bytes(size)
