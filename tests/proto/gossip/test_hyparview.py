@@ -655,6 +655,23 @@ def test_a_lost_neighbor_is_a_reason_to_shuffle_soon() -> None:
     assert shuffled_at(script, 104.0) == [101.0, 103.0]
 
 
+def test_shuffles_that_bring_nothing_become_rare() -> None:
+    assert shuffled_at(Script(active=[1, 2, 3, 4, 5]), 4_000.0) == [60, 120, 180, 1_980, 3_780]
+
+
+@pytest.mark.parametrize("news", ["member", "neighbor", "address"])
+def test_news_brings_the_shuffles_back(news: str) -> None:
+    script = Script(active=[1, 2, 3, 4, 5])
+    shuffled_at(script, 590.0)
+    if news == "member":
+        script.got(1, ShuffleReply((info(9),)), now=590.0)
+    elif news == "neighbor":
+        script.got(9, Neighbor(HIGH, None), now=590.0)
+    else:
+        script.state.own_data = b"moved"
+    assert shuffled_at(script, 1_000.0) == [600, 660, 720]
+
+
 def test_a_shuffle_walks_on_but_neither_back_nor_home() -> None:
     script = Script(active=[1, 2, 3])
     for _ in range(20):

@@ -39,6 +39,10 @@ class MembershipConfig(Struct, frozen=True):
     # Shuffle interval just after we join a topic or lose a neighbor. It doubles after each Shuffle. Once the
     # active view is full, ``shuffle_interval_s`` applies instead.
     first_shuffle_s: float = 1.0
+    # After this long without news, which is three Shuffles, a topic shuffles only at the longer interval.
+    # Ours: a Shuffle a minute in each of ten idle topics costs over 100 MB a day.
+    calm_after_s: float = 150.0
+    calm_shuffle_interval_s: float = 1_800.0
     # We remember this many peers that we refused as neighbors. They are all looking for a neighbor, so we
     # introduce them to each other.
     max_seekers: int = 8

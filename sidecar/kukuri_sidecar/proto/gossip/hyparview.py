@@ -26,6 +26,7 @@ from kukuri_sidecar.proto.gossip.limits import Buckets, PeerPolicy, TopicCounter
 from kukuri_sidecar.proto.gossip.passive_view import PassiveView
 from kukuri_sidecar.proto.gossip.requests import Request, Requests
 from kukuri_sidecar.proto.gossip.seekers import Seekers
+from kukuri_sidecar.proto.gossip.shuffle_pace import ShufflePace
 from kukuri_sidecar.proto.gossip.shuffles import ShuffleBuilder
 from kukuri_sidecar.wire.gossip_messages import (
     Disconnect,
@@ -79,6 +80,7 @@ class HyParView:
         "_seekers",
         "_shuffle_at",
         "_shuffle_delay_s",
+        "_shuffle_pace",
         "_shuffles",
         "_topic_id",
         "active",
@@ -130,6 +132,7 @@ class HyParView:
         )
         self._shuffle_at = now + config.shuffle_interval_s
         self._shuffle_delay_s = config.first_shuffle_s
+        self._shuffle_pace = ShufflePace(config)
         self._refill_at = inf
         self._refill_delay_s = config.first_refill_s
         self._is_member = False  # True if we have ever had a neighbor in this topic.
@@ -426,9 +429,11 @@ class HyParView:
             self._shuffle_at = now + self._config.shuffle_interval_s
             self._shuffle_delay_s *= 2
             self._schedule_shuffle(now)
-            self._shuffle(out)
-            self.passive.refused.clear()
-            self._schedule_refill(now)
+            known = len(self.passive) + self.passive.reserve
+            if self._shuffle_pace.take(tuple(self.active), self.own_data, known, now):
+                self._shuffle(out)
+                self.passive.refused.clear()
+                self._schedule_refill(now)
         self.due = min(
             self._shuffle_at,
             self._refill_at,
