@@ -353,7 +353,7 @@ async def test_the_fallback_is_asked_only_if_every_server_fails(
 async def test_host_names_fall_back_too(
     name: str, error: int, ips: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def failing(_: HostPort) -> None:
+    async def failing(*_: object) -> None:
         raise socket.gaierror(error, "")
 
     def by_alias(question: dns.message.Message, _: bool) -> bytes:

@@ -1,8 +1,11 @@
 from __future__ import annotations
 
 import socket
+import threading
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
+from unittest.mock import patch
 
 import anyio
 import pytest
@@ -27,14 +30,16 @@ def resolver(monkeypatch: pytest.MonkeyPatch) -> Callable[[Answer], None]:
     return lambda answer: monkeypatch.setattr(hosts, "_getaddrinfo", answer)
 
 
-def _answering(*addresses: str) -> Answer:
-    async def answer(host: HostPort) -> list[Any]:
-        await anyio.sleep(0.1)
-        families = [socket.AF_INET6 if ":" in address else socket.AF_INET for address in addresses]
-        return [
-            (family, socket.SOCK_DGRAM, 17, "", (address, host.port))
-            for family, address in zip(families, addresses, strict=True)
-        ]
+@pytest.fixture(autouse=True)
+def _fresh_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(hosts, "_last_answers", {})
+    monkeypatch.setattr(hosts, "_fallback", [])
+
+
+def _answering(*addresses: str, after_s: float = 0.1) -> Answer:
+    async def answer(*_: object) -> list[str]:
+        await anyio.sleep(after_s)
+        return list(addresses)
 
     return answer
 
@@ -84,7 +89,7 @@ async def test_a_name_that_does_not_resolve_has_no_addresses(
     assert await resolve_host(HostPort("peer.example", 5)) == ()
 
 
-async def test_a_resolver_that_never_answers_costs_three_seconds(resolver: Callable[[Answer], None]) -> None:
+async def test_a_resolver_that_never_answers_is_given_up(resolver: Callable[[Answer], None]) -> None:
     async def never(*_: object, **__: object) -> list[Any]:
         await anyio.sleep_forever()
         raise AssertionError
@@ -123,6 +128,18 @@ class TestWithTheSystemsResolver:
     def anyio_backend(self) -> str:
         return "asyncio"
 
+    @pytest.mark.parametrize("more", [-1, 0, 1])
+    async def test_only_so_many_threads_wait(self, monkeypatch: pytest.MonkeyPatch, more: int) -> None:
+        answered = threading.Event()
+        monkeypatch.setattr(hosts, "_ask_and_keep", lambda *_: answered.wait(60))
+        async with anyio.create_task_group() as tasks:
+            for _ in range(hosts.MAX_AWAITED_LOOKUPS + more):
+                tasks.start_soon(hosts._getaddrinfo, "peer.example", socket.AF_UNSPEC)
+            await anyio.wait_all_tasks_blocked()
+            queued = hosts._threads.get().statistics().tasks_waiting
+            await anyio.to_thread.run_sync(answered.set)  # Other work still gets a thread.
+        assert queued == max(more, 0)
+
     async def test_localhost_is_here(self) -> None:
         found = await resolve_host(HostPort("localhost", 5))
         assert found
@@ -133,3 +150,54 @@ async def test_mapped_addresses_are_ipv4(resolver: Callable[[Answer], None]) -> 
     resolver(_answering("::ffff:192.0.2.1", "192.0.2.1"))
     for host in ("peer.example", "::ffff:192.0.2.1"):
         assert await resolve_host(HostPort(host, 5)) == (SocketAddr("192.0.2.1", 5),)
+
+
+async def _ips(name: str = "peer.example") -> list[str]:
+    return [address.host for address in await resolve_host(HostPort(name, 5))]
+
+
+def _thread_gets(name: str, ip: str | None) -> None:
+    """End a lookup for which nobody waits any more; without ``ip`` it fails."""
+    outcome = [(0, 0, 0, "", (ip, 0))] if ip else socket.gaierror(socket.EAI_NONAME, "")
+    with patch("socket.getaddrinfo", side_effect=[outcome]), suppress(socket.gaierror):
+        hosts._ask_and_keep(name, socket.AF_UNSPEC)
+
+
+@pytest.mark.parametrize("after_s", [3.5, 5.1, RESOLVE_TIMEOUT_S - 0.1])
+async def test_a_slow_answer_counts(resolver: Callable[[Answer], None], after_s: float) -> None:
+    resolver(_answering("192.0.2.1", after_s=after_s))
+    assert await _ips() == ["192.0.2.1"]
+
+
+async def test_ipv4_does_not_wait_for_ipv6(resolver: Callable[[Answer], None]) -> None:
+    resolver(lambda _, family: _answering("192.0.2.1", after_s=0 if family == socket.AF_INET else 15)())
+    assert await _ips() == ["192.0.2.1"]
+
+
+@pytest.mark.parametrize(("after_s", "ip"), [(2.9, "192.0.2.1"), (3.5, "192.0.2.2")])
+async def test_the_fallback_stands_in_for_a_silent_resolver(
+    resolver: Callable[[Answer], None], monkeypatch: pytest.MonkeyPatch, after_s: float, ip: str
+) -> None:
+    resolver(_answering("192.0.2.1", after_s=after_s))
+    monkeypatch.setattr(hosts, "_ask_fallback", _answering("192.0.2.2"))
+    assert await _ips() == [ip]
+
+
+async def test_a_late_answer_serves_only_while_the_resolver_is_slow(
+    resolver: Callable[[Answer], None],
+) -> None:
+    _thread_gets("peer.example", "192.0.2.1")
+    resolver(_answering("192.0.2.2"))
+    assert await _ips() == ["192.0.2.2"]
+    resolver(_answering(after_s=20))
+    assert await _ips() == ["192.0.2.1"]
+    _thread_gets("peer.example", None)
+    assert await _ips() == []
+
+
+@pytest.mark.parametrize("more", [-1, 0, 1])
+async def test_the_oldest_answer_is_forgotten(resolver: Callable[[Answer], None], more: int) -> None:
+    for number in range(hosts.MAX_KEPT_NAMES + more):
+        _thread_gets(f"n{number}.example", "192.0.2.1")
+    resolver(_answering(after_s=20))
+    assert bool(await _ips("n0.example")) is (more <= 0)

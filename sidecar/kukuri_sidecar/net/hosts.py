@@ -10,24 +10,28 @@ from __future__ import annotations
 import socket
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from random import SystemRandom
-from typing import Any
+from threading import Lock
 
 import anyio
 from anyio import to_thread
+from anyio.lowlevel import RunVar
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.dns import look_up_ips
 from kukuri_sidecar.net.offline import GATE
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, parse_ip
 
-# Timeout for the system resolver. It equals the default of the ``dns.timeout_ms`` setting.
-RESOLVE_TIMEOUT_S = 3.0
-MAX_ADDRESSES_PER_NAME = 8
-# Timeout for the fallback DNS servers. The sum of this value and ``RESOLVE_TIMEOUT_S`` must stay below the
-# HTTP client's connect timeout of 5 s.
+# Ours: above the 5 s after which glibc gives up on a dead server, and below the 10 s of a dial or a request.
+RESOLVE_TIMEOUT_S = 8.0
+# After this long the system resolver counts as slow: we use its last answer, or ask for IPv4 alone.
+SLOW_S = 1.0
+# The fallback servers learn a name only if the system resolver has failed, or been silent for this long.
+FALLBACK_AFTER_S = 3.0
 FALLBACK_TIMEOUT_S = 1.5
+MAX_ADDRESSES_PER_NAME = 8
+MAX_KEPT_NAMES = 128  # Ours: several times the servers and relays that a node uses.
+MAX_AWAITED_LOOKUPS = 64
 PRIVATE_SUFFIXES = (
     ".local",
     ".localhost",
@@ -40,6 +44,11 @@ PRIVATE_SUFFIXES = (
 )
 
 _fallback: list[SocketAddr] = []
+# The system's last answer for each name, oldest first. Threads write it, even when their caller has given up.
+_last_answers: dict[str, list[str]] = {}
+_writing = Lock()
+# A limit of their own keeps slow lookups from taking the threads that files and imports need.
+_threads = RunVar[anyio.CapacityLimiter]("resolver threads")
 
 
 def use_fallback(resolvers: Sequence[SocketAddr]) -> None:
@@ -55,15 +64,61 @@ async def resolve_host(host: HostPort) -> tuple[SocketAddr, ...]:
     with suppress(ValueError):
         return (SocketAddr(str(parse_ip(host.host)), host.port),)
     try:
-        with GATE.passing(), anyio.fail_after(RESOLVE_TIMEOUT_S):
-            ips = [str(sockaddr[0]) for *_, sockaddr in await _getaddrinfo(host)]
-    except ValueError:
+        with GATE.passing():
+            ips = await _first_answer(host.host)
+    except OSError:
         return ()
-    except OSError as exc:
-        has_failed = isinstance(exc, TimeoutError) or exc.errno in (socket.EAI_AGAIN, socket.EAI_FAIL)
-        ips = await _ask_fallback(host.host) if has_failed else []
+    return tuple(SocketAddr(ip, host.port) for ip in _usable(ips))
+
+
+def _usable(ips: list[str]) -> list[str]:
     usable = dict.fromkeys(str(parse_ip(ip)) for ip in ips if "%" not in ip and not ip.startswith("fe80:"))
-    return tuple(SocketAddr(ip, host.port) for ip in usable)[:MAX_ADDRESSES_PER_NAME]
+    return list(usable)[:MAX_ADDRESSES_PER_NAME]
+
+
+async def _first_answer(name: str) -> list[str]:
+    """Ask the system, and while it is silent the other sources too."""
+    answers: list[list[str]] = []
+    failed = anyio.Event()
+
+    def settle(ips: list[str]) -> None:
+        answers.append(ips)
+        tasks.cancel_scope.cancel()
+
+    async def ask_system() -> None:
+        try:
+            settle(await _getaddrinfo(name, socket.AF_UNSPEC))
+        except ValueError:
+            settle([])
+        except OSError as exc:
+            if exc.errno not in (socket.EAI_AGAIN, socket.EAI_FAIL):
+                settle([])
+            failed.set()
+
+    async def ask_for_ipv4() -> None:
+        # Some routers drop AAAA questions, and the system then holds back the A records for 15 s.
+        with suppress(OSError, ValueError):
+            settle(await _getaddrinfo(name, socket.AF_INET))
+
+    async def make_do() -> None:
+        await anyio.sleep(SLOW_S)
+        if name not in _last_answers:
+            tasks.start_soon(ask_for_ipv4)
+        while not (ips := _last_answers.get(name)):  # noqa: ASYNC110 - an abandoned thread cannot wake us
+            await anyio.sleep(SLOW_S)
+        settle(ips)
+
+    with anyio.move_on_after(RESOLVE_TIMEOUT_S):
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(ask_system)
+            tasks.start_soon(make_do)
+            with anyio.move_on_after(FALLBACK_AFTER_S):
+                await failed.wait()
+            if not answers:
+                if not (found := await _ask_fallback(name)):
+                    await failed.wait()
+                settle(found)
+    return answers[0] if answers else []
 
 
 async def _ask_fallback(name: str) -> list[str]:
@@ -78,7 +133,24 @@ async def _ask_fallback(name: str) -> list[str]:
     return await look_up_ips(name, tuple(_fallback), timeout_s=FALLBACK_TIMEOUT_S, rng=SystemRandom())
 
 
-# The items are typed Any because the shape of a socket address depends on its family.
-async def _getaddrinfo(host: HostPort) -> list[Any]:
-    ask = partial(socket.getaddrinfo, host.host, host.port, type=socket.SOCK_DGRAM)
-    return await to_thread.run_sync(ask, abandon_on_cancel=True)
+async def _getaddrinfo(name: str, family: int) -> list[str]:
+    if (limiter := _threads.get(None)) is None:
+        _threads.set(limiter := anyio.CapacityLimiter(MAX_AWAITED_LOOKUPS))
+    return await to_thread.run_sync(_ask_and_keep, name, family, abandon_on_cancel=True, limiter=limiter)
+
+
+def _ask_and_keep(name: str, family: int) -> list[str]:
+    """Runs in a thread. An answer or a failure for both families replaces what was kept."""
+    ips: list[str] = []
+    try:
+        found = socket.getaddrinfo(name, None, family, socket.SOCK_DGRAM)
+        ips = _usable([str(sockaddr[0]) for *_, sockaddr in found])
+    finally:
+        with _writing:
+            if family == socket.AF_UNSPEC:
+                _last_answers.pop(name, None)
+            if ips:
+                _last_answers.setdefault(name, ips)
+            if len(_last_answers) > MAX_KEPT_NAMES:
+                del _last_answers[next(iter(_last_answers))]
+    return ips

@@ -72,15 +72,15 @@ class Backend(httpcore.AnyIOBackend):
     ) -> httpcore.AsyncNetworkStream:
         """Open a stream to the server. Raises httpcore's ProxyError, ConnectTimeout or ConnectError."""
         if self._proxy_url is None:
-            with _translated(), anyio.fail_after(timeout):
-                return _Stream(await connect_tcp(HostPort(host, port), self._allows))
+            with _translated():
+                return _Stream(await connect_tcp(HostPort(host, port), self._allows, timeout))
         proxy = parse_proxy(self._proxy_url)
         if proxy is None:
             names = ", ".join(unusable_settings(os.environ))
             raise httpcore.ProxyError(f"{Obstacle.PROXY_UNUSABLE} ({names})")
         try:
-            with _translated(), anyio.fail_after(timeout):
-                stream: httpcore.AsyncNetworkStream = _Stream(await connect_tcp(proxy.host))
+            with _translated():
+                stream: httpcore.AsyncNetworkStream = _Stream(await connect_tcp(proxy.host, None, timeout))
         except BROKEN as exc:
             raise httpcore.ProxyError(f"{Obstacle.PROXY_DEAD} ({exc})") from exc
         try:

@@ -13,8 +13,12 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 HEAD_START_S = 0.25  # delay before the next address is tried (RFC 8305 section 5)
 
 
-async def connect_tcp(host: HostPort, allows: Callable[[str], bool] | None = None) -> SocketStream:
-    """Connect to ``host`` by racing its IP addresses (Happy Eyeballs). The caller must apply a timeout.
+async def connect_tcp(
+    host: HostPort, allows: Callable[[str], bool] | None = None, timeout_s: float | None = None
+) -> SocketStream:
+    """Connect to ``host`` by racing its IP addresses (Happy Eyeballs).
+
+    ``timeout_s`` begins once the name is resolved, which has a time limit of its own.
 
     If no address answers promptly, we try the first address again, because TCP takes 1 s to retransmit a lost
     SYN. Raises OSError if the name does not resolve, ``allows`` refuses all its IPs, or all attempts fail.
@@ -24,6 +28,11 @@ async def connect_tcp(host: HostPort, allows: Callable[[str], bool] | None = Non
         addresses = tuple(address for address in addresses if allows(address.host))
         if not addresses:
             raise OSError(None, f"{host.host} leads into a private network, and only a stranger has named it")
+    with anyio.fail_after(timeout_s):
+        return await _race(host, addresses)
+
+
+async def _race(host: HostPort, addresses: tuple[SocketAddr, ...]) -> SocketStream:
     connected: list[SocketStream] = []
     errors = [OSError(None, f"{host.host} has no address")]
 
