@@ -1,6 +1,6 @@
 """A developer's laptop: container bridges, a VPN, and networks that come and go."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import anyio
 import pytest
@@ -9,6 +9,7 @@ from e2e.hosts import are_neighbors, exchange, health_of, meet, new_topic, ticke
 from lab.internet import NETWORK, internet
 from lab.machines import VPN_MTU, add_bridges, add_card, laptop
 from lab.net import lab, needs_lab
+from lab.networks import with_hosts
 from peers.serve import serving
 from peers.sidecar import RpcError, node
 
@@ -190,3 +191,40 @@ async def test_a_strangers_relay_name_does_not_lead_to_this_machine(tmp_path):
             with pytest.raises(RpcError, match="private network"):
                 await ours.call("peer.connect", peer=stranger.endpoint_id)
             assert await until(connect_by_ticket, "connection") == "relay"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("own_relay", "their_ip", "is_allowed"),
+    [
+        ("proxied.test", "198.19.0.7", True),
+        ("proxied.test", "127.0.0.1", False),
+        ("plain.test", "198.19.0.7", False),
+        ("198.18.0.5", "198.19.0.7", False),
+    ],
+)
+async def test_a_proxy_that_resolves_every_name_to_a_stand_in(tmp_path, own_relay, their_ip, is_allowed):
+    """Such a proxy, like Clash, is recognised by the address of our own relay's name."""
+    (tmp_path / "hosts").write_text(
+        f"198.18.0.5 proxied.test\n127.0.0.1 plain.test\n{their_ip} theirs.test\n"
+    )
+    with lab(network=NETWORK) as net:
+        host = net.host()
+        host.ip("route add local 198.18.0.0/15 dev lo")
+
+        def member(relay):
+            config = {"pkarr": {"relays": ["http://127.0.0.1:8080"]}}
+            config["relay"] = {"mode": "only", "urls": [f"http://{relay}/"]}
+            return node(prefix=[*host.prefix, *with_hosts(tmp_path / "hosts")], config=config)
+
+        async with (
+            serving("pkarr-relay", "--bind", "127.0.0.1:8080", prefix=host.prefix),
+            serving("relay", "--bind", "0.0.0.0:80", prefix=host.prefix),
+            serving("relay", "--bind", "0.0.0.0:81", prefix=host.prefix),
+            member("theirs.test:81") as stranger,
+            member(own_relay) as ours,
+        ):
+            for one in (stranger, ours):
+                await one.wait("discovery.published", sink="pkarr", ok=True)
+            with nullcontext() if is_allowed else pytest.raises(RpcError, match="private network"):
+                await ours.call("peer.connect", peer=stranger.endpoint_id)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Sequence
 from hashlib import blake2b
+from urllib.parse import urlsplit
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
@@ -36,6 +37,8 @@ MAX_PATHS = 4_096
 # Like iroh, we close a relay connection that is idle for this long. We stay connected to our home relay,
 # because peers reach us through it.
 IDLE_S = 60.0
+# A transparent proxy such as Clash resolves every name to a stand-in address from 198.18.0.0/15.
+STAND_IN_PREFIXES = ("198.18.", "198.19.")
 
 Address = tuple[str, int]
 Datagram = tuple[bytes, Address]
@@ -81,6 +84,7 @@ class RelayPaths:
         self._links: dict[str, RelayLink] = {}
         self._cancel_scopes: dict[str, anyio.CancelScope] = {}
         self._paths: dict[SocketAddr, tuple[str, EndpointId]] = {}
+        self._at_stand_in: set[str] = set()  # The connections whose name last led to a stand-in address.
         self._openings = TokenBucket(OPENINGS_PER_S, OPENING_BURST)
         self._tasks: TaskGroup | None = None
         self._ends: list[anyio.Event] = []  # One for each connection whose task still runs.
@@ -114,7 +118,7 @@ class RelayPaths:
                 self._rng,
                 proxy_url=self._proxy_for(url),
                 token=self._token_for(url),
-                allows=lambda ip: self.may_reach(url, ip),
+                allows=lambda ip: self._allows(url, ip),
                 receive=self._receive,
                 changed=lambda _: self._changed(),
             )
@@ -216,6 +220,17 @@ class RelayPaths:
         """
         return self._links.get(url) or self.link(url)
 
+    def _allows(self, url: str, ip: str) -> bool:
+        """A stand-in address is no sign of a private network if our own relay's name leads to one too."""
+        key = relay_key(url)
+        if ip.startswith(STAND_IN_PREFIXES) and urlsplit(key).hostname != ip:
+            self._at_stand_in.add(key)
+            if any(relay_key(own) in self._at_stand_in for own in self.kept):
+                return True
+        elif ":" not in ip:
+            self._at_stand_in.discard(key)
+        return self.may_reach(url, ip)
+
     def _receive(self, link: RelayLink, datagrams: list[tuple[bytes, EndpointId]]) -> None:
         self.bytes_received += sum(len(data) for data, _ in datagrams)
         self._receive_batch([(data, self._address(link.key, peer)) for data, peer in datagrams])
@@ -265,4 +280,5 @@ class RelayPaths:
 
     def _leave(self, key: str) -> None:
         del self._links[key]
+        self._at_stand_in.discard(key)
         self._cancel_scopes.pop(key).cancel()
