@@ -15,7 +15,7 @@ from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
 from kukuri_sidecar.node.discovery.dns import DnsRecords
 from kukuri_sidecar.node.discovery.freshness import Freshness
-from kukuri_sidecar.node.discovery.pkarr import PAUSE_S, REQUESTS_BURST, PkarrRecords
+from kukuri_sidecar.node.discovery.pkarr import PAUSE_S, PkarrRecords
 from kukuri_sidecar.node.discovery.provider import MAX_RELAYS, Discovered, DiscoveryProvider
 from kukuri_sidecar.node.servers.record_server.server import Listening, check_options, serve
 from kukuri_sidecar.proto.tally import Tally
@@ -210,17 +210,6 @@ async def test_a_relay_that_asks_for_a_pause_gets_it(retry_after: str, pause_ms:
             assert 0 < cast("int", caught.value.details["retry_after_ms"]) <= pause_ms
         assert await found(one) == []
     assert asked == ["PUT", "GET"]
-
-
-async def test_we_do_not_ask_too_much() -> None:
-    async def nothing(_: HttpRequest) -> HttpReply:
-        return HttpReply(404)
-
-    async with relay(nothing) as url, provider(url) as one:
-        for _ in range(int(REQUESTS_BURST)):
-            assert await found(one) == []
-        with pytest.raises(RateLimited):
-            await found_often(one)
 
 
 async def test_dns_failures_are_typed_and_one_origin_is_enough() -> None:

@@ -18,8 +18,8 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.net.http import HttpAnswer, HttpClient
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.parallel import as_answered
+from kukuri_sidecar.node.discovery.pkarr_pace import pace_of
 from kukuri_sidecar.node.discovery.provider import MAX_RELAYS, Disclosure, Discovered, worth_a_dial
-from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.base_n import encode_zbase32
@@ -29,8 +29,8 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 
-REQUESTS_PER_S = 2.0  # Our requests to each relay stay within pkarr-relay's default rate limit.
-REQUESTS_BURST = 10.0
+# A look-up that would wait longer for its turn fails at once. Ours: it leaves a dial most of its 10 s.
+MAX_LOOK_UP_WAIT_S = 4.0
 KEPT_S = 7 * 86_400.0  # We assume that a pkarr relay stores our record for a week, as iroh's server does.
 # Pause this long after an HTTP 429 without a usable Retry-After. iroh's pkarr relay (iroh-dns-server) allows
 # one write every 4 s.
@@ -98,7 +98,7 @@ class PkarrRecords:
 
         Raises an error only if every relay fails.
         """
-        requests = [partial(relay.get, endpoint_id) for relay in self._relays]
+        requests = [partial(relay.look_up, endpoint_id) for relay in self._relays]
         failures: list[SidecarError] = []
         newest_us = -1
         async with aclosing(as_answered(requests)) as answers:
@@ -167,16 +167,11 @@ class PkarrRecords:
 class RelayClient:
     """HTTP client for one pkarr relay; obeys both our own rate limit and the relay's Retry-After."""
 
-    def __init__(
-        self, url: str, proxy_url: str | None, timeout_s: float, tally: Tally, *, is_paced: bool = True
-    ) -> None:
-        """``is_paced`` is False for a caller that keeps a budget of its own."""
+    def __init__(self, url: str, proxy_url: str | None, timeout_s: float, tally: Tally) -> None:
         self._url = url
-        self._is_paced = is_paced
         self._tally = tally
         self._client = HttpClient(url, proxy_url)
         self._timeout_s = timeout_s
-        self._pace = TokenBucket(REQUESTS_PER_S, REQUESTS_BURST)
         # Retry-After is tracked per HTTP method, because iroh's public relay rate-limits only PUT.
         self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)
         # Highest timestamp of our own record that we have sent to this relay or read from it.
@@ -186,6 +181,13 @@ class RelayClient:
     async def close(self) -> None:
         """Close the idle connections."""
         await self._client.close()
+
+    async def look_up(self, endpoint_id: EndpointId) -> SignedPacket | None:
+        """Like ``get``, for callers of whom there can be many. Raises RateLimited if too many wait."""
+        wait_s = pace_of(self._url).wait_s(anyio.current_time())
+        if wait_s > MAX_LOOK_UP_WAIT_S:
+            raise self._limited(wait_s)
+        return await self.get(endpoint_id)
 
     async def get(self, endpoint_id: EndpointId) -> SignedPacket | None:
         """Fetch the endpoint's record, or None on a 404. Raises RelayUnavailable for an invalid response."""
@@ -227,12 +229,15 @@ class RelayClient:
             self._verified_until = anyio.current_time() + VERIFIED_S
         return is_accepted
 
-    async def _request(self, method: str, key: EndpointId, body: bytes = b"") -> HttpAnswer:
-        now = anyio.current_time()
-        wait_s = max(self._paused_until[method] - now, self._pace.wait_s(now) if self._is_paced else 0.0)
-        if wait_s > 0:
+    def _check_pause(self, method: str) -> None:
+        if (wait_s := self._paused_until[method] - anyio.current_time()) > 0:
             raise self._limited(wait_s)
-        self._pace.take(now)
+
+    async def _request(self, method: str, key: EndpointId, body: bytes = b"") -> HttpAnswer:
+        self._check_pause(method)
+        if wait_s := pace_of(self._url).charge(anyio.current_time(), 1):
+            await anyio.sleep(wait_s)
+            self._check_pause(method)
         self._tally.asked()
         try:
             answer = await self._exchange(method, key, body)

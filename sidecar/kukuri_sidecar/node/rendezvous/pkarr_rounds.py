@@ -14,6 +14,7 @@ from anyio.abc import TaskGroup
 from kukuri_sidecar.errors import DecodeError, RateLimited, SidecarError
 from kukuri_sidecar.events import PeerFoundEvent
 from kukuri_sidecar.node.discovery.pkarr import RelayClient
+from kukuri_sidecar.node.discovery.pkarr_pace import pace_of
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
@@ -37,6 +38,7 @@ PUTS_PER_HOUR, PUTS_BURST, PUTS_RESERVE = 60, 16, 8
 # For this long the latest join may use all of the reserves, and the two before it half.
 FRESH_S = 60.0
 KEPT_SHARES = (0.0, 0.5, 0.5)
+PACE_RESERVE = 6  # Of the burst at the relay, older joins leave this much to look-ups and to the latest join.
 VISIT_GAP_S = 0.05
 # iroh-dns-server grants an IP address one PUT in 4 s. Older topics leave every other one to somebody else.
 PUT_GAP_S = 4.0
@@ -124,8 +126,8 @@ class RelayRounds:
 
     async def run(self, proxy_url: str | None, timeout_s: float) -> None:
         """Visit the rosters until cancelled. It can be called again, in another network."""
-        # A client of its own, so that rosters never use up the requests for looking up addresses.
-        client = RelayClient(self._url, proxy_url, timeout_s, Tally(), is_paced=False)
+        # A client of its own, so that a refused roster does not pause the look-ups of addresses.
+        client = RelayClient(self._url, proxy_url, timeout_s, Tally())
         self._failures, self._down_until = 0, -inf
         for one in self._rosters.values():
             one.begin_again(anyio.current_time())
@@ -152,7 +154,9 @@ class RelayRounds:
         latest = zip(rosters, KEPT_SHARES, strict=False)
         fresh = [([one], share) for one, share in latest if now < one.joined_at + FRESH_S]
         for group, share in (*fresh, (rosters, 1.0)):
-            get_at = max(self._gets.ready_at(now, share), self._down_until)
+            # The latest join queues with the look-ups, or a stream of them would keep a newcomer out.
+            turn_s = pace_of(self._url).wait_s(now, 1 + share * PACE_RESERVE) if share else 0.0
+            get_at = max(self._gets.ready_at(now, share), self._down_until, now + turn_s)
             if now < get_at:
                 return None, False, min(next_at, get_at)
             put_at = max(self._puts.ready_at(now, share), self._put_at + 2 * PUT_GAP_S * share, held_until)

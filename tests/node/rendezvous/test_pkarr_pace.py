@@ -1,0 +1,79 @@
+"""Rosters and look-ups together, at a relay that limits GET and PUT as pkarr-relay does."""
+
+from collections import defaultdict
+from contextlib import suppress
+
+import anyio
+import pytest
+
+from kukuri_sidecar.errors import RateLimited
+from kukuri_sidecar.net.http import HttpAnswer
+from kukuri_sidecar.node.discovery.pkarr import RelayClient
+from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.tally import Tally
+from node.rendezvous.pkarr_world import World, pkarr_world, topic
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture(autouse=True)
+def refused(monkeypatch):
+    limits, refusals, serve = defaultdict(lambda: TokenBucket(2, 10)), [], World._request
+
+    async def request(world, url, method, *more):
+        if limits[url].take(anyio.current_time()):
+            return await serve(world, url, method, *more)
+        refusals.append(method)
+        return HttpAnswer(429, {}, b"")
+
+    monkeypatch.setattr(World, "_request", request)
+    return refusals
+
+
+async def look_up(ada, count):
+    """Return how long each look-up took that got an answer."""
+    client, start, took_s = RelayClient("http://ada.test", None, 10, Tally()), anyio.current_time(), []
+
+    async def one():
+        with suppress(RateLimited):
+            await client.look_up(ada.own_id)
+            took_s.append(anyio.current_time() - start)
+
+    async with anyio.create_task_group() as tasks:
+        for _ in range(count):
+            tasks.start_soon(one)
+    return took_s
+
+
+@pytest.mark.parametrize("hour", [0.5, 2.0])
+async def test_look_ups_pass_the_rosters_of_many_rooms(rng, monkeypatch, refused, hour):
+    async with pkarr_world(rng, monkeypatch, hour) as world:
+        ada = world.member("ada")
+        for number in range(64):
+            ada.join(number)
+        for _ in range(20):
+            await anyio.sleep(3)
+            _, last_s = await look_up(ada, 2)
+            assert last_s < 1.5
+    assert world.requests["GET"] > 100
+    assert refused == []
+
+
+@pytest.mark.parametrize("count", [15, 16, 17])
+async def test_only_so_many_look_ups_wait(rng, monkeypatch, refused, count):
+    async with pkarr_world(rng, monkeypatch) as world:
+        assert len(await look_up(world.member("ada"), count)) == min(count, 16)
+    assert refused == []
+
+
+@pytest.mark.parametrize(("look_ups", "within_s"), [(0, 1.2), (30, 5.0)])
+async def test_a_newcomer_passes_its_older_rooms(rng, monkeypatch, look_ups, within_s):
+    async with pkarr_world(rng, monkeypatch) as world, anyio.create_task_group() as tasks:
+        ben, ada = world.member().join(99), world.member("ada")
+        for number in range(63):
+            ada.join(number)
+        await anyio.sleep(10)
+        tasks.start_soon(look_up, ada, look_ups)
+        ada.join(99)
+        await anyio.sleep(within_s)
+        assert ada.neighbors[topic(99)] == [ben.own_id]
