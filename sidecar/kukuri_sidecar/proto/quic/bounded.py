@@ -210,7 +210,8 @@ class BoundedConnection(QuicConnection):
     @property
     def is_close_pending(self) -> bool:
         """Return whether a CONNECTION_CLOSE frame is queued but not yet sent."""
-        return bool(self._close_pending)
+        # aioquic leaves its flag set if a timeout ends the connection first, but never sends the frame.
+        return bool(self._close_pending) and not self.is_timed_out
 
     @property
     def is_closed_by_peer(self) -> bool:
