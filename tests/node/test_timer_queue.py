@@ -10,6 +10,7 @@ import anyio.to_thread
 import pytest
 from trio.testing import MockClock
 
+from kukuri_sidecar.net.movable_timer import MAX_FUTILE_RINGS, STUCK_PAUSE_S, MovableTimer
 from kukuri_sidecar.node.timer_queue import TimerQueue
 
 pytestmark = pytest.mark.anyio
@@ -138,6 +139,30 @@ async def test_who_books_itself_for_now_leaves_the_others_their_turn(diary: Diar
         while diary.names.count("again") < 100:  # this task must get its turn between two calls
             await anyio.lowlevel.checkpoint()
     assert diary.names[:2] == ["again", "other"]
+
+
+@pytest.mark.parametrize("beyond", [-1, 0, 1])
+async def test_a_stuck_deadline_is_slowed_down_and_logged_once(diary: Diary, caplog, beyond: int) -> None:
+    def due() -> float:
+        return diary.start - 1 if len(diary.entries) <= MAX_FUTILE_RINGS + beyond else inf
+
+    with anyio.move_on_after(1):
+        await MovableTimer().serve(due, diary.note("stuck"))
+    assert diary.entries[-1][0] == pytest.approx((beyond + 1) * STUCK_PAUSE_S)
+    assert len(caplog.records) == (beyond >= 0)
+
+
+async def test_a_stuck_deadline_holds_up_no_other(diary: Diary) -> None:
+    timer_queue = TimerQueue()
+
+    def stuck(_: float) -> None:
+        timer_queue.set("stuck", diary.start - 1, stuck)
+
+    async with running(timer_queue):
+        stuck(diary.start)
+        timer_queue.set("other", diary.start + 0.5, diary.note("other"))
+        await anyio.sleep(1)
+    assert diary.names == ["other"]
 
 
 async def test_a_failing_action_ends_the_agenda_loudly() -> None:

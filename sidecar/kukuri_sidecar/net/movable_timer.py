@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from math import inf
 
@@ -11,6 +12,13 @@ import anyio
 # Almost every packet postpones the QUIC deadline slightly. To save work, the timer ignores postponements of
 # up to this many seconds.
 SLACK_S = 0.02
+# A deadline that is still the same, and overdue, after this many calls is stuck, which only a bug can cause.
+MAX_FUTILE_RINGS = 1_000
+STUCK_PAUSE_S = (
+    0.02  # Between the calls for a stuck deadline; short, as it hides the owner's other deadlines.
+)
+
+_log = logging.getLogger(__name__)
 
 
 class MovableTimer:
@@ -23,12 +31,15 @@ class MovableTimer:
         self.at = inf  # the monotonic time at which the timer will fire, or last fired
         # The function that reschedules the timer; None while the timer is not waiting.
         self._reschedule: Callable[[float], None] | None = None
+        self._overdue_at = inf
+        self._futile_rings = 0
 
     async def serve(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
         """Run the timer until cancelled.
 
         Each round gets the next deadline from ``due()``, waits for it, and calls ``ring(now)``. Other tasks
-        can run between rounds, even if the deadline has already passed.
+        can run between rounds, even if the deadline has already passed. A stuck deadline is logged, and from
+        then on served only every ``STUCK_PAUSE_S``.
         """
         try:
             loop = asyncio.get_running_loop()
@@ -62,8 +73,7 @@ class MovableTimer:
             nonlocal timer
             timer = self._reschedule = None
             try:
-                ring(loop.time())
-                self.at = due()
+                self._ring(due, ring, loop.time())
             except Exception as exc:
                 # Pass the exception to the task in ``serve``. If raised here, it would only be logged.
                 if broken.done():  # The task has stopped waiting and would never see the exception.
@@ -84,8 +94,8 @@ class MovableTimer:
                 timer.cancel()
 
     async def _serve_in_scopes(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
+        self.at = due()
         while True:
-            self.at = due()
             with anyio.CancelScope(deadline=self.at) as scope:
 
                 def reschedule(at: float, scope: anyio.CancelScope = scope) -> None:
@@ -96,4 +106,17 @@ class MovableTimer:
                     await anyio.sleep_forever()
                 finally:
                     self._reschedule = None
-            ring(anyio.current_time())
+            self._ring(due, ring, anyio.current_time())
+
+    def _ring(self, due: Callable[[], float], ring: Callable[[float], None], now: float) -> None:
+        ring(now)
+        self.at = due()
+        if self.at >= now:
+            self._futile_rings = 0
+            return
+        self._futile_rings = self._futile_rings + 1 if self.at == self._overdue_at else 1
+        self._overdue_at = self.at
+        if self._futile_rings == MAX_FUTILE_RINGS:
+            _log.error("a timer is stuck; please report this bug: %r", ring)
+        if self._futile_rings >= MAX_FUTILE_RINGS:
+            self.at = now + STUCK_PAUSE_S

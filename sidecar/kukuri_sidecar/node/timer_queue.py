@@ -49,3 +49,8 @@ class TimerQueue:
             if (key := self._timers.pop_due(now)) is None:
                 break
             self._actions.pop(key)(now)
+        if self._timers.deadline() < now:
+            # An action that keeps booking itself for a past time comes first and would starve the rest.
+            for key in list(iter(lambda: self._timers.pop_due(now), None)):
+                if key in self._actions and key not in self._timers:
+                    self._actions.pop(key)(now)
