@@ -24,6 +24,28 @@ async def world(rng: Random) -> AsyncIterator[World]:
         yield world
 
 
+@pytest.mark.parametrize(("keepalive_s", "silent_s"), [(1, 2.2), (5, 7), (20, 25), (60, 49)])
+async def test_the_relay_is_tried_only_after_a_missed_keep_alive(
+    world: World, keepalive_s: int, silent_s: float
+) -> None:
+    connect = {
+        "keepalive_interval_ms": 1000 * keepalive_s,
+        "dead_after_ms": 60_000,
+        "idle_timeout_ms": 60_000,
+    }
+    ours, theirs = await world.node(connect=connect), await world.node()
+    ours.endpoint.relays[RELAY] = BEHIND_RELAY
+    await theirs.join()
+    await ours.join(PeerHint(theirs.id, theirs.hint.hosts, (RELAY,)))
+    await until(ours.neighbors)
+    (connection,), tried = ours.endpoint.connections, []
+    connection.heard_at, connection.try_addresses = anyio.current_time(), tried.extend
+    await anyio.sleep(silent_s - 0.01)
+    assert tried == []
+    await anyio.sleep(LOOK_S + 0.01)
+    assert tried == [BEHIND_RELAY]
+
+
 async def test_a_plain_node_that_came_through_a_relay_is_dialled_and_the_relay_left(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -23,6 +23,13 @@ MAX_STREAM_BACKLOG_BYTES = 3 << 20
 MIN_STREAMS = 128
 
 
+def keep_alive_s(config: Config) -> float:
+    """Return the keep-alive interval, shortened if an idle connection would time out before the answer."""
+    connect = config.connect
+    timeout_ms = min(connect.dead_after_ms, connect.idle_timeout_ms)
+    return min(connect.keepalive_interval_ms, timeout_ms * 2 // 3) / 1000
+
+
 def quic_limits(config: Config) -> QuicLimits:
     """Derive the QUIC connection limits and timeouts from ``config``."""
     connect, limits = config.connect, config.limits
@@ -35,7 +42,7 @@ def quic_limits(config: Config) -> QuicLimits:
         handshake_deadline_s=connect.handshake_timeout_ms / 1000,
         idle_s=connect.idle_timeout_ms / 1000,
         dead_after_s=connect.dead_after_ms / 1000,
-        keep_alive_s=connect.keepalive_interval_ms / 1000,
+        keep_alive_s=keep_alive_s(config),
         max_stream_backlog_bytes=MAX_STREAM_BACKLOG_BYTES,
         # Allow two streams per topic, because a peer may close a topic's stream and open a replacement.
         streams_uni=max(MIN_STREAMS, 2 * limits.topics),

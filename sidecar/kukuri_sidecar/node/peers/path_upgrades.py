@@ -8,12 +8,14 @@ import anyio
 
 from kukuri_sidecar.net.quic import Connection, QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.lower_layers import keep_alive_s
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.quic.connection import KEEP_ALIVE_JITTER
 from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -23,8 +25,7 @@ LOOK_S, LOOK_MOST_S = 2.5, 30.0
 # might pick the old connection. We add 0.5 s because the two sides finish the handshake at different times.
 REPLACE_AFTER_S = SIMULTANEOUS_S + 0.5
 REPLACE_MOST_S = 300.0  # Maximum backoff between direct dials to a peer that reached us through a relay.
-# If a peer is silent for this long, it has missed a keep-alive and we try other paths.
-SILENT_S = 7.0
+ANSWER_S = 1.0  # If a peer has not answered our keep-alive within this time, we try other paths.
 
 
 class PathUpgrades:
@@ -99,7 +100,7 @@ class PathUpgrades:
             self._replace(endpoint_id, peer, connection, now)
             return
         wanted = "relay" if mode == "prefer" else "direct"
-        if now < connection.heard_at + SILENT_S:
+        if now < connection.heard_at + keep_alive_s(self._config) * (1 + KEEP_ALIVE_JITTER) + ANSWER_S:
             if connection.path == wanted:
                 peer.looks = 0
                 return
