@@ -255,6 +255,13 @@ class BoundedConnection(QuicConnection):
         at = self._space.largest_received_time
         return -inf if at is None else at
 
+    def postdate_sent(self, by_s: float, now: float) -> None:
+        """Treat the unacknowledged packets as sent ``by_s`` later, but not after ``now``."""
+        for space in self._loss.spaces:
+            for packet in space.sent_packets.values():
+                if packet.sent_time is not None:
+                    packet.sent_time = min(packet.sent_time + by_s, now)
+
     def takes_note(self, size_bytes: int) -> bool:
         """Return whether the peer accepts a DATAGRAM frame with ``size_bytes`` of payload (RFC 9221)."""
         capacity = self.get_datagram_frame_capacity()

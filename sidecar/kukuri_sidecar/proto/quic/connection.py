@@ -49,6 +49,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 # aioquic may declare nothing lost and set the same deadline again, causing an endless loop.
 TIMER_NUDGE_S = 1e-6
 MIN_TIMER_S = 1e-3  # Minimum delay of aioquic's next timer, which prevents busy loops.
+PAUSED_S = 1.0  # If a timer is this late, our process was stopped or the machine slept.
 KEEP_ALIVE_JITTER = 0.2  # The keep-alive interval varies randomly by up to this fraction, up or down.
 # Send a PING once this many of our ACK-only packets are unacknowledged. The PING elicits an ACK, which lets
 # aioquic free its records of those packets.
@@ -146,6 +147,8 @@ class ConnectionCore:
 
     def receive(self, run: Sequence[bytes], address: Address, now: float) -> None:
         """Handle successive datagrams from one address; never raises."""
+        if now >= self.due + PAUSED_S:
+            self._resume(now)
         quic, paths = self._quic, self._paths
         is_other_path = paths.dial is not None and address != paths.dial.selected
         if is_other_path and not paths.accepts(address, now):
@@ -244,6 +247,8 @@ class ConnectionCore:
         """
         if self._is_broken:
             return []
+        if now >= self.due + PAUSED_S:
+            self._resume(now)
         quic = self._quic
         if quic.packets_sent >= self._rekey_at:
             quic.request_key_update()
@@ -565,6 +570,11 @@ class ConnectionCore:
         self._close(ConnectionLost(code, reason, by_peer=False, kind=LossKind.LOCAL, is_transport=True))
 
     # --- private helpers -----------------------------------------------------------------------------------
+
+    def _resume(self, now: float) -> None:
+        """Keep our own pause out of the round-trip time, which would stretch every timeout based on it."""
+        self._quic.postdate_sent(now - self.due, now)
+        self.due = now
 
     def _close(self, lost: ConnectionLost) -> None:
         if self.is_closed:
