@@ -25,6 +25,7 @@ class NetworkChange(Flag):
     """Kinds of change in the node's connectivity that services are notified of."""
 
     MOVED = auto()  # the interfaces or the default route changed, or the machine woke from sleep
+    WOKE = auto()  # comes with MOVED if the machine woke from sleep
     BRIDGES = auto()  # only networks of containers or virtual machines came or went
     INTERFACE_LOST = auto()  # a local IP address disappeared, which may break connections
     ADDRESSES = auto()  # the addresses at which peers can dial us changed

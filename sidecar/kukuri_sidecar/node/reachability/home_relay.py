@@ -45,6 +45,9 @@ class HomeRelay(Service):
 
     def network_changed(self, change: NetworkChange) -> None:
         """Choose the home relay again after moving to a new network, where another relay may be nearer."""
+        if NetworkChange.WOKE in change:
+            # The relay or a router has probably dropped us, and a ping would take 5 s to show that.
+            self._paths.network_changed(local_ips=())
         if NetworkChange.MOVED in change:
             self.reselect()
 

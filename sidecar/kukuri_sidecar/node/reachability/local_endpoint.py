@@ -68,6 +68,8 @@ class LocalEndpoint(Service):
             change = NetworkChange.MOVED
             self.seen_by_relay = ()
             self.is_udp_blocked = False  # the new network may allow UDP even if the old network blocked it
+        if cause is SystemChange.SLEPT:
+            change |= NetworkChange.WOKE
         if not before <= set(self._interfaces):
             change |= NetworkChange.INTERFACE_LOST
         status = self.status()
