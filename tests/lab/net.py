@@ -23,7 +23,8 @@ from typing import Any
 
 import pytest
 
-from lab.wire import inside
+from lab.metered import Reading
+from lab.wire import WORLD, inside
 
 CAN_RUN = sys.platform == "linux" and os.geteuid() == 0
 needs_lab = pytest.mark.skipif(not CAN_RUN, reason="network namespaces need Linux and root")
@@ -88,13 +89,25 @@ class Lab:
     def host(self, networks: int = 1, *, nat: str = "none") -> Host:
         """Add a host, or one that stands for many: it also has every address of the following /24s.
 
-        ``nat`` puts a router in front of it, of a type of ``lab.nat``.
+        ``nat`` puts a router in front of it, of a type of ``lab.nat`` or "metered".
         """
         name, number = self._tell("host", networks, nat), self._networks + 1
         self._networks += networks
         public = f"{self._network}.{number}.1"
         self.hosts.append(Host(number, name, public if nat == "none" else f"192.168.{number}.2", public))
         return self.hosts[-1]
+
+    def world(self) -> Host:
+        """Add the host that has every address of ``WORLD``."""
+        host = self.host()
+        host.ip(f"route add local {WORLD} dev lo")
+        self._tell("world", host.number)
+        return host
+
+    def meter(self, host: Host) -> Reading:
+        """Return what the metered router of a host has counted so far."""
+        reading: Reading = self._tell("meter", host.number)
+        return reading
 
     def link(self, *, delay_s: float, loss: float) -> None:
         """Change every link, for packets sent from now on."""
@@ -111,6 +124,14 @@ class Lab:
     def heal(self) -> None:
         """Undo the cut."""
         self.cut()
+
+    def block(self, *ends: Host) -> None:
+        """Drop all packets of one host, or those between two, beyond their routers. Other blocks stay."""
+        self._tell("block", [host.number for host in ends], True)
+
+    def unblock(self, *ends: Host) -> None:
+        """Undo one block."""
+        self._tell("block", [host.number for host in ends], False)
 
     def thin(self, host: Host, bytes_per_s: float) -> None:
         """Limit a host's send rate; excess packets wait for up to 2 s, then they are dropped."""

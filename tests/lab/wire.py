@@ -23,7 +23,9 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from ipaddress import IPv4Address, IPv4Network
 
+from lab.metered import MeteredNat, Reading
 from lab.nat import UDP, Nat
 
 ICMP = 1  # as protocol or next header
@@ -35,6 +37,7 @@ MAX_PACKET_BYTES = 65_535
 BATCH = 64
 MAX_QUEUE_S = 2.0  # queue of a card with limited rate, as long as in many home routers
 DEVICE = "eth0"
+WORLD = IPv4Network("32.0.0.0/3")  # addresses in many networks, which one host of the lab may stand for
 SETUP = """\
 link set lo up
 addr add {net}.{n}.1/16 dev {device}
@@ -65,6 +68,8 @@ class Wire:
         self._cards: dict[int, None] = {}
         self._nats: dict[int, Nat] = {}  # by card
         self._sides: dict[int, int] = {}  # of cards, while the net is cut; unlisted ones form one side
+        self._blocks: set[frozenset[int]] = set()  # single cards, and pairs of them
+        self._world: int | None = None
         self._has_multicast = True
         self._udp_left: float = math.inf  # datagrams that still pass
         self._rejects_udp = False
@@ -120,7 +125,11 @@ class Wire:
             setup += f"route add local {self._net}.{more}.0/24 dev lo\n"
         if nat != "none":
             inner, outer = bytes([192, 168, number, 2]), self._net_bytes + bytes([number, 1])
-            self._nats[fd] = Nat(nat, inner, outer, random.Random(number))
+            self._nats[fd] = (
+                MeteredNat(inner, outer)
+                if nat == "metered"
+                else Nat(nat, inner, outer, random.Random(number))
+            )
         subprocess.run(["ip", "-n", name, "-batch", "-"], input=setup, text=True, check=True)
         self._poll.register(fd, select.EPOLLIN)
         return name
@@ -139,6 +148,18 @@ class Wire:
 
     def do_sides(self, *sides: list[int]) -> None:
         self._sides = {self._fds[number]: side for side, members in enumerate(sides, 1) for number in members}
+
+    def do_block(self, numbers: list[int], is_on: bool) -> None:
+        change = self._blocks.add if is_on else self._blocks.remove
+        change(frozenset(self._fds[number] for number in numbers))
+
+    def do_world(self, number: int) -> None:
+        self._world = self._fds[number]
+
+    def do_meter(self, number: int) -> Reading:
+        nat = self._nats[self._fds[number]]
+        assert isinstance(nat, MeteredNat)
+        return nat.read()
 
     def do_multicast(self, is_on: bool) -> None:
         self._has_multicast = is_on
@@ -171,6 +192,10 @@ class Wire:
                 self._busy_until[source] = out = out + len(packet) / self._rates[source]
                 arrival = out + self._delay_s
             for target in self._targets(source, packet):
+                if self._blocks and any(
+                    ends in self._blocks for ends in ({source}, {target}, {source, target})
+                ):
+                    continue
                 if self._mtus and any(
                     len(packet) > self._mtus.get(one, math.inf) for one in (source, target)
                 ):
@@ -187,6 +212,8 @@ class Wire:
                 return []
             self._udp_left -= 1
         if packet[0] >> 4 == 4:
+            if self._world is not None and IPv4Address(packet[16:20]) in WORLD:
+                return [self._world]
             is_multicast, is_ours, network = (
                 packet[16] >> 4 == 14,
                 packet[16:18] == self._net_bytes,

@@ -1,0 +1,85 @@
+"""A laptop's ordinary day behind a router, beside version 0.3.0. Linux, root.
+
+    make day ARGS="--only meeting --match 'waking, no relay' --wakings 3 --source --no-released"
+
+Exits with 1 if one of our figures misses its budget or was not measured. docs/performance.md has the method.
+"""
+
+import argparse
+import os
+import re
+import sys
+import traceback
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import anyio
+from rows import table
+
+from day import meeting, start, traffic
+from day.cases import Case, shown
+from day.town import OURS, RELEASED, open_town
+from peers import released
+from peers.sidecar import command
+
+PARTS = ("traffic", "start", "meeting")
+
+
+async def run(cases: Sequence[Case], programs: Mapping[str, Sequence[str]], logs: Path | None) -> None:
+    """Run all cases at once, because they mostly wait."""
+    began = anyio.current_time()
+
+    async def attempt(case: Case) -> None:
+        try:
+            trial = await case.measure(town, case)
+        except Exception:  # the others go on, and this one counts as not measured
+            text = traceback.format_exc()
+        else:
+            case.trials.append(trial)
+            text = ", ".join(shown(value, unit) for unit, value in trial.figures.items()) + f"  {trial.note}"
+        print(f"[{anyio.current_time() - began:3.0f} s] {case}: {text}", file=sys.stderr)
+
+    async with open_town(programs, logs) as town, anyio.create_task_group() as tasks:
+        for case in cases:
+            for _ in range(case.repeats):
+                tasks.start_soon(attempt, case)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(
+        "day", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+    )
+    add = parser.add_argument
+    add("--only", nargs="+", choices=PARTS, default=PARTS, help="these parts")
+    add("--match", default="", metavar="REGEX", help="only the rows whose name matches")
+    add("--source", action="store_true", help="run ours from source instead of the frozen program")
+    add("--no-released", action="store_true", help="leave out the comparison; friends on 0.3.0 stay")
+    add("--settle", type=float, default=300, metavar="S", help="wait before traffic is counted; default 300")
+    add("--window", type=float, default=300, metavar="S", help="count traffic and flows so long; default 300")
+    add("--away", type=float, default=150, metavar="S", help="the shortest absence; default 150")
+    add("--wakings", type=int, default=20, metavar="N", help="trials of waking without a relay; default 20")
+    add("--logs", type=Path, metavar="DIR", help="keep each sidecar's debug log and events there")
+    options = parser.parse_args()
+    versions = (OURS,) if options.no_released else (OURS, RELEASED)
+    parts = {
+        "traffic": traffic.cases(versions, options.settle, options.window),
+        "start": start.cases(versions, options.window),
+        "meeting": meeting.cases(versions, options.away, options.wakings),
+    }
+    cases = [case for part in options.only for case in parts[part] if re.search(options.match, str(case))]
+    if not cases:
+        parser.error("no row matches")
+    programs: dict[str, Sequence[str]] = {OURS: command(frozen=not options.source)}
+    if any(case.version != OURS for case in cases):
+        programs[RELEASED] = released.command(frozen=True, commit=released.FIFTH)
+    if options.logs:
+        options.logs.mkdir(parents=True, exist_ok=True)
+    print(f"{len(cases)} cases run at once; the first results take some minutes", file=sys.stderr)
+    anyio.run(run, cases, programs, options.logs)
+    rows = [row for case in cases for row in case.rows()]
+    print(f"\n{table(rows)}\n\nload {os.getloadavg()[1]:.1f} on {os.cpu_count()} cores")
+    return int(any(row.reached is False for row in rows))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
