@@ -322,7 +322,7 @@ nat: setup ## [ARGS="--only home cone --parts names"]: who meets whom through wh
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat.py $(ARGS)
 
 day: setup $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside 0.3.0: bytes at the router, CPU time, the time to meet again (root)
-	PYTHONPATH=sidecar:tests:tests/bench $(PY) -m day $(ARGS)
+	PYTHONPATH=sidecar:tests $(PY) -m bench.day $(ARGS)
 
 networks: setup .cache/debian/.ready ## meeting by name between five kinds of network, and the requests that it costs (root)
 	@build/need.sh cargo

@@ -43,7 +43,7 @@ class WideDht:
         target = asked.get(b"target") or asked.get(b"info_hash", b"")
         if method == b"put":
             name = asked[b"k"] + asked.get(b"salt", b"") if b"k" in asked else bencode.encode(asked[b"v"])
-            place = node, sha1(name).digest()
+            place = node, sha1(name, usedforsecurity=False).digest()
             if b"seq" in (old := self._items.get(place, {})):
                 if asked.get(b"cas", old[b"seq"]) != old[b"seq"]:
                     return {b"y": b"e", b"e": [301, b"cas differs"]}

@@ -14,15 +14,20 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import anyio
-from rows import table
 
-from day import meeting, start, traffic
-from day.cases import Case, shown
-from day.town import OURS, RELEASED, open_town
+from bench.day import meeting, start, traffic
+from bench.day.cases import Case, shown
+from bench.day.town import OURS, RELEASED, open_town
+from bench.rows import table
 from peers import released
 from peers.sidecar import command
 
 PARTS = ("traffic", "start", "meeting")
+
+
+def innermost(error: Exception) -> Exception:
+    """Every running sidecar wraps an error in a group, and Python prints only ten levels."""
+    return innermost(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
 
 
 async def run(cases: Sequence[Case], programs: Mapping[str, Sequence[str]], logs: Path | None) -> None:
@@ -32,8 +37,8 @@ async def run(cases: Sequence[Case], programs: Mapping[str, Sequence[str]], logs
     async def attempt(case: Case) -> None:
         try:
             trial = await case.measure(town, case)
-        except Exception:  # the others go on, and this one counts as not measured
-            text = traceback.format_exc()
+        except Exception as error:  # the others go on, and this one counts as not measured
+            text = "".join(traceback.format_exception(innermost(error), chain=False))
         else:
             case.trials.append(trial)
             text = ", ".join(shown(value, unit) for unit, value in trial.figures.items()) + f"  {trial.note}"

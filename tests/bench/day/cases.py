@@ -4,9 +4,8 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from math import inf
 
-from rows import Row, median
-
-from day.town import RELEASED, Town
+from bench.day.town import RELEASED, Town
+from bench.rows import Row, median
 
 
 @dataclass(frozen=True)

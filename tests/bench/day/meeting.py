@@ -9,8 +9,8 @@ from math import inf
 
 import anyio
 
-from day.cases import Case, Trial
-from day.town import OURS, PATIENCE_S, RELEASED, SET_UP_S, Town, core_percent, enter, heard, new_room
+from bench.day.cases import Case, Trial
+from bench.day.town import OURS, PATIENCE_S, RELEASED, SET_UP_S, Town, core_percent, enter, heard, new_room
 from peers.sidecar import Sidecar
 
 NEW_PORT, SAME_PORT, KEEPER = RESTARTS = "restart on a new port", "restart on the same port", "keeper restart"

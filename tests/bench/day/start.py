@@ -7,8 +7,8 @@ from math import inf
 
 import anyio
 
-from day.cases import Case, Trial
-from day.town import PATIENCE_S, Town, enter, heard, new_room
+from bench.day.cases import Case, Trial
+from bench.day.town import PATIENCE_S, Town, enter, heard, new_room
 
 ROOMS = 64
 ENTRIES, SECONDS = "entries in the router", "s to meet in one more room"

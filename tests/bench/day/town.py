@@ -82,8 +82,8 @@ class Laptop:
     @asynccontextmanager
     async def keeper(self, invitation: str) -> AsyncIterator[None]:
         base = self.town.folder / self.name
-        Path(f"{base}.json").write_text(json.dumps(self._config()))
-        Path(f"{base}.txt").write_text(invitation)
+        await anyio.Path(f"{base}.json").write_text(json.dumps(self._config()))
+        await anyio.Path(f"{base}.txt").write_text(invitation)
         files = f"--data-dir={base}", f"--config={base}.json", f"--invitations={base}.txt"
         async with self._process("serve", "keeper", *files):
             yield

@@ -9,8 +9,8 @@ from itertools import pairwise, product
 
 import anyio
 
-from day.cases import Case, Trial
-from day.town import ROOM, SET_UP_S, Laptop, Town, core_percent, enter, heard, new_room
+from bench.day.cases import Case, Trial
+from bench.day.town import ROOM, SET_UP_S, Laptop, Town, core_percent, enter, heard, new_room
 from lab.wire import WORLD
 from peers.sidecar import Json, Sidecar
 
@@ -80,7 +80,11 @@ async def measure(life: Life, settle_s: float, window_s: float, town: Town, case
 
 
 async def found(me: Sidecar, members: Sequence[Sidecar], is_group: bool) -> str:
-    room = ROOM | {"topic_id": (await me.call("group.create"))["topic_id"]} if is_group else new_room()
+    room = (
+        ROOM | {"topic_id": (await me.call("group.create", name="day"))["topic_id"]}
+        if is_group
+        else new_room()
+    )
     topic = await enter(me, room)
     for friend in members:
         invitation = (await me.call("topic.invite", topic_id=topic))["invitation"]
