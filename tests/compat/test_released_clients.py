@@ -96,8 +96,12 @@ def test_rooms_talk_share_and_come_back(languages: tuple[str, str], tmp_path: Pa
 
 @pytest.mark.parametrize(
     ("commit", "file", "name"),
-    [(released.THIRD, "kept", "without the state"), (released.FOURTH, "group", "beside")],
-    ids=["without state", "in a group"],
+    [
+        (released.THIRD, "kept", "without the state"),
+        (released.FOURTH, "group", "beside"),
+        (released.FIFTH, "group", "beside"),
+    ],
+    ids=["without state", "in a group", "0.3.0"],
 )
 def test_the_released_yjs_provider_shares_a_document_with_ours(commit: str, file: str, name: str) -> None:
     release = {"folder": str(released.folder_of(commit)), "command": released.command(commit=commit)}

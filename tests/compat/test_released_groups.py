@@ -72,8 +72,9 @@ async def remove_unseen(ada, ben, eve):
     return topic
 
 
-async def test_our_removal_erases_nothing_at_an_old_member():
-    async with node() as ada, old_node() as ben, node() as eve:
+@pytest.mark.parametrize("commit", released.WITH_GROUPS, ids=lambda commit: commit[:7])
+async def test_our_removal_erases_nothing_at_an_old_member(commit):
+    async with node() as ada, old_node(commit=commit) as ben, node() as eve:
         topic = await remove_unseen(ada, ben, eve)
         await say(ada, topic, b"after")
         for host in (ada, ben):

@@ -1,4 +1,4 @@
-"""Each release hands a profile that it has just written to ours, and 0.2.0 takes ours back."""
+"""Each release hands a profile that it has just written to ours, and those with groups take ours back."""
 
 from functools import partial
 
@@ -29,8 +29,9 @@ async def test_a_profile_from_before_groups_opens_whole(tmp_path, commit):
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-async def test_we_take_turns_with_the_release_that_has_groups(tmp_path, is_killed):
-    old, held, files = partial(released.node, commit=released.FOURTH), {}, {}
+@pytest.mark.parametrize("commit", released.WITH_GROUPS, ids=lambda commit: commit[:7])
+async def test_we_take_turns_with_a_release_that_has_groups(tmp_path, is_killed, commit):
+    old, held, files = partial(released.node, commit=commit), {}, {}
     for turn, start in enumerate((old, node, old, node)):
         async with start(data_dir=str(tmp_path)) as host:
             for topic, content in held.items():
