@@ -137,3 +137,18 @@ async def test_no_deadline_stays_overdue_and_no_dead_peer_connected(monkeypatch,
                 await anyio.sleep(5)
                 assert all(node.topics.list([TOPIC])[0].neighbors for node in nodes)
         tasks.cancel_scope.cancel()
+
+
+async def test_a_group_does_not_spin_if_its_wait_for_a_keeper_ends_during_a_save(monkeypatch, clock, rng):
+    machines = Machines(monkeypatch, rng)
+    async with anyio.create_task_group() as tasks:
+        (node,) = await machines.start(tasks, 1)
+        await node.groups.create("friends")
+        (group,) = (node.groups.of(one.topic_id) for one in node.topics.list(None) if one.topic_id != TOPIC)
+        group._is_saving, group._exchange._keeper_until = True, anyio.current_time() + 1
+        group._pump(anyio.current_time())
+        clock.jump(35)
+        await machines.check_deadlines()
+        group._appended(group.access.saved, None)
+        assert not group._exchange.awaits_keeper
+        tasks.cancel_scope.cancel()

@@ -272,7 +272,8 @@ class Membership:
             if self.access.trouble
             else inf
         )
-        self._book(min(wait_s, self._exchange.deadline() - now))
+        # The exchange is not polled during a save, so its deadline would stay overdue until ``_appended``.
+        self._book(wait_s if self._is_saving else min(wait_s, self._exchange.deadline() - now))
         opened = self._adjust_gate()
         if not self._is_saving:
             self._tell_parts()
