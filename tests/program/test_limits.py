@@ -40,12 +40,14 @@ OF_ONE = """
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
     proto.group.keyring.MAX_EARLIER node.room_files.tracker.MAX_UNSAVED
     proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS
+    node.peers.absences.MAX_NAMED node.peers.dial_backoff.MAX_TRIED
     node.storage.profile.MAX_BACKUPS node.room_files.answers.MAX_QUESTION_BYTES
     node.requests.limits.MAX_SERVED_PER_PEER node.requests.limits.MAX_SERVED_BYTES_PER_PEER
     node.requests.limits.MAX_UNSENT_PER_PEER rpc.methods.requests.MAX_NAMES
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.quic.MAX_UNREAD net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS
+    net.movable_timer.MAX_FUTILE_RINGS
     net.upnp.MAX_DEVICES net.upnp.MAX_PORTS proto.quic.address_discovery.MAX_DATAGRAMS
     net.websocket.MAX_SMALL_FRAMES node.diagnostics.checks.MAX_TOPICS_SHOWN
     node.diagnostics.probes.MAX_HOSTS proto.local.cache.MAX_PER_SENDER

@@ -68,6 +68,8 @@ class LocalEndpoint(Service):
             change = NetworkChange.MOVED
             self.seen_by_relay = ()
             self.is_udp_blocked = False  # the new network may allow UDP even if the old network blocked it
+        if cause is SystemChange.SLEPT:
+            change |= NetworkChange.WOKE
         if not before <= set(self._interfaces):
             change |= NetworkChange.INTERFACE_LOST
         status = self.status()
@@ -75,6 +77,8 @@ class LocalEndpoint(Service):
             change |= NetworkChange.ADDRESSES
         if self._reported and status.relay_url != self._reported.relay_url:
             change |= NetworkChange.HOME_RELAY
+            if self._reported.relay_url is None:
+                change |= NetworkChange.RELAY_RETURNED
         if self._reported and change:
             self._context.network_changed(change)
         if status != self._reported:

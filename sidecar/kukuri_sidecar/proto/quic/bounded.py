@@ -210,7 +210,8 @@ class BoundedConnection(QuicConnection):
     @property
     def is_close_pending(self) -> bool:
         """Return whether a CONNECTION_CLOSE frame is queued but not yet sent."""
-        return bool(self._close_pending)
+        # aioquic leaves its flag set if a timeout ends the connection first, but never sends the frame.
+        return bool(self._close_pending) and not self.is_timed_out
 
     @property
     def is_closed_by_peer(self) -> bool:
@@ -253,6 +254,13 @@ class BoundedConnection(QuicConnection):
         """Arrival time of the 1-RTT packet with the largest packet number; -inf if none has arrived."""
         at = self._space.largest_received_time
         return -inf if at is None else at
+
+    def postdate_sent(self, by_s: float, now: float) -> None:
+        """Treat the unacknowledged packets as sent ``by_s`` later, but not after ``now``."""
+        for space in self._loss.spaces:
+            for packet in space.sent_packets.values():
+                if packet.sent_time is not None:
+                    packet.sent_time = min(packet.sent_time + by_s, now)
 
     def takes_note(self, size_bytes: int) -> bool:
         """Return whether the peer accepts a DATAGRAM frame with ``size_bytes`` of payload (RFC 9221)."""
