@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import pairwise
 from random import Random
 
 import anyio
 import pytest
 
+from kukuri_sidecar.node.discovery.dht import _get
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.service import NetworkChange
-from kukuri_sidecar.proto.dht.events import GetMutable
 from kukuri_sidecar.proto.dht.storage import PEER_S
 from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -59,7 +60,7 @@ async def meeting_s(member: Member, friend: Member, secret: bytes) -> float:
 
 
 async def lookup_s(member: Member) -> float:
-    async with member.dht.lookup(lambda id: GetMutable(id, EndpointId(b"p" * 32))) as findings:
+    async with member.dht.lookup(partial(_get, EndpointId(b"p" * 32))) as findings:
         report = [one async for one in findings][-1].report
     return report.took_s if report.answers else float("inf")
 
@@ -91,7 +92,7 @@ async def test_64_rooms_fit_into_a_small_router(gap_s: float, after_s: float, ha
             firsts = [times[0] - began for times in announcements(lately, member.address).values()]
             print(f"\n{peak} entries; look-up {found_s:.1f} s; met {met_s:.1f} s; all {max(firsts):.0f} s")
             assert peak < 950  # Connections need some too.
-            assert found_s < 4
+            assert found_s < 2.5
             assert met_s < 10
             assert len(firsts) > 64
             began = anyio.current_time()

@@ -172,11 +172,11 @@ class DhtRecords:
 
 
 def _get(endpoint_id: EndpointId, lookup: LookupId) -> GetMutable:
-    return GetMutable(lookup, endpoint_id)
+    return GetMutable(lookup, endpoint_id, is_urgent=True)
 
 
 def _put(item: MutableItem, lookup: LookupId) -> PutMutable:
-    return PutMutable(lookup, item)
+    return PutMutable(lookup, item, is_urgent=True)
 
 
 def _nobody_answered(reports: Iterable[LookupReport]) -> bool:

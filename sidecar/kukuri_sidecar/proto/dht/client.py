@@ -42,7 +42,17 @@ SEEDS = 20
 class Operation:
     """A running look-up."""
 
-    __slots__ = ("first_at", "first_depth", "id", "is_over", "lookup", "started_at", "task", "writes")
+    __slots__ = (
+        "first_at",
+        "first_depth",
+        "id",
+        "is_over",
+        "is_urgent",
+        "lookup",
+        "started_at",
+        "task",
+        "writes",
+    )
 
     def __init__(self, id: LookupId, task: Task, lookup: Lookup, now: float) -> None:
         self.id = id
@@ -52,7 +62,7 @@ class Operation:
         self.started_at = now
         self.first_at: float | None = None
         self.first_depth: int | None = None
-        self.is_over = False
+        self.is_over = self.is_urgent = False
 
 
 class Asked(Struct):
@@ -136,6 +146,7 @@ class DhtClient:
         *,
         seeds: Iterable[NodeInfo] = (),
         addresses: Iterable[SocketAddr] = (),
+        is_urgent: bool = False,
     ) -> None:
         """Start a look-up from the closest known nodes, plus any nodes in ``seeds`` and ``addresses``."""
         lookup = Lookup(task.target, self._table.own_id, goal, one_per_network=self.config.one_per_network)
@@ -150,6 +161,9 @@ class DhtClient:
         for addr in addresses:
             lookup.add_address(addr)
         self._operations[id] = operation
+        if is_urgent:  # Waiting look-ups are resumed in the order of this dict.
+            operation.is_urgent = True
+            self._operations = dict(sorted(self._operations.items(), key=lambda one: not one[1].is_urgent))
         self._advance(operation, now)
 
     def extend(self, id: LookupId, addresses: Iterable[SocketAddr], now: float) -> bool:

@@ -179,7 +179,8 @@ class Engine:
             case _:
                 assert_never(command)
         addresses = self._bootstrap if self._knows_few(now) else ()
-        self._client.start(command.lookup, task, goal, now, addresses=addresses)
+        is_urgent = isinstance(command, GetMutable | PutMutable) and command.is_urgent
+        self._client.start(command.lookup, task, goal, now, addresses=addresses, is_urgent=is_urgent)
         return self._drain(now)
 
     def control(self, event: Control, now: float) -> list[Outgoing]:

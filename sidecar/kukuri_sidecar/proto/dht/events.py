@@ -85,6 +85,8 @@ class GetMutable(Struct, frozen=True):
     policy: Policy = Policy.COMPLETE
     newer_than: int | None = None
     """If set, only items with a sequence number above this value are requested and reported."""
+    is_urgent: bool = False
+    """Whether its queries go first when look-ups wait for the rate limits."""
 
 
 class GetImmutable(Struct, frozen=True):
@@ -104,6 +106,8 @@ class PutMutable(Struct, frozen=True):
     lookup: LookupId
     item: MutableItem
     cas: int | None = None
+    is_urgent: bool = False
+    """Whether its queries go first when look-ups wait for the rate limits."""
 
 
 class PutImmutable(Struct, frozen=True):
