@@ -387,6 +387,9 @@ life: setup ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--removal
 sim-crowd: setup ## [NODES="100 1000 10000"] [ARGS="--seed 7"]: a signed topic with churn in which a fifth of the members write: losses, bytes, memory
 	PYTHONPATH=sidecar:tests $(PY) -m sim.crowd $(if $(NODES),--nodes $(NODES)) $(ARGS)
 
+sim-pool: setup ## [SEEDS=20]: 40 rooms of six different people: how soon has each a neighbour, and does it keep them?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.many_rooms --seeds $(or $(SEEDS),20)
+
 sim-presence: setup ## [NODES="50 1000"]: member lists and bytes per node as a topic grows
 	PYTHONPATH=sidecar:tests $(PY) -m sim.presence $(if $(NODES),--nodes $(NODES))
 

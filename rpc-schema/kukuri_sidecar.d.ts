@@ -1154,7 +1154,7 @@ export interface LimitsConfig {
   bytes_per_s_per_peer?: number;
   /** Inbound handshakes per second, from all peers together; twice as many in a burst. Under load, clients must first prove their address (QUIC Retry). Default: 40. */
   handshakes_per_s?: number;
-  /** Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network. Default: 8. */
+  /** Maximum number of peers that call from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network. Proven members of a private topic do not count. Default: 8. */
   connections_per_ip?: number;
   /** Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`. Default: 1073741824. */
   blob_store_bytes?: number;
@@ -1539,6 +1539,15 @@ export interface PeerInfo {
   pinned: boolean;
   /** Setting of `peer.set`, from -100 to 100; included in `score`. */
   weight: number;
+}
+
+/** The topics need more different peers than `max_peers` allows, so some of them can get no neighbour. Raise `max_peers`, or pause topics. The event is sent once for each value of `max_peers`; `health.get` shows whether the shortage lasts. */
+export interface PeerLimitEvent {
+  type: "peer.limit";
+  /** The present value of `max_peers`. */
+  max_peers: number;
+  /** Number of topics that can get no neighbour. */
+  topics: number;
 }
 
 /** Params of `peer.list`. A peer must match all filters that are set. */
@@ -2872,7 +2881,7 @@ export interface TopicUnfollowParams {
 export type TopicUnfollowResult = Record<string, never>;
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {

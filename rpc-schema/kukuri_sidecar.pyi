@@ -1068,7 +1068,7 @@ class LimitsConfig(TypedDict, total=False):
     handshakes_per_s: int
     """Inbound handshakes per second, from all peers together; twice as many in a burst. Under load, clients must first prove their address (QUIC Retry)."""
     connections_per_ip: int
-    """Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network."""
+    """Maximum number of peers that call from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network. Proven members of a private topic do not count."""
     blob_store_bytes: int
     """Disk space for copies, for blobs without a `path`, and for the hashes of all blobs (0.4 % of their size). Above that: error `limit_reached`."""
     dht_queries: int
@@ -1424,6 +1424,14 @@ class PeerInfo(TypedDict, total=False):
     """Setting of `peer.set`: never disconnect the peer to make room for others."""
     weight: Required[int]
     """Setting of `peer.set`, from -100 to 100; included in `score`."""
+
+class PeerLimitEvent(EventHeader, total=False):
+    """The topics need more different peers than `max_peers` allows, so some of them can get no neighbour. Raise `max_peers`, or pause topics. The event is sent once for each value of `max_peers`; `health.get` shows whether the shortage lasts."""
+    type: Required[Literal["peer.limit"]]
+    max_peers: Required[int]
+    """The present value of `max_peers`."""
+    topics: Required[int]
+    """Number of topics that can get no neighbour."""
 
 class PeerListParams(TypedDict, total=False):
     """Params of `peer.list`. A peer must match all filters that are set."""
@@ -2657,7 +2665,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     pass
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload

@@ -167,6 +167,17 @@ class PeerMessageEvent(Event, tag="peer.message"):
     ] = field(default_factory=dict)
 
 
+class PeerLimitEvent(Event, tag="peer.limit"):
+    """The topics need more different peers than `max_peers` allows, so some of them can get no neighbour.
+
+    Raise `max_peers`, or pause topics. The event is sent once for each value of `max_peers`; `health.get`
+    shows whether the shortage lasts.
+    """
+
+    max_peers: Annotated[int, Meta(description="The present value of `max_peers`.")]
+    topics: Annotated[int, Meta(description="Number of topics that can get no neighbour.")]
+
+
 class IdentityDuplicateEvent(Event, tag="identity.duplicate"):
     """Two running processes use the same endpoint id, usually because a profile folder was copied.
 
@@ -900,6 +911,7 @@ EVENTS: tuple[type[Event], ...] = (
     SourceChangedEvent,
     PeerStateEvent,
     PeerMessageEvent,
+    PeerLimitEvent,
     IdentityDuplicateEvent,
     TopicStateEvent,
     PeerFoundEvent,

@@ -79,7 +79,7 @@ OF_ONE = """
     proto.quic.bounded.MAX_CRYPTO_RANGES proto.quic.bounded.MAX_RANGES proto.quic.bounded.MAX_SIZES
     proto.quic.congestion.MAX_RANDOM_LOSS proto.quic.connection.MAX_PURE_ACKS
     proto.quic.connection.MAX_REASON_BYTES proto.quic.limits.max_candidates proto.quic.paths.MAX_TRIALS
-    proto.quic.limits.max_connections_per_ip proto.quic.limits.max_datagram_bytes
+    proto.quic.limits.max_datagram_bytes
     proto.quic.limits.max_half_open_per_ip proto.quic.limits.max_stream_backlog_bytes
     proto.quic.limits.max_unread_streams proto.quic.rpk.MAX_DATAGRAM_FRAME_BYTES rpc.dispatch.MAX_BATCH
     proto.quic.migration.MAX_PROBED proto.quic.migration.MAX_RESPONSES proto.quic.multipath.MAX_ANNOUNCED

@@ -38,6 +38,7 @@ class SimConnection:
         self.established_at = anyio.current_time()
         self.rtt_s = 2 * LATENCY_S
         self.path = "direct"
+        self.relay_url = None
         self.is_iroh = False
         self.heard_at = inf
         self.is_closed = False

@@ -21,6 +21,7 @@ from kukuri_sidecar.wire.gossip_messages import IHave, encode
 MAX_BYTES = 32
 _MAGIC = b"\xe1SC"
 _VERSION = 1
+POOL_FULL = b"\x01\x03\x00\xe1SF"  # An empty IHave and our magic: the sender has no place for the receiver.
 
 
 class Capability(IntFlag):

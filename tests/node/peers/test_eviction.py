@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kukuri_sidecar.node.peers.eviction import GRACE_S, RESERVED_SLOTS, EvictionCandidate, choose_eviction
+from kukuri_sidecar.node.peers.sharing import GRACE_S, RESERVED_SLOTS, EvictionCandidate, choose_eviction
 from kukuri_sidecar.wire.ids import EndpointId
 
 NOW = 1000.0
@@ -44,17 +44,17 @@ def test_of_equals_the_least_useful_goes_first() -> None:
     assert choose_eviction(guests, 50, NOW, for_us=False) == peer(1)
 
 
-def test_whom_a_topic_uses_goes_only_for_a_dial_of_ours() -> None:
+def test_whom_a_topic_uses_goes_only_for_a_dial_of_the_host() -> None:
     guests = [guest(1, topics=2), guest(2, topics=1), guest(3, topics=1, age_s=60)]
-    assert choose_eviction(guests, 50, NOW, for_us=False) is None
-    assert choose_eviction(guests, 50, NOW, for_us=True) == peer(3)
+    assert choose_eviction(guests, 50, NOW, for_us=True) is None
+    assert choose_eviction(guests, 50, NOW, for_us=True, for_host=True) == peer(3)
 
 
 @pytest.mark.parametrize(
     ("ours", "goes"), [(RESERVED_SLOTS - 1, True), (RESERVED_SLOTS, False), (RESERVED_SLOTS + 1, False)]
 )
 def test_so_many_places_are_ours(ours: int, goes: bool) -> None:
-    guests = [guest(100, topics=1), *(guest(n, is_chosen=True) for n in range(ours))]
+    guests = [guest(100, age_s=0), *(guest(n, is_chosen=True) for n in range(ours))]
     assert (choose_eviction(guests, 50, NOW, for_us=True) is not None) is goes
 
 
@@ -67,9 +67,9 @@ def test_nobody_goes_soon_after_coming(age_s: float, goes: bool) -> None:
 
 def test_a_place_that_is_ours_has_no_grace() -> None:
     """With a grace period, 50 Sybils that reconnect every half minute would block our own dials."""
-    assert choose_eviction([guest(1, topics=1, age_s=0)], 50, NOW, for_us=True) == peer(1)
+    assert choose_eviction([guest(1, age_s=0)], 50, NOW, for_us=True) == peer(1)
 
 
 def test_a_pool_of_four_keeps_whom_it_has() -> None:
-    assert choose_eviction([guest(1, topics=1)], 4, NOW, for_us=True) is None
-    assert choose_eviction([guest(1, topics=1)], 5, NOW, for_us=True) == peer(1)
+    assert choose_eviction([guest(1, topics=1)], 4, NOW, for_us=True, for_host=True) is None
+    assert choose_eviction([guest(1, topics=1)], 5, NOW, for_us=True, for_host=True) == peer(1)

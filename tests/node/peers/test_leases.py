@@ -138,11 +138,11 @@ async def test_a_peer_has_few_connections_of_one_protocol(world, count):
 
 
 async def test_connections_of_other_protocols_make_room_for_our_dial(world):
-    server, client, friend = await echo_server(world, max_peers=2), await world.node(), await world.node()
+    server, client, friend = await echo_server(world, max_peers=1), await world.node(), await world.node()
     for _ in range(2):
         await dial_echo(client, server)
     await server.peers.connect(friend.hint, 1)
-    assert len(server.endpoint.connections) == 2
+    assert len(server.endpoint.connections) == 1
 
 
 @pytest.mark.parametrize(("max_peers", "stays"), [(2, True), (1, False)])

@@ -23,8 +23,8 @@ from kukuri_sidecar.node.peers.dial_scheduler import (
     MEET_TIMEOUT_S,
     ROLL_CALL_S,
 )
-from kukuri_sidecar.node.peers.eviction import GRACE_S
 from kukuri_sidecar.node.peers.opinions import Opinion
+from kukuri_sidecar.node.peers.sharing import GRACE_S
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
@@ -392,11 +392,11 @@ async def test_peers_that_gossip_has_dialled_leave_the_host_its_place(world):
 
 async def test_a_guest_that_comes_during_the_look_up_does_not_keep_our_place(world):
     host, friend = await world.node(max_peers=5), await world.node()
-    await visit(world, host, 5)
+    await visit(world, host, 4)
     seek(host, Source("slow", 2, [friend.endpoint.address]))
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(host.peers.connect, PeerHint(friend.id), 10)
-        await until(lambda: host.peers.connected == 4)
+        await anyio.sleep(1)
         await visit(world, host, 1)
         assert host.peers.connected == 5
     assert host.peers.connection(friend.id)

@@ -13,6 +13,7 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.findings import Finding
 from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.sharing import Shares
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.dht.events import (
     AnnouncePeer,
@@ -106,7 +107,7 @@ class FakePeers:
         self.connected: dict[SocketAddr, EndpointId] = {}
         self.dialled: list[SocketAddr] = []
         self.dialling = self.most = 0
-        self.absences = absences()
+        self.absences, self.shares = absences(), Shares(50)
 
     async def meet(self, address: SocketAddr) -> EndpointId:
         self.dialled.append(address)

@@ -269,37 +269,6 @@ def test_connections_are_refused_politely_from_the_limit_on() -> None:
     net.connect(clients[3], server)
 
 
-@pytest.mark.parametrize(
-    ("hosts", "admitted"),
-    [
-        (["203.0.113.1"] * 4, 3),
-        (["127.0.0.1"] * 4, 4),
-        ([f"192.168.1.{n}" for n in range(1, 9)], 8),
-        ([f"8.8.8.{n}" for n in range(1, 9)], 6),
-        ([f"2001:4860:4860::{n}" for n in range(1, 9)], 6),
-        ([f"8.8.{n}.8" for n in range(1, 9)], 8),
-        ([f"fd15:70a:510b:1::{n}" for n in range(1, 9)], 5),
-    ],
-    ids=[
-        "one address",
-        "loopback",
-        "a local network",
-        "a public /24",
-        "a public /48",
-        "many networks",
-        "relays",
-    ],
-)
-def test_one_address_and_one_public_network_have_a_share(hosts: list[str], admitted: int) -> None:
-    net = QuicNet()
-    limits = QuicLimits(max_connections_per_ip=3, max_relayed=5, handshakes_per_prefix_per_s=100)
-    server = net.host(2, limits=limits, host="198.51.100.1")
-    for n, host in enumerate(hosts):
-        net.host(10 + n, host=host).dial(server)
-        net.run(0.3)
-    assert len(server.live) == admitted
-
-
 def test_other_limits_count_from_now_on_and_send_nobody_away() -> None:
     net = QuicNet()
     server = net.host(2, host="198.51.100.1")

@@ -205,8 +205,8 @@ class LimitsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         Meta(
             ge=1,
             le=1024,
-            description="Maximum number of inbound connections from one IP address; twice as many from one "
-            "public /24 (IPv4) or /48 (IPv6) network.",
+            description="Maximum number of peers that call from one IP address; twice as many from one "
+            "public /24 (IPv4) or /48 (IPv6) network. Proven members of a private topic do not count.",
         ),
     ] = 8
     blob_store_bytes: Annotated[

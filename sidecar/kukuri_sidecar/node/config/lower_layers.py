@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import os
 
 from msgspec.structs import replace
@@ -21,6 +20,7 @@ DHT_SHARE = 0.1  # Responses to other nodes' DHT queries may use this fraction o
 MAX_STREAM_BACKLOG_BYTES = 3 << 20
 # A peer may open max(MIN_STREAMS, 2 * limits.topics) unidirectional streams.
 MIN_STREAMS = 128
+MIN_EXTRA_CONNECTIONS = 8  # Ours: enough for one peer's transfers in both directions.
 
 
 def keep_alive_s(config: Config) -> float:
@@ -30,13 +30,17 @@ def keep_alive_s(config: Config) -> float:
     return min(connect.keepalive_interval_ms, timeout_ms * 2 // 3) / 1000
 
 
+def most_connections(config: Config) -> int:
+    """Return how many connections the pool keeps: one for each peer, and further ones, as for files."""
+    return config.max_peers + max(MIN_EXTRA_CONNECTIONS, config.max_peers // 2)
+
+
 def quic_limits(config: Config) -> QuicLimits:
     """Derive the QUIC connection limits and timeouts from ``config``."""
     connect, limits = config.connect, config.limits
     return QuicLimits(
-        max_connections=config.max_peers,
-        max_connections_per_ip=limits.connections_per_ip,
-        max_relayed=config.max_peers if config.relay.mode == "only" else math.ceil(config.max_peers / 2),
+        # The pool enforces its limits once a handshake has shown the peer, so QUIC leaves room for that.
+        max_connections=2 * most_connections(config),
         handshakes_per_s=limits.handshakes_per_s,
         handshake_burst=2 * limits.handshakes_per_s,
         handshake_deadline_s=connect.handshake_timeout_ms / 1000,

@@ -50,6 +50,7 @@ class Facts(Struct, frozen=True):
     topics: TopicHealth
     connected: int
     max_peers: int
+    starved_topics: int = 0
     dht: DhtFigures | None = None
     has_dht_contacts: bool = True  # True if we know DHT nodes to bootstrap from.
     is_on_loopback: bool = False  # True in a test network, whose DHT may be a single node.
@@ -320,6 +321,9 @@ def _udp(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 
 
 def _peers(facts: Facts, times: _Times, now: float) -> HealthVerdict:
+    if facts.starved_topics:
+        detail = f"the topics need more different peers than {facts.max_peers}: raise max_peers"
+        return HealthVerdict("degraded", detail, "limit_reached")
     if facts.connected:
         return HealthVerdict("ok", f"{facts.connected} of {facts.max_peers}")
     if times.no_peers_since is None:

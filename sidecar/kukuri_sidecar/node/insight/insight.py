@@ -12,7 +12,7 @@ import anyio
 from anyio.abc import TaskStatus
 from msgspec import Struct, field
 
-from kukuri_sidecar.events import HealthChangedEvent, SourceChangedEvent
+from kukuri_sidecar.events import HealthChangedEvent, PeerLimitEvent, SourceChangedEvent
 from kukuri_sidecar.figures import (
     BandwidthFigures,
     BootstrapFigures,
@@ -113,6 +113,7 @@ class Insight(Service):
         self._since_ms = services.context.wall_ms()
         self._health = HealthWatch()
         self._rates = Rates()
+        self._told_max_peers = 0
         self._due = anyio.Event()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -132,6 +133,9 @@ class Insight(Service):
         """Return a new sample of the services' counters, and emit events if the node's health changed."""
         now, facts = anyio.current_time(), self.facts()
         self._rates.note(now, self._traffic_totals())
+        if facts.starved_topics and facts.max_peers != self._told_max_peers:
+            self._told_max_peers = facts.max_peers
+            self._emit(PeerLimitEvent(facts.max_peers, facts.starved_topics))
         changes = self._health.observe(facts, now)
         judged = self._health
         self._services.rechecks.failing(name for name in SOURCES if name != "dht" and judged.is_bad(name))
@@ -194,6 +198,7 @@ class Insight(Service):
             ),
             connected=services.peers.connected,
             max_peers=config.max_peers,
+            starved_topics=services.topics.starved(),
             dht=services.dht.figures() if uses_dht(config) else None,
             has_dht_contacts=services.dht.has_contacts,
             is_on_loopback=all(one.host in ("127.0.0.1", "::1") for one in services.endpoint.bound),

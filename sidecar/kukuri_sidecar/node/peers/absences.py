@@ -149,7 +149,7 @@ class Absences:
 
     def unanswered(self, address: SocketAddr) -> None:
         """Begin the pause after a silent dial of an announced address."""
-        known = self._announced[address] = self._announced.pop(address, None) or _Announced()
+        known = self._announced[address] = self._announced.pop(address, _Announced())
         if len(self._announced) > MAX_SILENT_ADDRESSES:
             del self._announced[next(iter(self._announced))]
         known.backoff.unanswered(anyio.current_time(), self._context.config.connect, self._context.rng)

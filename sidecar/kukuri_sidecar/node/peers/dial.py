@@ -56,6 +56,7 @@ class Dial:
         self.scope = anyio.CancelScope()
         self.is_given_up = False
         self.has_news = False  # True if the peer has shown up since the dial began.
+        self.has_no_place = False  # True if the pool has filled up during the dial.
         self.has_slot = False  # False while the dial waits behind others.
         self.is_urgent = is_urgent
         self.by_relay = by_relay
@@ -85,13 +86,11 @@ class Dial:
         relay_urls: Iterable[str] = (),
         timeout_s: float,
         is_here: Callable[[], bool],
-        make_room: Callable[[], None],
     ) -> Connection | None:
         """Dial the peer and return the connection. Return None if the peer connects to us first.
 
         ``places`` holds (address, is_trusted) pairs. Trusted addresses bypass the dial rate limit. If no
         address responds quickly, ``search`` is called to find more. ``timeout_s`` applies to each address.
-        ``make_room`` is called after a wait for addresses, during which a guest may have taken our slot.
 
         Raises NoAddresses or any error of ``QuicEndpoint.dial``.
         """
@@ -107,7 +106,7 @@ class Dial:
                 self._sources += 1
                 self._tasks.start_soon(self._search, search)
             try:
-                connection = await self._connect(alpn, user_for, timeout_s, is_here, make_room)
+                connection = await self._connect(alpn, user_for, timeout_s, is_here)
             except SidecarError as exc:
                 failure = exc
             self._tasks.cancel_scope.cancel()
@@ -196,18 +195,14 @@ class Dial:
         user_for: Callable[[Connection], ConnectionUser],
         timeout_s: float,
         is_here: Callable[[], bool],
-        make_room: Callable[[], None],
     ) -> Connection | None:
         failure: SidecarError | None = None
-        has_waited = False
         while not is_here():
             if self._waiting:
                 addresses, self._waiting = self._waiting, []
                 start = anyio.current_time()
                 self._joined = dict.fromkeys(addresses, start)
                 try:
-                    if has_waited:
-                        make_room()
                     return await self._endpoint.dial(
                         self._endpoint_id, addresses, alpn, user_for, timeout_s=timeout_s
                     )
@@ -227,7 +222,6 @@ class Dial:
             elif self._sources:
                 self._idle.set()
                 await self._news.wait()
-                has_waited = True
             else:
                 raise failure or self._nowhere()
         return None

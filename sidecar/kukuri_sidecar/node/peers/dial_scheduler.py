@@ -277,7 +277,6 @@ class DialScheduler:
                         relay_urls=relays,
                         timeout_s=ROLL_CALL_S,
                         is_here=partial(self._is_connected, endpoint_id),
-                        make_room=lambda: None,
                     )
         self._roll_called.discard(endpoint_id)
 
@@ -307,7 +306,7 @@ class DialScheduler:
                 "none of this peer's host names can be resolved", server=None, reason="unresolved"
             )
         if not self._is_connected(endpoint_id):
-            self._eviction.make(for_host=True)
+            self._eviction.require_place(endpoint_id, for_host=True)
             await self.endpoint.dial(
                 endpoint_id,
                 list(addresses),
@@ -344,6 +343,8 @@ class DialScheduler:
         try:
             with dial.scope:
                 connection = await self._try_to_dial(endpoint_id, peer, dial, is_here)
+                if dial.has_no_place:
+                    raise self._eviction.no_place()
                 # The handshake may have finished just before the dial was cancelled.
                 if connection and dial.is_given_up:
                     connection.close(0, "dial cancelled")
@@ -390,12 +391,7 @@ class DialScheduler:
                 relays = (dial.only_relay,)
             if not (hosts or relays or can_search):
                 raise NoAddresses("no usable address or relay is known for this peer", source_errors={})
-
-            def make_room() -> None:
-                if not peer.connections:
-                    self._eviction.make(for_host=dial.is_urgent)
-
-            make_room()
+            self._eviction.require_place(endpoint_id, for_host=dial.is_urgent)
             if not peer.connections:  # A peer that is already connected must not be reported as "connecting".
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
             return await dial.run(
@@ -406,5 +402,4 @@ class DialScheduler:
                 relay_urls=relays,
                 timeout_s=self._config.connect.timeout_ms / 1000,
                 is_here=is_here,
-                make_room=make_room,
             )

@@ -1,87 +1,46 @@
-"""Chooses which peer to evict from a full connection pool.
-
-A peer is exempt if we dialled it and still need it, or if the application requested or pinned it.
-"""
+"""Keeps the pool within its limits by the rules of ``sharing``: turns peers away, or closes connections."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from math import ceil, inf
 
 import anyio
-from msgspec import Struct
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.lower_layers import most_connections
+from kukuri_sidecar.node.peers.links import Links
 from kukuri_sidecar.node.peers.protocols import StreamHandler
-from kukuri_sidecar.node.peers.records import PeerRecords
+from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
+from kukuri_sidecar.node.peers.sharing import (
+    Acquaintance,
+    EvictionCandidate,
+    Shares,
+    choose_caller,
+    choose_eviction,
+    is_crowded,
+    trial_end,
+    worth,
+)
+from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# This many pool slots are reserved for outbound peers and peers that the application wants connected. Other
-# peers may borrow these slots. When we need a slot back, we may evict even a gossip neighbour.
-RESERVED_SLOTS = 8
-RESERVED_SLOT_DIVISOR = 5  # A small pool reserves fewer than RESERVED_SLOTS: at most a fifth of its slots.
-# A new peer is safe from eviction for this long, unless our own dial needs one of the RESERVED_SLOTS.
-GRACE_S = 30.0
 # To keep a slot free, a background task evicts peers that no topic uses. It pauses this long between tries.
 EVICTION_INTERVAL_S = 10.0
+WARNING_PAUSE_S = 600.0
 
-
-class EvictionCandidate(Struct, frozen=True):
-    """A connected peer that is considered for eviction.
-
-    ``is_chosen`` protects the peer from eviction. It is True if we dialled the peer, or if the application
-    pinned the peer or asked us to connect to it. ``is_idle`` is True if we dialled it and hold no lease.
-    """
-
-    endpoint_id: EndpointId
-    is_chosen: bool
-    topics: int
-    since: float
-    weight: int = 0  # Set by the application. Peers with a lower weight are evicted first.
-    score: float = 0.0  # This is our own rating of the peer's behaviour.
-    is_idle: bool = False
-    is_for_topics: bool = False  # True if only gossip has chosen the peer, and not the application.
-
-
-def choose_eviction(
-    guests: Sequence[EvictionCandidate], max_peers: int, now: float, *, for_us: bool, for_host: bool = False
-) -> EndpointId | None:
-    """Return the peer to evict, or None if all are protected.
-
-    The idle peer that we dialled first goes before all others.
-
-    A peer is "chosen" if we dialled it or the application wants it connected. Chosen peers are never evicted.
-    Other peers are protected while a topic uses them, and for ``GRACE_S`` after they connect.
-
-    There is one exception, so that inbound peers cannot block our dials. If we need room to dial (``for_us``)
-    and chosen peers have not filled their reserved slots, the other peers lose their protection. Peers can
-    make gossip dial them, so its connections do not count against a dial of the application (``for_host``).
-
-    The peer with the lowest ``weight + min(0, score)`` is evicted. Ties go to the fewest topics, then the
-    lowest score, then the newest connection.
-    """
-    if idle := [guest for guest in guests if guest.is_idle]:
-        return min(idle, key=lambda guest: guest.since).endpoint_id
-    ours = sum(guest.is_chosen and not (for_host and guest.is_for_topics) for guest in guests)
-    is_our_place = for_us and ours < min(RESERVED_SLOTS, max_peers // RESERVED_SLOT_DIVISOR)
-    leaving = [
-        guest
-        for guest in guests
-        if not guest.is_chosen and (is_our_place or (now >= guest.since + GRACE_S and not guest.topics))
-    ]
-    worst = min(leaving, key=_worth, default=None)
-    return worst.endpoint_id if worst else None
-
-
-def _worth(guest: EvictionCandidate) -> tuple[float, int, float, float]:
-    return guest.weight + min(0.0, guest.score), guest.topics, guest.score, -guest.since
+_Present = dict[EndpointId, list[Connection]]
+_log = logging.getLogger(__name__)
 
 
 class EvictionPolicy:
-    """Keeps the pool within ``max_peers`` by disconnecting peers."""
+    """Keeps the pool within ``max_peers``. The topics set ``known_in`` and ``is_proven``."""
 
     def __init__(
         self,
@@ -89,100 +48,220 @@ class EvictionPolicy:
         config: Config,
         records: PeerRecords,
         reputation: Reputation,
+        links: Links,
         connections: Callable[[], Iterable[Connection]],
     ) -> None:
-        self.topics_of: Callable[[EndpointId], tuple[TopicId, ...]] = lambda _: ()
+        self.shares = Shares(config.max_peers, self._weight)
+        self.known_in: Callable[[EndpointId], Sequence[TopicId]] = lambda _: ()
+        self.is_proven: Callable[[EndpointId], bool] = lambda _: False
         self._config = config
         self._records = records
+        self._links = links
         self._connections = connections
         self._reputation = reputation
         self._crowded = anyio.Event()
+        self._warnings = BucketPerKey(1 / WARNING_PAUSE_S, 1, most=2)
 
     @property
     def taken(self) -> int:
-        """Number of peers with a live connection."""
-        return sum(bool(peer.connections) for peer in self._records.values())
+        """Number of peers with a live connection of any protocol."""
+        return len(self._present())
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the usage of each limit."""
+        relayed = [peer for peer, ip in _callers(self._present()).items() if ip is None]
+        return {
+            "max_peers": (self.taken, self._config.max_peers),
+            "quic.relayed": (sum(not self.is_proven(peer) for peer in relayed), self._most_relayed()),
+            **self.shares.fill(),
+        }
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration; if ``max_peers`` was lowered, the excess peers are disconnected."""
-        self._config = config
-        connected = {endpoint_id: peer for endpoint_id, peer in self._records.items() if peer.connections}
+        self._config, self.shares.places = config, config.max_peers
 
-        def value(endpoint_id: EndpointId) -> tuple[bool, tuple[float, int, float, float]]:
-            return connected[endpoint_id].is_for_host, _worth(self._candidate(endpoint_id))
+        def value(guest: EvictionCandidate) -> tuple[bool, tuple[float, ...]]:
+            return self._is_named(guest.endpoint_id), worth(guest)
 
-        surplus = max(0, len(connected) - config.max_peers)
-        evictable = [peer for peer in connected if not self._reputation.opinions.of(peer).pinned]
-        for endpoint_id in sorted(evictable, key=value)[:surplus]:
-            self.expel(endpoint_id, "making room")
+        guests = self._guests(self._present())
+        evictable = [one for one in guests if not self._reputation.opinions.of(one.endpoint_id).pinned]
+        order = {one.endpoint_id: None for one in sorted(evictable, key=value)}
+        for _ in range(min(len(guests) - config.max_peers, len(order))):
+            leaving = self._spare_instead(next(iter(order)))
+            order.pop(leaving, None)
+            self.expel(leaving, "making room")
 
-    def entered(self) -> None:
-        """Wake the eviction task if a newly connected peer has filled the pool."""
-        if self.taken >= self._config.max_peers:
-            self._crowded.set()
+    def count_chosen(self) -> None:
+        """Call this when a peer has come or gone, or the host has changed its choice."""
+        self.shares.hold(
+            one for one, peer in self._records.items() if peer.connections and self._is_named(one)
+        )
 
-    def make(self, *, for_host: bool) -> None:
-        """Make room for an outbound connection by evicting an inbound peer if the pool is full.
+    def require_place(self, endpoint_id: EndpointId, *, for_host: bool) -> None:
+        """Raise LimitReached if a dial of the peer would find no place."""
+        present = self._present()
+        is_needed = endpoint_id not in present and len(present) >= self._config.max_peers
+        if is_needed and not self._yielding(endpoint_id, present, for_us=True, for_host=for_host):
+            raise self.no_place()
 
-        Raises LimitReached when no peer may be evicted.
-        """
+    def no_place(self) -> LimitReached:
+        """Return the error of a dial that finds no place."""
         most = self._config.max_peers
-        if self.taken >= most and not self._displace(for_us=True, for_host=for_host):
-            raise LimitReached(
-                "too many peers are connected: raise max_peers", limit="max_peers", max=most, retry_at_ms=None
-            )
-        live = [one for one in self._connections() if not one.is_closed]
-        dials = sum(bool(peer.dial and not peer.connections) for peer in self._records.values())
-        if len(live) + dials > most and (spare := next(filter(self._is_dispensable, live), None)):
-            spare.close(0, "making room")
+        return LimitReached(
+            "too many peers are connected: raise max_peers", limit="max_peers", max=most, retry_at_ms=None
+        )
 
-    def _is_dispensable(self, connection: Connection) -> bool:
-        """Return whether the connection is idle, awaits admission or serves another ALPN without a lease."""
-        peer = self._records.get(connection.peer)
-        if peer and connection in peer.connections:
-            return self._candidate(connection.peer).is_idle
-        return not (peer and peer.is_leased(connection.alpn))
+    def seat(self, connection: Connection, *, for_host: bool = False) -> bool:
+        """Find a place for a new connection, if need be by closing another; return whether there is one."""
+        peer, present = connection.peer, self._present(but=connection)
+        for_host = for_host or self._is_named(peer)
+        if peer not in present:
+            if connection.inbound and not for_host and self._is_crowded(connection, present):
+                self.warn(peer, "limits.connections_per_ip" if connection.address else "max_peers")
+                return False
+            if len(present) >= self._config.max_peers:
+                for_us = for_host or not connection.inbound
+                if (leaving := self._yielding(peer, present, for_us=for_us, for_host=for_host)) is None:
+                    self.warn(peer, "max_peers")
+                    return False
+                self.expel(leaving, "making room")
+                del present[leaving]
+        present.setdefault(peer, []).append(connection)
+        if len(present) >= self._config.max_peers:
+            self._crowded.set()
+        if (extra := self._one_too_many(present, connection)) and extra is not connection:
+            extra.close(0, "making room")
+        return extra is not connection
+
+    def warn(self, peer: EndpointId, limit: str) -> None:
+        """Log now and then that a peer found no place; a keeper has no other way to say so."""
+        if self._warnings.of(limit).take(anyio.current_time()):
+            _log.warning(
+                "peer %s was turned away for lack of room: to take more, raise %s", peer.short(), limit
+            )
 
     async def run(self) -> None:
-        """Keep room for new peers: while the pool is full, evict peers that no topic uses."""
+        """Keep room for new peers: while every place is taken, evict peers that no topic uses."""
         while True:
             await self._crowded.wait()
-            while self.taken >= self._config.max_peers:
-                self._displace(for_us=False)
+            while True:
                 await anyio.sleep(EVICTION_INTERVAL_S)
+                guests, most = self._guests(self._present()), self._config.max_peers
+                if len(guests) < most:
+                    break
+                if leaving := choose_eviction(guests, most, anyio.current_time(), for_us=False):
+                    self.expel(leaving, "making room")
             self._crowded = anyio.Event()
 
-    def _displace(self, *, for_us: bool, for_host: bool = False) -> bool:
-        """Disconnect the least valuable evictable peer; return False if no peer may be evicted."""
-        guests = [
-            self._candidate(endpoint_id)
-            for endpoint_id, peer in self._records.items()
-            if peer.connections and not peer.connections[-1].is_closed
-        ]
-        most, now = self._config.max_peers, anyio.current_time()
-        leaving = choose_eviction(guests, most, now, for_us=for_us, for_host=for_host)
-        if leaving:
-            self.expel(leaving, "making room")
-        return leaving is not None
+    def expel(self, endpoint_id: EndpointId, why: str) -> None:
+        """Close the peer's connections of all protocols."""
+        self.shares.remove(endpoint_id)
+        for connection in self._connections():
+            if connection.peer == endpoint_id:
+                connection.close(0, why)
 
-    def _candidate(self, endpoint_id: EndpointId) -> EvictionCandidate:
-        peer, standing = self._records[endpoint_id], self._reputation.of(endpoint_id)
-        came_by_itself = all(connection.inbound for connection in peer.connections)
-        is_named = peer.is_for_host or standing.opinion.pinned
-        holders = [holder for alpn, holder in peer.leases if alpn == GOSSIP_ALPN]
+    def _yielding(
+        self, newcomer: EndpointId, present: _Present, *, for_us: bool, for_host: bool
+    ) -> EndpointId | None:
+        """Return the peer that gives up its place for the newcomer."""
+        known, now = self._acquaintance(newcomer), anyio.current_time()
+        if not (for_us or known or self.shares.is_full()):
+            return None
+        guests = self._guests(present)
+        leaving = choose_caller(guests, known, self._acquaintance, now)
+        if for_us and not leaving:
+            leaving = choose_eviction(guests, self._config.max_peers, now, for_us=True, for_host=for_host)
+        if leaving:
+            return self._spare_instead(leaving)
+        leaving = self.shares.spare() if for_host else self.shares.yields_to(self.known_in(newcomer))
+        return leaving if leaving in present else None
+
+    def _spare_instead(self, peer: EndpointId) -> EndpointId:
+        """If a neighbour must go, return the one that the rooms miss least."""
+        spare = self.shares.spare() if self.shares.rooms_of(peer) else None
+        link = self._links.get(spare) if spare else None
+        return link.peer if link and not link.connection.is_closed else peer
+
+    def _one_too_many(self, present: _Present, new: Connection) -> Connection | None:
+        """Above the limit of connections, return an unused one, or else one of the peer that has the most."""
+        if sum(map(len, present.values())) <= most_connections(self._config):
+            return None
+
+        def order(one: Connection) -> tuple[bool, int, bool]:
+            peer = self._records.get(one.peer)
+            is_used = one is new or (
+                one.alpn != GOSSIP_ALPN and peer is not None and peer.is_leased(one.alpn)
+            )
+            return is_used, -len(present[one.peer]), one is not new
+
+        written = [link.connection for link in map(self._links.get, present) if link]
+        extras = [one for some in present.values() if len(some) > 1 for one in some if one not in written]
+        return min(extras, key=order, default=None)
+
+    def _is_crowded(self, connection: Connection, present: _Present) -> bool:
+        ip, callers = connection.address.host if connection.address else None, _callers(present)
+        is_over = partial(
+            is_crowded, ip, per_ip=self._config.limits.connections_per_ip, relayed=self._most_relayed()
+        )
+        # Looking up who is proven takes a pass over all topics, so it comes last.
+        return (
+            is_over([*callers.values()])
+            and not self.is_proven(connection.peer)
+            and is_over([other for peer, other in callers.items() if not self.is_proven(peer)])
+        )
+
+    def _most_relayed(self) -> int:
+        config = self._config
+        return config.max_peers if config.relay.mode == "only" else ceil(config.max_peers / 2)
+
+    def _present(self, but: Connection | None = None) -> _Present:
+        present: _Present = {}
+        for one in self._connections():
+            if one is not but and not one.is_closed:
+                present.setdefault(one.peer, []).append(one)
+        return present
+
+    def _guests(self, present: _Present) -> list[EvictionCandidate]:
+        is_full = self.shares.is_full()
+        return [self._candidate(peer, some, is_full=is_full) for peer, some in present.items()]
+
+    def _candidate(
+        self, endpoint_id: EndpointId, some: list[Connection], *, is_full: bool
+    ) -> EvictionCandidate:
+        peer, standing = self._records.get(endpoint_id) or PeerRecord(), self._reputation.of(endpoint_id)
+        is_named, since = self._is_named(endpoint_id), some[0].established_at
+        is_busy = not all(isinstance(holder, StreamHandler) for _, holder in peer.leases)
+        link = self._links.get(endpoint_id)
+        # Only a protocol that has accepted the peer lets its connection linger.
+        progressed_at = link.heard_at if link and peer.lingers else since
         return EvictionCandidate(
             endpoint_id,
-            is_chosen=is_named or not came_by_itself,
-            is_idle=peer.is_ours and not (is_named or peer.leases),
-            is_for_topics=not is_named and all(isinstance(one, StreamHandler) for one in holders),
-            topics=len(self.topics_of(endpoint_id)),
-            since=peer.connections[0].established_at,
+            is_chosen=is_named or not all(one.inbound for one in some),
+            is_idle=(peer.is_ours or not peer.connections) and not (is_named or peer.leases),
+            is_for_topics=not (is_named or is_busy),
+            is_busy=is_busy,
+            topics=len(self.shares.rooms_of(endpoint_id)),
+            since=since,
+            trial_ends_at=trial_end(since, progressed_at, some[0].rtt_s or 0.0) if is_full else inf,
             weight=standing.opinion.weight,
             score=standing.score,
         )
 
-    def expel(self, endpoint_id: EndpointId, why: str) -> None:
-        """Close the peer's connections of all protocols."""
-        for connection in self._connections():
-            if connection.peer == endpoint_id:
-                connection.close(0, why)
+    def _is_named(self, endpoint_id: EndpointId) -> bool:
+        peer = self._records.get(endpoint_id)
+        return bool(peer and peer.is_for_host) or self._reputation.opinions.of(endpoint_id).pinned
+
+    def _acquaintance(self, peer: EndpointId) -> Acquaintance:
+        if self.is_proven(peer):
+            return Acquaintance.PROVEN
+        return Acquaintance.HEARD_OF if self.known_in(peer) else Acquaintance.UNKNOWN
+
+    def _weight(self, peer: EndpointId) -> float:
+        standing = self._reputation.of(peer)
+        return standing.opinion.weight + min(0.0, standing.score)
+
+
+def _callers(present: _Present) -> dict[EndpointId, str | None]:
+    """Return the IP address of each peer that has called us, or None if it is on a relay."""
+    firsts = (some[0] for some in present.values() if some[0].inbound)
+    return {one.peer: one.address.host if one.address else None for one in firsts}

@@ -92,8 +92,11 @@ class PeerPool(Service):
             config=config,
             records=self._peers,
             reputation=self.reputation,
+            links=self.links,
             connections=lambda: self._endpoint.connections,
         )
+        self.shares = self._eviction.shares
+        self.on_opinion.connect(self._eviction.count_chosen)
         self.admission = PeerAdmission(config, lambda: self._eviction.taken)
         self._punches = HolePuncher(config, self._rate_limit, context.timer_queue)
         self.hellos = Hellos(context)
@@ -130,7 +133,7 @@ class PeerPool(Service):
             rate_limit=self._rate_limit,
             searches=self._searches,
             absences=self.absences,
-            make_room=lambda: self._eviction.make(for_host=True),
+            eviction=self._eviction,
         )
         self.leases = Leases(
             records=self._peers,
@@ -185,9 +188,15 @@ class PeerPool(Service):
         if connection.address:
             self._endpoint.refund_handshake(connection.address)
 
-    def rank_by(self, topics_of: Callable[[EndpointId], tuple[TopicId, ...]]) -> None:
-        """Set the function that returns the topics in which a peer is our neighbour."""
-        self._eviction.topics_of = topics_of
+    def rank_by(
+        self, known_in: Callable[[EndpointId], Sequence[TopicId]], is_proven: Callable[[EndpointId], bool]
+    ) -> None:
+        """Set how to find the topics that have heard of a peer, and whether it is in a private one."""
+        self._eviction.known_in, self._eviction.is_proven = known_in, is_proven
+
+    def turned_away(self, endpoint_id: EndpointId) -> None:
+        """Report that the pool was too full to have the peer as a neighbour."""
+        self._eviction.warn(endpoint_id, "max_peers")
 
     def dial_with(
         self,
@@ -255,7 +264,8 @@ class PeerPool(Service):
         if self.reputation.refuses(endpoint_id):
             return False
         peer = record_of(self._peers, endpoint_id)
-        peer.is_for_host = peer.is_for_host or for_host
+        if for_host:
+            self._choose(peer)
         if peer.connections or peer.dial:
             return True
         if not self._dials.is_open or endpoint_id == self.own_id or self.absences.is_paused(endpoint_id):
@@ -442,7 +452,7 @@ class PeerPool(Service):
         self._require_dialable(endpoint_id)
         self.learn(hint, "ticket")
         peer = record_of(self._peers, endpoint_id)
-        peer.is_for_host = True
+        self._choose(peer)
         self.leases.hold(endpoint_id, HOST)
         connection = await self.dial(endpoint_id, timeout_s)
         peer.is_kept = peer.is_kept or persist
@@ -473,6 +483,11 @@ class PeerPool(Service):
             return peer.connections[-1]
         tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
         raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
+
+    def _choose(self, peer: PeerRecord) -> None:
+        peer.is_for_host = True
+        if peer.connections:
+            self._eviction.count_chosen()
 
     def _require_dialable(self, endpoint_id: EndpointId) -> None:
         if endpoint_id == self.own_id:
@@ -532,6 +547,8 @@ class PeerPool(Service):
         self._eviction.expel(endpoint_id, why)
 
     def _unreachable(self, endpoint_id: EndpointId, error: SidecarError) -> None:
+        if isinstance(error, Refused):
+            self.shares.leave_alone(endpoint_id, anyio.current_time())
         for handler in self.links.handlers.values():
             handler.unreachable(endpoint_id, error)
 
@@ -564,7 +581,7 @@ class PeerPool(Service):
                 self._peers.get(endpoint_id) or PeerRecord(),
                 self.reputation.of(endpoint_id),
                 origins=self.book.origins(endpoint_id),
-                topics=self._eviction.topics_of(endpoint_id),
+                topics=self.shares.rooms_of(endpoint_id),
                 instants=self._instants,
             )
             for endpoint_id in known
@@ -572,8 +589,8 @@ class PeerPool(Service):
 
     @property
     def connected(self) -> int:
-        """Number of connected peers. Each takes one slot in the pool."""
-        return self._eviction.taken
+        """Number of peers with a gossip connection."""
+        return sum(bool(peer.connections) for peer in self._peers.values())
 
     def reached(self, wanted: Iterable[EndpointId]) -> tuple[int, int]:
         """Return how many of the ``wanted`` peers we have tried to reach, and how many are connected.
@@ -593,7 +610,7 @@ class PeerPool(Service):
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         spares = max((len(peer.connections) - 1 for peer in self._peers.values()), default=0)
         return {
-            "max_peers": (self.connected, self._config.max_peers),
+            **self._eviction.fill(),
             **self._dials.fill(),
             **self.absences.fill(),
             "spare_connections": (max(0, spares), MAX_SPARE_CONNECTIONS),
@@ -615,6 +632,8 @@ class PeerPool(Service):
     def accepted(self, connection: Connection) -> ConnectionUser | None:
         """Return the event handler for an authenticated inbound connection, or None to refuse it."""
         if connection.peer == self.own_id or self.reputation.refuses(connection.peer):
+            return None
+        if not self._eviction.seat(connection):
             return None
         peer = self._peers.get(connection.peer)
         if self.opinions.of(connection.peer).pinned or (peer and (peer.is_for_host or peer.connections)):
@@ -652,6 +671,11 @@ class PeerPool(Service):
             self.book.prove(endpoint_id, address, self._wall_ms())
         if connection.inbound:
             self._dials.came_to_us(endpoint_id, peer)
+        elif not self._eviction.seat(connection, for_host=bool(peer.dial and peer.dial.is_urgent)):
+            if peer.dial:
+                peer.dial.has_no_place = True
+            connection.close(0, "making room")
+            return NOBODY
         before = self.links.get(endpoint_id)
         peer.add(connection, self.own_id, is_last_finishing=bool(before and before.is_finishing))
         if peer.connections[-1] is not connection:
@@ -670,7 +694,7 @@ class PeerPool(Service):
             peer.connected_ms = self._wall_ms()
             peer.path = connection.path
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
-            self._eviction.entered()
+            self._eviction.count_chosen()
             self.leases.watch(endpoint_id, GOSSIP_ALPN)
         else:
             self._report_path(endpoint_id, peer)
@@ -689,6 +713,7 @@ class PeerPool(Service):
             self.book.prove(connection.peer, proof[0], self._wall_ms())  # The address has worked until now.
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
+        self._eviction.count_chosen()
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)
         # The peer no longer needs the connection that it dialled, but our host does.

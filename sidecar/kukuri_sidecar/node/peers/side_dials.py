@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 
 from kukuri_sidecar.errors import DialTimeout, NoAddresses
-from kukuri_sidecar.net.quic import Connection, QuicEndpoint
+from kukuri_sidecar.net.connection import NOBODY
+from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
+from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.protocols import AlpnHandler
 from kukuri_sidecar.node.peers.records import PeerRecords, record_of
 from kukuri_sidecar.node.peers.searches import PeerSearches
@@ -32,7 +33,7 @@ class SideDials:
         rate_limit: DialRateLimit,
         searches: PeerSearches,
         absences: Absences,
-        make_room: Callable[[], None],
+        eviction: EvictionPolicy,
     ) -> None:
         self._config = config
         self._endpoint = endpoint
@@ -41,7 +42,7 @@ class SideDials:
         self._rate_limit = rate_limit
         self._searches = searches
         self._absences = absences
-        self._make_room = make_room
+        self._eviction = eviction
 
     def configure(self, config: Config) -> None:
         """Store the new configuration for future dials."""
@@ -68,19 +69,26 @@ class SideDials:
         relays = [*filter(None, (one.relay_url for one in peer.connections)), *book.relays(endpoint_id)]
         is_paused = self._absences.is_paused(endpoint_id)
         can_search = self._searches.may_begin(peer) and not is_paused
-        self._make_room()
+        self._eviction.require_place(endpoint_id, for_host=True)
         dial = Dial(endpoint_id, self._endpoint, self._rate_limit, prefers_relays=mode == "prefer")
         peer.side_dials[alpn] = dial
+
+        def established(connection: Connection) -> ConnectionUser:
+            if self._eviction.seat(connection, for_host=True):
+                return handler(connection)
+            dial.has_no_place = True
+            connection.close(0, "making room")
+            return NOBODY
+
         try:
             connection = await dial.run(
                 alpn,
-                handler,
+                established,
                 places if mode != "only" else (),
                 partial(self._searches.run, endpoint_id) if can_search else None,
                 relay_urls=relays if mode != "disabled" else (),
                 timeout_s=self._config.connect.timeout_ms / 1000,
                 is_here=lambda: False,
-                make_room=self._make_room,
             )
         except (DialTimeout, NoAddresses) as exc:
             if not (peer.connections or is_paused):
@@ -90,5 +98,7 @@ class SideDials:
             del peer.side_dials[alpn]
             dial.done.set()
         assert connection is not None  # noqa: S101 - only ``is_here`` ends a dial without one
+        if dial.has_no_place:
+            raise self._eviction.no_place()
         self._absences.has_news(endpoint_id)
         return connection

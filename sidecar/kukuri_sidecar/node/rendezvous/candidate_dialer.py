@@ -112,6 +112,9 @@ class CandidateDialer:
         absences = self._peers.absences
         async with anyio.create_task_group() as tasks:
             async for candidate in candidates:
+                # Whom a full pool would not take is not dialled, but a lonely topic reports what it finds.
+                if not (self._is_isolated() or self._peers.shares.takes(self._topic_id, None)):
+                    continue
                 is_first = self._is_worth_a_try(candidate)
                 if is_first:
                     (counters or self._counters).candidates += 1

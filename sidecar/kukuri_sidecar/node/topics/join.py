@@ -84,6 +84,10 @@ class JoinSupervisor:
         """The candidates that the host named."""
         return tuple(self._named)
 
+    def has_candidate(self, peer: EndpointId) -> bool:
+        """Return whether the peer is among ``candidates``."""
+        return peer in self._candidates
+
     def likeliest(self, count: int) -> list[EndpointId]:
         """Return the ``count`` candidates that are most likely to be there another day, the likeliest first.
 

@@ -10,7 +10,7 @@ import anyio
 from msgspec import Struct
 
 from kukuri_sidecar.common_types import NeighborDownReason
-from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.errors import LimitReached, SidecarError
 from kukuri_sidecar.events import NeighborUpEvent, TopicStateEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.peers.bootstrap import bootstrap_peers
@@ -217,6 +217,8 @@ class Joining(Part):
         topic = self.topic
         while now >= topic.join.deadline:
             if chosen := topic.join.on_deadline(now):
+                if not self._peers.shares.takes(topic.topic_id, None):
+                    topic.last_error = LimitReached.kind
                 self._swarm.handle(JoinTopic(topic.topic_id, tuple(chosen)))
         self._show(now, topic.last_error)
         self._book_attempt()

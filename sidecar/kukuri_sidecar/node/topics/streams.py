@@ -15,7 +15,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.waiting_frames import WaitingFrames
 from kukuri_sidecar.proto.buckets import TokenBucket
-from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body, decode_capabilities
+from kukuri_sidecar.wire.capabilities import OURS, POOL_FULL, Capability, control_body, decode_capabilities
 from kukuri_sidecar.wire.delivery import PREFIX, DeliveryMessage, decode_delivery, encode_delivery
 from kukuri_sidecar.wire.gossip_messages import decode_with_trailer, frame
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -94,12 +94,14 @@ class TopicStreams:
     def open(self, topic_id: TopicId, max_message_bytes: int, gate: Gate | None) -> None:
         """Exchange a topic's frames; with a ``gate``, only with the peers that it admits."""
         self._max_bytes[topic_id] = max_message_bytes
+        self._peers.shares.open(topic_id, is_private=gate is not None)
         if gate:
             self._gates[topic_id] = gate
 
     def close(self, topic_id: TopicId) -> None:
         """Ignore a topic's frames from now on."""
         del self._max_bytes[topic_id]
+        self._peers.shares.close(topic_id)
         self._gates.pop(topic_id, None)
 
     def is_open(self, topic_id: TopicId) -> bool:
@@ -228,6 +230,9 @@ class TopicStreams:
             return decode_delivery(body) if self.announces else None
         if body.startswith(SETTINGS_PREFIX):
             return decode_settings(body) if self.announces else None
+        if body.startswith(POOL_FULL):
+            self._peers.shares.leave_alone(link.peer, anyio.current_time())
+            return None
         capabilities = self.recognise(link.peer, decode_with_trailer(body)[1])
         if capabilities is None:
             return None
@@ -246,6 +251,12 @@ class TopicStreams:
         if self.announces and link and not self._states[link].has_said_hello:
             self._states[link].has_said_hello = True
             self._queue(link, Frame(topic_id, frame(control_body(OURS), self.max_frame_bytes(topic_id))))
+
+    def say_full(self, topic_id: TopicId, peer: EndpointId) -> None:
+        """Tell a connected sidecar that we have no place for it, unless our extensions are turned off."""
+        link = self._links.get(peer)
+        if link and self.announces and not link.connection.is_iroh:
+            self._queue(link, Frame(topic_id, frame(POOL_FULL, self.max_frame_bytes(topic_id))))
 
     def tell(self, peer: EndpointId, topic_id: TopicId, message: DeliveryMessage) -> None:
         """Send a connected peer a message about delivery, unless our extensions are turned off."""

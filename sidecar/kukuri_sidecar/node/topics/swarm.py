@@ -43,6 +43,8 @@ from kukuri_sidecar.proto.gossip.events import (
     SetActiveView,
     SetBlocked,
     SetPinned,
+    ShedPeer,
+    TurnedAway,
     Withheld,
 )
 from kukuri_sidecar.proto.gossip.limits import TopicCounters
@@ -112,6 +114,7 @@ class Swarm(StreamHandler):
         """Apply a changed configuration."""
         self._limits = config.limits
         self.streams.configure(config)
+        self._shed()
         self.handle(SetActiveView(config.gossip.active_view))
 
     def handle(self, event: GossipInput) -> None:
@@ -178,6 +181,8 @@ class Swarm(StreamHandler):
         self.streams.linked(link, self.topics_with(link.peer))
         self._watch.probe_when_silent(link.peer, anyio.current_time())
         self._owner.linked(link.peer)
+        if self._shed():  # The host has taken a place.
+            self.pump()
 
     def unlinked(self, link: Link, reason: ConnectionLost, *, was_written: bool) -> None:
         """Tell gossip that the peer has disconnected, even if it has another link: frames may be lost."""
@@ -320,10 +325,16 @@ class Swarm(StreamHandler):
                 self._peers.reputation.conduct.brought(effect.delivered_from, now)
             case NeighborUp(topic_id, peer):
                 self._peers.leases.hold(peer, self)
+                self._peers.shares.neighbor_up(topic_id, peer)
+                self._shed()
                 self.streams.say_hello(topic_id, peer)
                 self._owner.neighbor_up(topic_id, peer)
             case NeighborDown(topic_id, peer, reason):
+                self._peers.shares.neighbor_down(topic_id, peer)
                 self._owner.neighbor_down(topic_id, peer, reason.value)
+            case TurnedAway(topic_id, peer):
+                self.streams.say_full(topic_id, peer)
+                self._peers.turned_away(peer)
             case DropPeer(peer, topic_id):
                 self.streams.finish(peer, topic_id, now)
             case ClosePeer(peer):
@@ -333,6 +344,12 @@ class Swarm(StreamHandler):
                 self._learn(peer, data)
             case PromisesBroken(peer, count):
                 self._peers.reputation.report(peer, Fault.FALSE_PROMISES, count)
+
+    def _shed(self) -> bool:
+        """Have gossip drop the neighbours that the pool has no room for; return whether there are any."""
+        surplus = self._peers.shares.take_surplus()
+        self._inbox.extendleft(map(ShedPeer, surplus))
+        return bool(surplus)
 
     def _send(self, effect: Send) -> None:
         message: GossipMessage = effect.message

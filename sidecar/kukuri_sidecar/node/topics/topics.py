@@ -127,7 +127,13 @@ class Topics(Service):
         self.traces = Traces() if traces is None else traces
         self.streams = streams = TopicStreams(peers, config)
         core = GossipCore(
-            peers.own_id, context.rng, content_hash, gossip_config(config), self._accept, streams.takes_copies
+            peers.own_id,
+            context.rng,
+            content_hash,
+            gossip_config(config),
+            self._accept,
+            streams.takes_copies,
+            peers.shares,
         )
         self.swarm = swarm = Swarm(core, peers, streams, self, config)
         self._receipts = receipts = Receipts(
@@ -148,7 +154,7 @@ class Topics(Service):
             Place.OUTBOX: partial(Outbox, publisher=self._publisher, turns=self._turns),
             Place.COMPARISON: partial(Comparison, streams=streams),
         }
-        peers.rank_by(self.topics_of)
+        peers.rank_by(self._known_in, self._is_proven)
         peers.absences.on_news.connect(self._call_back)
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
         # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
@@ -365,6 +371,12 @@ class Topics(Service):
         for topic in self._topics.values():
             topic.part(Joining).network_changed(now)
 
+    def starved(self) -> int:
+        """Count the topics that have no neighbour and cannot take one, because every place is needed."""
+        shares = self._peers.shares
+        topics = self._topics.values() if shares.is_full() else ()
+        return sum(not (topic.join.neighbors or shares.takes(topic.topic_id, None)) for topic in topics)
+
     def states(self) -> Counter[TopicState]:
         """Count the topics in each state."""
         states = Counter(topic.join.state for topic in self._topics.values())
@@ -552,8 +564,18 @@ class Topics(Service):
         now = anyio.current_time()
         return all(topic.part(Delivery).driver.core.is_settled(now) for topic in self._topics.values())
 
+    def _known_in(self, peer: EndpointId) -> Sequence[TopicId]:
+        topics = self._topics.values()
+        return [topic.topic_id for topic in topics if topic.join.has_candidate(peer)]
+
+    def _is_proven(self, peer: EndpointId) -> bool:
+        return any(
+            peer in topic.roles or (topic.keys and topic.keys.is_group and topic.access.lets_in(peer))
+            for topic in self._topics.values()
+        )
+
     def _call_back(self, peer: EndpointId) -> None:
-        waiting = [topic for topic in self._topics.values() if peer in topic.join.candidates]
+        waiting = [self._topics[one] for one in self._known_in(peer) if self._peers.shares.takes(one, peer)]
         if waiting:
             self._peers.want(peer)
         else:

@@ -86,6 +86,12 @@ class SetOwnData(Struct, frozen=True):
     data: bytes
 
 
+class ShedPeer(Struct, frozen=True):
+    """Evict this neighbor from all topics, because its place is needed."""
+
+    peer: EndpointId
+
+
 class SetPinned(Struct, frozen=True):
     """Replace the list of pinned peers, which are never evicted to make room for another neighbor."""
 
@@ -156,6 +162,7 @@ LocalInput: TypeAlias = (
     | SetActiveView
     | SetOwnData
     | SetPinned
+    | ShedPeer
     | SetBlocked
     | PeersDiscovered
     | NetworkChanged
@@ -182,6 +189,13 @@ class DropPeer(Struct, frozen=True):
 
     peer: EndpointId
     topic_id: TopicId
+
+
+class TurnedAway(Struct, frozen=True):
+    """The Disconnect that follows is for lack of a place among all topics, not only in this one."""
+
+    topic_id: TopicId
+    peer: EndpointId
 
 
 class ClosePeer(Struct, frozen=True):
@@ -233,5 +247,13 @@ class PromisesBroken(Struct, frozen=True):
 
 
 GossipEffect: TypeAlias = (
-    Send | DropPeer | ClosePeer | NeighborUp | NeighborDown | Delivered | PeerDataLearned | PromisesBroken
+    Send
+    | DropPeer
+    | ClosePeer
+    | TurnedAway
+    | NeighborUp
+    | NeighborDown
+    | Delivered
+    | PeerDataLearned
+    | PromisesBroken
 )

@@ -21,6 +21,7 @@ from kukuri_sidecar.proto.gossip.events import (
     NeighborUp,
     PeerDataLearned,
     Send,
+    TurnedAway,
 )
 from kukuri_sidecar.proto.gossip.limits import Buckets, PeerPolicy, TopicCounters
 from kukuri_sidecar.proto.gossip.passive_view import PassiveView
@@ -147,6 +148,12 @@ class HyParView:
             self._remove_active(victim, DownReason.EVICTED, now, out)
         self._schedule_refill(now)
 
+    def shed(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
+        """Evict ``peer`` if it is a neighbor, because another topic needs its place."""
+        if peer in self.active:
+            out.append(TurnedAway(self._topic_id, peer))
+            self._remove_active(peer, DownReason.EVICTED, now, out)
+
     def join(self, peers: Iterable[EndpointId], now: float, out: list[GossipEffect]) -> None:
         """Ask ``peers`` to let us into the topic. Skip current neighbors, blocked peers and our own id.
 
@@ -155,6 +162,8 @@ class HyParView:
         """
         newly = []
         for peer in dict.fromkeys(p for p in peers if self.is_eligible(p) and p not in self.active):
+            if not self.may_ask(peer, now):
+                continue
             self.hold(peer, now, out, is_choice=True)
             if not (self._is_member and self._request(peer, Priority.HIGH, now, out, is_choice=True)):
                 newly.append(peer)
@@ -221,6 +230,10 @@ class HyParView:
     def is_eligible(self, peer: EndpointId) -> bool:
         """Return whether ``peer`` may enter the active or passive view: it is neither us nor blocked."""
         return peer != self._me and peer not in self._policy.blocked
+
+    def may_ask(self, peer: EndpointId, now: float) -> bool:
+        """Return whether both we and ``peer`` may have a place for each other."""
+        return self._policy.places.may_ask(self._topic_id, peer, now)
 
     def is_newcomer(self, sender: EndpointId, message: SwarmMessage) -> bool:
         """Return whether ``sender`` is new to the topic.
@@ -393,6 +406,8 @@ class HyParView:
         for peer, data in nodes:
             self._add_passive(peer, data, sender, out)
         if message.origin not in self.active:
+            if message.origin != sender and self._policy.places.is_full():
+                return  # The reply could need a dial.
             self.hold(message.origin, now, out, is_choice=False)
         out.append(Send((message.origin,), self._topic_id, self._shuffles.reply(message.origin, len(nodes))))
 
@@ -454,7 +469,7 @@ class HyParView:
 
     def _shuffle(self, out: list[GossipEffect]) -> None:
         target = pick(self._rng, list(self.active))
-        if target is None:
+        if target is None or self._policy.places.is_full():
             return
         message = self._shuffles.shuffle(PeerWithData(self._me, self.own_data), target, self._config)
         out.append(Send((target,), self._topic_id, message))
@@ -465,6 +480,9 @@ class HyParView:
         """Make ``peer`` a neighbor if it is not one yet; return False when there is no slot for it."""
         if peer in self.active:
             return True
+        if not self._policy.places.takes(self._topic_id, peer):
+            out.append(TurnedAway(self._topic_id, peer))
+            return False
         if len(self.active) >= self._config.active_view:
             victim = None if priority is Priority.LOW else self._pick_victim()
             if victim is None:
@@ -540,6 +558,7 @@ class HyParView:
             for p in self.passive
             if p not in self._pending and p not in self.passive.refused and p != skip and p not in chosen
         ]
+        candidates = [peer for peer in candidates if self.may_ask(peer, now)]
         chosen += sample(self._rng, candidates, free - len(chosen))
         for i, peer in enumerate(chosen):
             priority = Priority.LOW if self.active or i else Priority.HIGH
@@ -569,7 +588,9 @@ class HyParView:
         """
         named = [peer for peer in reversed(self.passive.tips) if peer not in self.passive.refused]
         likely = dict.fromkeys(self._seeking(now) + named)
-        return [peer for peer in likely if peer not in self._pending and peer != skip]
+        return [
+            peer for peer in likely if peer not in self._pending and peer != skip and self.may_ask(peer, now)
+        ]
 
     def _introduce(self, peer: EndpointId, now: float) -> PeerWithData | None:
         """Pick another peer that needs a neighbor, to recommend it to ``peer``.
@@ -591,10 +612,10 @@ class HyParView:
         data: bytes | None = None,
         is_choice: bool = False,
     ) -> bool:
-        """Ask ``peer`` to be our neighbor; return False if too many other requests are pending."""
+        """Ask ``peer`` to be our neighbor; return False if there is no room for it or its request."""
         if peer in self._pending:
             return True
-        if len(self._pending) >= self._config.max_pending:
+        if len(self._pending) >= self._config.max_pending or not self.may_ask(peer, now):
             return False
         deadline = now + self._config.request_timeout_s
         self._pending[peer] = Request(deadline, is_choice)

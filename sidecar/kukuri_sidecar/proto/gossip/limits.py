@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from kukuri_sidecar.wire.ids import EndpointId, MessageId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class Buckets:
@@ -87,6 +87,22 @@ class Total(Struct):
         return self.used >= self.limit
 
 
+class Places:
+    """The limits that all topics share on having peers as neighbors. This base class has none."""
+
+    def is_full(self) -> bool:
+        """Return whether to stay calm, as there is no room for more peers."""
+        return False
+
+    def takes(self, topic_id: TopicId, peer: EndpointId) -> bool:
+        """Return whether the peer may become a neighbor."""
+        return True
+
+    def may_ask(self, topic_id: TopicId, peer: EndpointId, now: float) -> bool:
+        """Return whether we should approach the peer."""
+        return True
+
+
 class PeerPolicy(Struct):
     """The peers that we must keep as neighbors (``pinned``) or must refuse (``blocked``), in all topics.
 
@@ -95,6 +111,7 @@ class PeerPolicy(Struct):
 
     pinned: dict[EndpointId, None]
     blocked: dict[EndpointId, None]
+    places: Places = Places()
 
 
 class TopicCounters(Struct):

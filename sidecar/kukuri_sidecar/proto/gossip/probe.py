@@ -168,7 +168,7 @@ class Probe:
         self.due = now + self._wait(config.join_interval_s if is_lonely else config.interval_s)
         has_network_changed, self._has_network_changed = self._has_network_changed, False
         target = self._pick(membership)
-        if target is None:
+        if target is None or not membership.may_ask(target, now):
             return
         message_id = self._message(now)
         if message_id is not None and not is_lonely:

@@ -33,9 +33,10 @@ from kukuri_sidecar.proto.gossip.events import (
     SetBlocked,
     SetOwnData,
     SetPinned,
+    ShedPeer,
     Withheld,
 )
-from kukuri_sidecar.proto.gossip.limits import PeerPolicy, TopicCounters, Total
+from kukuri_sidecar.proto.gossip.limits import PeerPolicy, Places, TopicCounters, Total
 from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache
 from kukuri_sidecar.proto.gossip.seen_ids import SeenIds
 from kukuri_sidecar.proto.gossip.source_trees import MAX_TREES, SourceTrees
@@ -94,6 +95,7 @@ class GossipCore:
         config: GossipCoreConfig | None = None,
         accept: Accept | None = None,
         takes_copies: TakesCopies | None = None,
+        places: Places | None = None,
     ) -> None:
         """Create the gossip state machine of one node.
 
@@ -112,7 +114,7 @@ class GossipCore:
         # predict which messages our peers would drop as duplicates.
         self._seen_before: dict[TopicId, list[SeenIds]] = {}
         self._own_data: bytes | None = None
-        self._policy = PeerPolicy({}, {})
+        self._policy = PeerPolicy({}, {}, places or Places())
         self._payloads = PayloadCache(
             keep_s=config.broadcast.cache_s, max_bytes=config.broadcast.max_cache_bytes
         )
@@ -274,6 +276,9 @@ class GossipCore:
             case PeerDisconnected():
                 for topic in self._topics.values():
                     topic.connection_closed(event.peer, now, out)
+            case ShedPeer(peer):
+                for topic in self._topics.values():
+                    topic.shed(peer, now, out)
             case SetActiveView(size):
                 membership = replace(self._config.membership, active_view=size)
                 self._config = replace(self._config, membership=membership)

@@ -134,6 +134,12 @@ class Topic:
         for peer in blocked:
             self.probe.forget(peer)
 
+    def shed(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
+        """Evict ``peer`` if it is a neighbor."""
+        start = len(out)
+        self.membership.shed(peer, now, out)
+        self._settle(out, start, now)
+
     def resize(self, config: MembershipConfig, now: float, out: list[GossipEffect]) -> None:
         """Apply the view sizes of ``config``, evicting or requesting neighbors as needed."""
         start = len(out)

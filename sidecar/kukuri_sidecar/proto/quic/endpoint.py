@@ -8,7 +8,6 @@ Finally it sets its timer to ``deadline()``, which is up to date only after ``tr
 from __future__ import annotations
 
 import hmac
-import ipaddress
 import logging
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
@@ -18,7 +17,7 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.demux import CID_BYTES
 from kukuri_sidecar.proto.quic import congestion, rpk
-from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, HandshakeAdmission, is_loopback, prefix_of
+from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, HandshakeAdmission, is_loopback
 from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES
 from kukuri_sidecar.proto.quic.connection import KEEP_ALIVE_JITTER, ConnectionCore, Phase
 from kukuri_sidecar.proto.quic.counters import QuicCounters
@@ -28,7 +27,6 @@ from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.proto.quic.multipath import MultipathConnection
 from kukuri_sidecar.proto.quic.paths import VIRTUAL, Address, Datagram, DialPaths
 from kukuri_sidecar.proto.quic.table import ClosedConnection, Table, too_many_connections
-from kukuri_sidecar.wire.addr import is_mapped
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 
@@ -226,7 +224,6 @@ class EndpointCore:
         table, limits = self._table, self._limits
         return {
             "quic.connections": (table.live, limits.max_connections),
-            "quic.relayed": (len(self._relayed_inbound()), limits.max_relayed),
             "quic.dials": (len(table.dials), limits.max_dials),
             "quic.half_open": (len(table.half_open), limits.max_half_open),
             "quic.farewells": (len(self._farewells), MAX_FAREWELLS),
@@ -292,9 +289,7 @@ class EndpointCore:
             now,
             half_open=len(self._table.half_open),
             may_begin=may_begin,
-            has_room=self._table.has_room(inbound=True)
-            and bool(self._alpns)
-            and self._has_room_for(address[0]),
+            has_room=self._table.has_room(inbound=True) and bool(self._alpns),
         )
         if admitted is None:
             return None
@@ -341,26 +336,6 @@ class EndpointCore:
         if not slow:
             return False, None
         return True, max(slow, key=lambda connection: hosts.count(half_open[connection][0]))
-
-    def _has_room_for(self, host: str) -> bool:
-        """Return whether another inbound connection from ``host`` is allowed.
-
-        All relayed peers share one limit. A public address is limited per IP and per subnet. A private
-        address is limited only per IP, because many honest peers on a LAN share one /24. Loopback has no
-        limit.
-        """
-        most = self._limits.max_connections_per_ip
-        if is_mapped(host):
-            return len(self._relayed_inbound()) < self._limits.max_relayed
-        clients = [connection.address[0] for connection in self.live if connection.inbound]
-        near = sum(prefix_of(client) == prefix_of(host) for client in clients)
-        is_crowd = near >= 2 * most and ipaddress.ip_address(host).is_global
-        return is_loopback(host) or (clients.count(host) < most and not is_crowd)
-
-    def _relayed_inbound(self) -> list[ConnectionCore]:
-        return [
-            connection for connection in self.live if connection.inbound and is_mapped(connection.address[0])
-        ]
 
     def _client(self, peer: EndpointId | None, alpn: str, now: float) -> MultipathConnection:
         configuration = self._clients.get(alpn)

@@ -12,11 +12,6 @@ class QuicLimits(Struct, frozen=True):
     """Limits and timers of one endpoint."""
 
     max_connections: int = 50  # At this many connections, new clients are refused with CONNECTION_REFUSED.
-    # Limit on inbound connections from one IP address other than loopback. A public IPv4 /24 or IPv6 /48 may
-    # have twice as many.
-    max_connections_per_ip: int = 8
-    # Limit on inbound relayed connections, so that they cannot crowd out direct connections.
-    max_relayed: int = 25
     # Safety limit on concurrent dials. The node's dial scheduler stays below it.
     max_dials: int = 400
     # Limit on the addresses that one dial tries, enough for 8 from each of four discovery mechanisms.
