@@ -22,7 +22,7 @@ from bench.rows import table
 from peers import released
 from peers.sidecar import command
 
-PARTS = ("traffic", "start", "meeting")
+PARTS = ("traffic", "meeting", "start")
 
 
 def innermost(error: Exception) -> Exception:
@@ -30,8 +30,10 @@ def innermost(error: Exception) -> Exception:
     return innermost(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
 
 
-async def run(cases: Sequence[Case], programs: Mapping[str, Sequence[str]], logs: Path | None) -> None:
-    """Run all cases at once, because they mostly wait."""
+async def run(
+    parts: Mapping[str, Sequence[Case]], programs: Mapping[str, Sequence[str]], logs: Path | None
+) -> None:
+    """Run the cases at once, because they mostly wait. Only the start would disturb the meetings."""
     began = anyio.current_time()
 
     async def attempt(case: Case) -> None:
@@ -42,12 +44,21 @@ async def run(cases: Sequence[Case], programs: Mapping[str, Sequence[str]], logs
         else:
             case.trials.append(trial)
             text = ", ".join(shown(value, unit) for unit, value in trial.figures.items()) + f"  {trial.note}"
-        print(f"[{anyio.current_time() - began:3.0f} s] {case}: {text}", file=sys.stderr)
+        print(
+            f"[{anyio.current_time() - began:3.0f} s, load {os.getloadavg()[0]:.1f}] {case}: {text}",
+            file=sys.stderr,
+        )
+
+    async def in_order(*names: str) -> None:
+        for name in names:
+            async with anyio.create_task_group() as attempts:
+                for case in parts.get(name, ()):
+                    for _ in range(case.repeats):
+                        attempts.start_soon(attempt, case)
 
     async with open_town(programs, logs) as town, anyio.create_task_group() as tasks:
-        for case in cases:
-            for _ in range(case.repeats):
-                tasks.start_soon(attempt, case)
+        tasks.start_soon(in_order, "traffic")
+        tasks.start_soon(in_order, "meeting", "start")
 
 
 def main() -> int:
@@ -60,7 +71,13 @@ def main() -> int:
     add("--source", action="store_true", help="run ours from source instead of the frozen program")
     add("--no-released", action="store_true", help="leave out the comparison; friends on 0.3.0 stay")
     add("--settle", type=float, default=300, metavar="S", help="wait before traffic is counted; default 300")
-    add("--window", type=float, default=300, metavar="S", help="count traffic and flows so long; default 300")
+    add(
+        "--window",
+        type=float,
+        default=300,
+        metavar="S",
+        help="count bytes so long, flows half as long; default 300",
+    )
     add("--away", type=float, default=150, metavar="S", help="the shortest absence; default 150")
     add("--wakings", type=int, default=20, metavar="N", help="trials of waking without a relay; default 20")
     add("--logs", type=Path, metavar="DIR", help="keep each sidecar's debug log and events there")
@@ -68,10 +85,13 @@ def main() -> int:
     versions = (OURS,) if options.no_released else (OURS, RELEASED)
     parts = {
         "traffic": traffic.cases(versions, options.settle, options.window),
-        "start": start.cases(versions, options.window),
+        "start": start.cases(versions, options.window / 2),
         "meeting": meeting.cases(versions, options.away, options.wakings),
     }
-    cases = [case for part in options.only for case in parts[part] if re.search(options.match, str(case))]
+    chosen = {
+        name: [case for case in parts[name] if re.search(options.match, str(case))] for name in options.only
+    }
+    cases = [case for part in chosen.values() for case in part]
     if not cases:
         parser.error("no row matches")
     programs: dict[str, Sequence[str]] = {OURS: command(frozen=not options.source)}
@@ -79,8 +99,8 @@ def main() -> int:
         programs[RELEASED] = released.command(frozen=True, commit=released.FIFTH)
     if options.logs:
         options.logs.mkdir(parents=True, exist_ok=True)
-    print(f"{len(cases)} cases run at once; the first results take some minutes", file=sys.stderr)
-    anyio.run(run, cases, programs, options.logs)
+    print(f"{len(cases)} cases; the first results take some minutes", file=sys.stderr)
+    anyio.run(run, chosen, programs, options.logs)
     rows = [row for case in cases for row in case.rows()]
     print(f"\n{table(rows)}\n\nload {os.getloadavg()[1]:.1f} on {os.cpu_count()} cores")
     return int(any(row.reached is False for row in rows))

@@ -11,7 +11,7 @@ import anyio
 
 from bench.day.cases import Case, Trial
 from bench.day.town import OURS, PATIENCE_S, RELEASED, SET_UP_S, Town, core_percent, enter, heard, new_room
-from peers.sidecar import Sidecar
+from peers.sidecar import Json, Sidecar
 
 NEW_PORT, SAME_PORT, KEEPER = RESTARTS = "restart on a new port", "restart on the same port", "keeper restart"
 OUTAGE, CUT = FAULTS = "outage upstream", "cut path"
@@ -21,6 +21,7 @@ SECONDS, CPU = "s", "% of a core afterwards"
 QUICK_S, SLOW_S = 5, 30
 MOST_CPU_PERCENT = 10  # far below a loop that spins, even on a busy machine
 TOGETHER_S = 15.0  # for a direct path and published addresses
+ALONE_S = 1.5
 CPU_S = 5.0
 
 
@@ -38,7 +39,7 @@ def cases(versions: Sequence[str], away_s: float, wakings: int) -> Iterator[Case
 
 async def measure(kind: str, has_relay: bool, away_s: float, town: Town, case: Case) -> Trial:
     versions = (OURS, RELEASED) if case.version == MIXED else (case.version, case.version)
-    config = {} if has_relay else {"relay": {"urls": []}}
+    config: Json = {} if has_relay else {"relay": {"urls": []}}
     room = new_room() | ({"history": {}} if kind == KEEPER else {})
 
     async def start_friend(stack: AsyncExitStack) -> Sidecar | None:
@@ -73,16 +74,27 @@ async def measure(kind: str, has_relay: bool, away_s: float, town: Town, case: C
         await anyio.sleep(away_s)
 
         figures = {SECONDS: inf}
-        async with town.moment() as began, AsyncExitStack() as again:
+        async with AsyncExitStack() as turn:
+            await turn.enter_async_context(town.turn)
+            began = anyio.current_time()
             if kind in RESTARTS:
-                friend = await start_friend(again)
+                friend = await start_friend(other)
             else:
                 town.net.unblock(*ends)
             if sleeper:
                 sleeper.process.send_signal(signal.SIGCONT)
-            with anyio.move_on_after(PATIENCE_S):
-                await heard(me, friend, topic)
-                figures[SECONDS] = anyio.current_time() - began
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(pass_on, turn)
+                with anyio.move_on_after(PATIENCE_S):
+                    await heard(me, friend, topic)
+                    figures[SECONDS] = anyio.current_time() - began
+                tasks.cancel_scope.cancel()
         if sleeper:
             figures[CPU] = await core_percent(sleeper, CPU_S)
     return Trial(figures, there.host.public if town.logs else "")
+
+
+async def pass_on(turn: AsyncExitStack) -> None:
+    """Let the next case go ahead, as a meeting that takes longer only waits."""
+    await anyio.sleep(ALONE_S)
+    await turn.aclose()

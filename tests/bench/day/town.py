@@ -27,7 +27,6 @@ DHT_NODES, DEAD = 10_000, 0.3
 PORT = 40_000
 SET_UP_S = 120.0  # for first meetings, which are not timed
 PATIENCE_S = 60.0  # for those that are
-ALONE_S = 1.5  # how long nothing else starts after a timed moment has begun
 POLL_S = 0.1
 ROOM: Json = {"mode": "signed", "presence": {}, "remember": True}
 
@@ -46,20 +45,6 @@ class Town:
         host = self.net.host(nat="metered")
         name = re.sub(r"[^\w.]+", "-", f"{name} {host.public}")
         return Laptop(self, name, host, self.programs[version], self.config | (config or {}))
-
-    @asynccontextmanager
-    async def moment(self) -> AsyncIterator[float]:
-        """Wait for a turn and yield the time. The turn passes on early, as a long block only waits."""
-
-        async def hold(task_status: anyio.abc.TaskStatus[None]) -> None:
-            async with self.turn:
-                task_status.started()
-                await anyio.sleep(ALONE_S)
-
-        async with anyio.create_task_group() as tasks:
-            await tasks.start(hold)
-            yield anyio.current_time()
-            tasks.cancel_scope.cancel()
 
 
 @dataclass
@@ -93,7 +78,8 @@ class Laptop:
 
     @asynccontextmanager
     async def _process(self, *arguments: str) -> AsyncIterator[Sidecar]:
-        prefix, logs = self.host.prefix, self.town.logs
+        # The wire and the servers come first: if they lag, every sidecar retries and adds to the load.
+        prefix, logs = ("nice", *self.host.prefix), self.town.logs
         if logs:
             prefix += ("sh", "-c", 'exec "$@" 2>>"$0"', str(logs / f"{self.name}.log"))
             arguments = ("--log-level", "debug", *arguments)
