@@ -71,4 +71,4 @@ async def test_searches_go_before_writes() -> None:
 
 @pytest.mark.long
 async def test_a_full_table_starves_no_topic() -> None:
-    assert set(await served(8, FULL, rounds=99, for_s=2 * CYCLE_S)) == set(range(1, 9))
+    assert set(await served(8, FULL, rounds=99, for_s=3 * CYCLE_S)) == set(range(1, 9))

@@ -23,7 +23,7 @@ LOOKUP_FLOWS = 30  # Ours: a running look-up is expected to contact this many mo
 SHARED_LOOKUPS = 3  # More would use up the DHT's 100 queries a second, and so delay address look-ups.
 # A join counts as the latest only after this long, because an app that starts joins all its topics in a row.
 LATEST_AFTER_S = 0.5
-# A topic is new for this long and for this many rounds. New topics go first, then the longest wait.
+# After its first rounds, a topic stays new within these limits. New topics go first, then the longest wait.
 NEW_S, NEW_ROUNDS = 300.0, 12
 # However full the table is, there are as many rounds as topics in this time, so that no announcement expires.
 CYCLE_S = 400.0
@@ -103,7 +103,7 @@ class Pace:
 
     def is_new(self, now: float) -> bool:
         """Return whether the topic still goes before those joined earlier."""
-        return now < self._joined_at + NEW_S and self.rounds < NEW_ROUNDS
+        return self.rounds < (NEW_ROUNDS if now < self._joined_at + NEW_S else FIRST_ROUNDS)
 
     def is_latest(self, now: float) -> bool:
         """Return whether this is the join that the user is probably waiting for."""
