@@ -67,7 +67,7 @@ async def test_health_names_the_limit_until_it_is_raised():
     async with node(config={"max_peers": 1}) as ada, nodes(2) as (ben, cy):
         await meet(new_topic(), ada, ben)
         await cy.join(topic := new_topic())
-        await ada.join(topic, bootstrap=[cy.address])
+        await ada.join(topic, cy.address)
         assert "max_peers" in (await health_of(ada, "peers", "degraded", timeout_s=60))["detail"]
         await ada.call("config.set", patch={"max_peers": 2})
         await are_neighbors(topic, ada, cy, timeout_s=90)
