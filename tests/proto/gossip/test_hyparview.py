@@ -293,7 +293,20 @@ def test_yes_after_our_yes_does_not_win_back_a_slot_that_was_lost_meanwhile() ->
 def test_a_neighbor_that_asks_again_is_answered_once_a_second(later: float, *, is_answered: bool) -> None:
     script = Script()
     script.got(1, Neighbor(LOW, None), now=10.0)
+    script.got(1, Neighbor(LOW, None), now=10.0)
     assert bool(sent_to(script.got(1, Neighbor(HIGH, None), now=10.0 + later), 1)) is is_answered
+
+
+def test_a_neighbor_is_never_answered_twice_in_a_row() -> None:
+    script = Script()
+    answers = [len(sent_to(script.got(1, Neighbor(LOW, None), now=100.0 * i), 1)) for i in range(4)]
+    assert answers == [1, 0, 1, 0]
+
+
+def test_a_neighbor_on_a_new_connection_is_answered() -> None:
+    script = Script(active=[1])
+    script.state.connection_opened(peer_id(1))
+    assert sent_to(script.got(1, Neighbor(HIGH, None)), 1) == [Neighbor(HIGH, OUR_DATA)]
 
 
 @pytest.mark.parametrize("count", [4, 5, 6])

@@ -35,6 +35,7 @@ from kukuri_sidecar.proto.gossip.events import (
     NeighborDown,
     NeighborUp,
     PayloadSkipped,
+    PeerConnected,
     PeerDataLearned,
     PeerDisconnected,
     PromisesBroken,
@@ -175,7 +176,10 @@ class Swarm(StreamHandler):
 
     def linked(self, link: Link) -> None:
         """Send the frames that waited for the connection."""
-        self.streams.linked(link, self.topics_with(link.peer))
+        shared = self.topics_with(link.peer)
+        self.streams.linked(link, shared)
+        for topic_id in shared:
+            self.handle(PeerConnected(link.peer, topic_id))
         self._watch.probe_when_silent(link.peer, anyio.current_time())
         self._owner.linked(link.peer)
 

@@ -50,8 +50,7 @@ class MembershipConfig(Struct, frozen=True):
     # To resist eclipse attacks, we protect this many neighbors from eviction. We prefer to protect those that
     # we chose ourselves.
     protected: int = 2
-    # Minimum interval between our replies to one peer's Neighbor messages. A reply is itself a Neighbor
-    # message, so without this limit two peers could reply to each other forever.
+    # Minimum interval between our replies to one peer's Neighbor messages.
     answer_interval_s: float = 1.0
     # After sending a Join, we keep the connection open this long for the answer. The timeout is needed
     # because a peer outside the topic never answers.

@@ -70,6 +70,13 @@ class Received(NamedTuple):
     message: GossipMessage
 
 
+class PeerConnected(Struct, frozen=True):
+    """A neighbor in this topic has a new connection."""
+
+    peer: EndpointId
+    topic_id: TopicId
+
+
 class PeerDisconnected(Struct, frozen=True):
     """The last connection to ``peer`` is closed, or the dial for a ``Send`` failed."""
 
@@ -152,6 +159,7 @@ LocalInput: TypeAlias = (
     JoinTopic
     | QuitTopic
     | Broadcast
+    | PeerConnected
     | PeerDisconnected
     | SetActiveView
     | SetOwnData

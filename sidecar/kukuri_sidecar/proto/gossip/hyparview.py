@@ -70,6 +70,7 @@ class HyParView:
         "_holds",
         "_is_member",
         "_joins",
+        "_may_echo",
         "_me",
         "_peer_data",
         "_pending",
@@ -121,6 +122,8 @@ class HyParView:
         self._pending = Requests(config.request_timeout_s)
         # Key: a peer. Value: when we last accepted it as a neighbor. The oldest comes first.
         self._answered: dict[EndpointId, float] = {}
+        # The neighbors whose next Neighbor may be a reply to our answer, however late it comes.
+        self._may_echo: set[EndpointId] = set()
         self._holds: dict[EndpointId, _Hold] = {}
         self._joins = Buckets(
             per_s=config.joins_per_peer_s, burst=config.joins_burst, limit=config.max_peer_buckets
@@ -176,6 +179,10 @@ class HyParView:
             self.passive.remove(peer)
             self._refill(now, out)
         self._forget_data(peer)
+
+    def connection_opened(self, peer: EndpointId) -> None:
+        """Answer the next Neighbor of ``peer``, which may have restarted."""
+        self._may_echo.discard(peer)
 
     def quit(self, out: list[GossipEffect]) -> None:
         """Send Disconnect to every peer that counts us as a neighbor or may do so soon."""
@@ -338,7 +345,8 @@ class HyParView:
         hold = self._holds.pop(sender, None)
         # We accept a peer by sending a Neighbor message, and the peer may send one back. That echo is not a
         # new request, so it gets no reply and must not evict a neighbor.
-        is_echo = request is None and self._has_just_answered(sender, now)
+        is_echo = request is None and (sender in self._may_echo or self._has_just_answered(sender, now))
+        self._may_echo.discard(sender)
         if sender in self.active:
             self._learn(sender, message.data, out)
             if request is None and not is_echo:
@@ -508,6 +516,7 @@ class HyParView:
     def _drop_active(self, peer: EndpointId, reason: DownReason, out: list[GossipEffect]) -> None:
         del self.active[peer]
         self.chosen.pop(peer, None)
+        self._may_echo.discard(peer)
         # Cancel our Neighbor request, so that a late answer is not matched to it.
         self._pending.pop(peer, None)
         out.append(NeighborDown(self._topic_id, peer, reason))
@@ -605,6 +614,7 @@ class HyParView:
 
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
         """Send a Neighbor message to tell ``peer`` that we accepted it."""
+        self._may_echo.add(peer)
         self._answered.pop(peer, None)
         self._answered[peer] = now
         if len(self._answered) > self._config.max_peer_buckets:

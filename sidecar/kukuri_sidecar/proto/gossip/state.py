@@ -24,6 +24,7 @@ from kukuri_sidecar.proto.gossip.events import (
     LocalInput,
     NetworkChanged,
     PayloadSkipped,
+    PeerConnected,
     PeerDisconnected,
     PeersDiscovered,
     QuitTopic,
@@ -267,6 +268,10 @@ class GossipCore:
                         self._seen_before.setdefault(event.topic_id, []).append(topic.tree.seen)
             case Broadcast():
                 self._broadcast(event, now, out)
+            case PeerConnected():
+                topic = self._topics.get(event.topic_id)
+                if topic is not None:
+                    topic.membership.connection_opened(event.peer)
             case PeerDisconnected() if event.topic_id is not None:
                 topic = self._topics.get(event.topic_id)
                 if topic is not None:
