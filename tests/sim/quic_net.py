@@ -180,7 +180,7 @@ class SimEndpoint:
     def carried(self) -> tuple[int, int]:
         return self.sent, self.received
 
-    def send_datagrams(self, datagrams: Sequence[tuple[bytes, SocketAddr]]) -> None:
+    def send_nudges(self, datagrams: Sequence[tuple[bytes, SocketAddr]]) -> None:
         now = anyio.current_time()
         for data, address in datagrams:
             self.datagrams.append((data, address, now))

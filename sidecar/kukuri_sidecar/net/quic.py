@@ -367,6 +367,10 @@ class QuicEndpoint:
         if self._carriers.sockets is not None and not self._carriers.is_offline:
             self._carriers.sockets.send(datagrams)
 
+    def send_nudges(self, datagrams: list[Datagram]) -> None:
+        """Send datagrams of no connection, also to the virtual addresses of relayed peers."""
+        self._carriers.send(datagrams)
+
     @contextmanager
     def diverting(self, source: SocketAddr, receive: Callable[[bytes], None]) -> Iterator[None]:
         """Pass the datagrams from ``source`` to ``receive`` instead of QUIC or the DHT."""

@@ -24,7 +24,7 @@ from kukuri_sidecar.node.config.public_servers import (
     relay_token,
 )
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service, Signal
-from kukuri_sidecar.proto.demux import Kind, classify
+from kukuri_sidecar.proto.demux import NUDGE_ANSWER_BYTES, Kind, classify
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.relay_url import distinct_relays
 
@@ -69,6 +69,10 @@ class Transport(Service):
             noted=self.note_received,
         )
         relayed.connect(self.endpoint.relayed)
+        # QUIC itself answers a relayed nudge, with a stateless reset.
+        relayed.connect(
+            lambda batch: self.nudged([one for one in batch if len(one[0]) == NUDGE_ANSWER_BYTES])
+        )
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Bind the sockets and serve. Raises InvalidConfig when an address cannot be bound."""

@@ -1,5 +1,6 @@
 """Bytes at the router and CPU time of a laptop on which nobody does anything."""
 
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
@@ -11,12 +12,14 @@ import anyio
 
 from bench.day.cases import Case, Trial
 from bench.day.town import ROOM, SET_UP_S, Laptop, Town, core_percent, enter, heard, new_room
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_OVERLAP_S, EPOCH_S
 from lab.wire import WORLD
 from peers.sidecar import Json, Sidecar
 
 MB, CPU, BLOCKED = "MB a day", "% of a core", "false udp_blocked"
 DAY_S = 86_400
 FRIENDS_PER_ROOM = 3
+KEY_CHANGE_S = 720.0  # until every room has read and written its new rosters
 TOGETHER_S = 20.0  # for direct paths and rosters, before the friends quit
 KEEPALIVE = {"connect": {"keepalive_interval_ms": 20_000, "dead_after_ms": 60_000, "idle_timeout_ms": 60_000}}
 
@@ -66,6 +69,7 @@ async def measure(life: Life, settle_s: float, window_s: float, town: Town, case
             await anyio.sleep(TOGETHER_S)
             await others.aclose()
         await anyio.sleep(settle_s)
+        await anyio.sleep(until_keys_rest(time.time(), window_s))
         before = bytes_by_kind(laptop)
         cpu = await core_percent(me, window_s)
         mb = {
@@ -77,6 +81,14 @@ async def measure(life: Life, settle_s: float, window_s: float, town: Town, case
     blocked = sum(new and not old for old, new in pairwise([False, *flags]))
     note = ", ".join(f"{kind} {value:.1f}" for kind, value in mb.items())
     return Trial({MB: sum(mb.values()), CPU: cpu, BLOCKED: blocked}, note)
+
+
+def until_keys_rest(unix_s: float, window_s: float) -> float:
+    """Return the wait that keeps a short window clear of the six-hourly change of keys."""
+    for step_s in (-EPOCH_OVERLAP_S, 0) if window_s < EPOCH_OVERLAP_S else ():
+        if (left_s := (step_s + KEY_CHANGE_S - unix_s) % EPOCH_S) < KEY_CHANGE_S + window_s:
+            return left_s
+    return 0.0
 
 
 async def found(me: Sidecar, members: Sequence[Sidecar], is_group: bool) -> str:

@@ -95,6 +95,20 @@ async def test_news_ends_the_wait(world, news):
     await until(lambda: a.endpoint.dials, 5.1 if news == "host" else 0.1)
 
 
+@pytest.mark.parametrize("has_said_goodbye", [False, True])
+async def test_only_a_friend_who_fell_silent_is_nudged_at_his_relay(world, has_said_goodbye):
+    a, b, url = await world.node(), await world.node(), "https://relay.example.org/"
+    await b.join()
+    await a.join(PeerHint(b.id, b.hint.hosts, (url,)))
+    await until(a.neighbors)
+    a.endpoint.relays[url] = STRANGER
+    if has_said_goodbye:
+        a.peers.connection(b.id).close()
+    world.net.kill(b.endpoint)
+    await anyio.sleep(QUIET_S)
+    assert (STRANGER in [to for _, to, _ in a.endpoint.datagrams]) != has_said_goodbye
+
+
 async def test_old_addresses_that_take_turns_are_no_news(world):
     a, b = await parted(world)
     for turn in range(4):

@@ -30,6 +30,7 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, Target, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.dht_service import SimDht
+from sim.quic_net import SimNet
 
 LOOKUP_S = 0.6
 DIAL_S = 3.0
@@ -95,7 +96,7 @@ class FakeDht:
 def absences() -> Absences:
     """Return the production back-offs for a pool without peers."""
     context = NodeContext(SecretKey(bytes(32)), Config(), lambda _: None, Random(0), lambda: 0)
-    return Absences(context, {}, AddressBook(), lambda _: None)
+    return Absences(context, {}, AddressBook(), SimNet().endpoint(context.secret.endpoint_id, None))
 
 
 class FakePeers:

@@ -10,7 +10,6 @@ change on our side, such as waking. Meanwhile ``nudges`` keeps our router open f
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Sequence
 from contextlib import suppress
 from math import inf
 
@@ -18,7 +17,7 @@ import anyio
 from msgspec import Struct, field
 
 from kukuri_sidecar.errors import IdentityMismatch, LimitReached, Refused, SidecarError
-from kukuri_sidecar.net.udp import Datagram
+from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS, AddressBook
 from kukuri_sidecar.node.peers.dial_backoff import DialBackoff
 from kukuri_sidecar.node.peers.nudges import MAX_NUDGED, Nudges
@@ -32,6 +31,7 @@ NUDGE_FOR_S = 3 * 86_400.0  # This outlasts a weekend; later the address is prob
 # Addresses that the host has named, but that never worked, get a shorter time and so yield to proven ones.
 NAMED_FOR_S = 86_400.0
 MAX_NAMED = 4
+ASLEEP_FOR_S = 16 * 3_600.0  # A peer that has fallen silent is nudged at its relay too, for a long night.
 ANNOUNCED_FOR_S = 600.0  # An address that no poll has returned for this long is no longer announced.
 MAX_SILENT_ADDRESSES = 1_024
 
@@ -49,11 +49,12 @@ class Absences:
         context: NodeContext,
         records: PeerRecords,
         book: AddressBook,
-        send: Callable[[Sequence[Datagram]], None],
+        endpoint: QuicEndpoint,
     ) -> None:
         self.on_news: Signal[EndpointId] = Signal()
         self.on_answer: Signal[SocketAddr] = Signal()
-        self.nudges = Nudges(context, send, self._heard)
+        self.nudges = Nudges(context, endpoint.send_nudges, self._heard)
+        self._endpoint = endpoint
         self._context = context
         self._records = records
         self._book = book
@@ -95,6 +96,11 @@ class Absences:
         for host, port in hosts:
             with suppress(ValueError):  # A name would cost a look-up each time.
                 self.nudges.start(SocketAddr(str(ipaddress.ip_address(host)), port), endpoint_id, for_s)
+        # Up to 0.3.0, a sidecar may wake believing that it is still connected, and then never calls.
+        asleep_for_s = ASLEEP_FOR_S - (anyio.current_time() - peer.vanished_at)
+        for url in self._book.relays(endpoint_id)[:1] if asleep_for_s > 0 else ():
+            if address := self._endpoint.relay_address(endpoint_id, url):
+                self.nudges.start(address, endpoint_id, asleep_for_s)
 
     def end(self, endpoint_id: EndpointId, news_at: float = inf) -> None:
         """End the peer's back-off, unless a dial has failed since ``news_at``."""
@@ -121,7 +127,8 @@ class Absences:
     def connected(self, endpoint_id: EndpointId, peer: PeerRecord, address: SocketAddr | None) -> None:
         """Stop waiting for a peer that is here."""
         peer.backoff = DialBackoff()
-        self.nudges.stop(endpoint_id)
+        for nudged in self.nudges.addresses_of(endpoint_id):
+            self.nudges.stop_at(nudged)
         if address:
             self.forget_address(address)
 

@@ -6,7 +6,7 @@ of an unknown QUIC connection, so released sidecars answer it too, with a statel
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable
 
 import anyio
 from msgspec import Struct
@@ -37,7 +37,7 @@ class Nudges:
     def __init__(
         self,
         context: NodeContext,
-        send: Callable[[Sequence[Datagram]], None],
+        send: Callable[[list[Datagram]], None],
         heard: Callable[[SocketAddr, EndpointId | None], None],
     ) -> None:
         self._context = context
@@ -65,6 +65,10 @@ class Nudges:
         """Return the peer for which we wait at the address."""
         wait = self._waits.get(address)
         return wait.peer if wait and anyio.current_time() < wait.until else None
+
+    def addresses_of(self, peer: EndpointId) -> list[SocketAddr]:
+        """Return the addresses at which we wait for a peer."""
+        return [address for address, wait in self._waits.items() if wait.peer == peer]
 
     def stop(self, peer: EndpointId) -> None:
         """Stop waiting for a peer."""

@@ -22,7 +22,7 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.connection import NOBODY
-from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
+from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser, LossKind
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.absences import Absences
 from kukuri_sidecar.node.peers.address_book import AddressBook
@@ -110,7 +110,7 @@ class PeerPool(Service):
             dial_directly=self._dial_directly,
         )
         self._searches = PeerSearches(config=config, learn=self.learn)
-        self.absences = Absences(context, self._peers, book, transport.endpoint.send_datagrams)
+        self.absences = Absences(context, self._peers, book, transport.endpoint)
         self._dials = DialScheduler(
             own_id=self.own_id,
             alpn=GOSSIP_ALPN,
@@ -713,6 +713,7 @@ class PeerPool(Service):
             self.book.prove(connection.peer, proof[0], self._wall_ms())  # The address has worked until now.
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
+        peer.vanished_at = anyio.current_time() if reason.kind is LossKind.IDLE else -inf
         self._eviction.count_chosen()
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)
