@@ -1730,6 +1730,10 @@ export interface ProfileBackupResult {
   size: number;
   /** Sentences to show to the user. */
   warnings: Array<string>;
+  /** true: the profile has damaged files, and so has the backup. */
+  damaged: boolean;
+  /** The earlier backup's new file name, in the same folder, if it may hold something that this one lacks. null: none was kept. */
+  kept_as: string | null;
 }
 
 /** A backup is being written or restored. Each call reports up to five times a second. */

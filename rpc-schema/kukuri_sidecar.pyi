@@ -1598,6 +1598,10 @@ class ProfileBackupResult(TypedDict, total=False):
     """Size of the backup in bytes."""
     warnings: Required[list[str]]
     """Sentences to show to the user."""
+    damaged: Required[bool]
+    """true: the profile has damaged files, and so has the backup."""
+    kept_as: Required[str | None]
+    """The earlier backup's new file name, in the same folder, if it may hold something that this one lacks. null: none was kept."""
 
 class ProfileProgressEvent(EventHeader, total=False):
     """A backup is being written or restored. Each call reports up to five times a second."""

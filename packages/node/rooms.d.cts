@@ -452,7 +452,7 @@ export interface Rooms {
   /** Returns the groups, and the rooms that were joined with `remember`, in this run or an earlier one, ordered by id. */
   remembered<Data = any, Value = any>(options?: Pick<JoinOptions<Data, Value>, "schema" | "names" | "history" | "state" | "mirror" | "freeFiles" | "me" | "params">): Promise<Room<Data, Value>[]>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
-  backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[] }>;
+  backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; damaged: boolean; kept_as: string | null }>;
   /** Ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */
   close(): Promise<void>;
   /** `await using` closes the node. */

@@ -14,7 +14,7 @@ from kukuri_sidecar.terminal.secret_files import read_password
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Write the backup."""
+    """Write the backup. Return 1 if somebody should look at the profile, as cron jobs ignore warnings."""
     password = None
     if arguments.ask_password or arguments.password_file is not None:
         password = read_password(arguments.password_file)
@@ -23,12 +23,12 @@ def run(arguments: argparse.Namespace) -> int:
     folder, path = absolute(arguments.data_dir), absolute(arguments.file)
     try:
         with shown("backing up") as report:
-            size, warnings = back_up(
+            written = back_up(
                 folder, path, password, report, files=arguments.files, overwrite=arguments.overwrite
             )
     except FileExists:
         raise UnusableInput("FILE exists: choose another name; --overwrite replaces only a backup") from None
-    for warning in warnings:
+    for warning in written.warnings:
         warn(f"warning: {warning}")
-    console().print(f"backed up {amount(size)}")
-    return 0
+    console().print(f"backed up {amount(written.size)}")
+    return 1 if written.is_damaged or written.kept_as else 0

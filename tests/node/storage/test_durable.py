@@ -8,7 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.errors import FileError, StorageError
+from kukuri_sidecar.node.backup.writing import back_up
 from kukuri_sidecar.node.groups.log_file import LogFile
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, PEERS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE
@@ -68,3 +69,13 @@ def test_a_failing_disk_is_no_refusal(mac):
     mac.error = errno.EIO
     with pytest.raises(StorageError):
         mac.profile.write(IDENTITY_FILE, b"key")
+
+
+def test_a_backup_passes_the_cache_before_it_replaces_another(mac, tmp_path):
+    (tmp_path / PEERS_FILE).write_text("{}")
+    back_up(tmp_path, backup := tmp_path / "backup", None, lambda *_: None, files=False, overwrite=True)
+    assert mac.flushes == ["full file", "full folder"]
+    before, mac.error = backup.stat().st_ino, errno.EIO
+    with pytest.raises(FileError):
+        back_up(tmp_path, backup, None, lambda *_: None, files=False, overwrite=True)
+    assert backup.stat().st_ino == before

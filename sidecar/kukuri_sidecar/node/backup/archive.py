@@ -30,13 +30,27 @@ class Member(NamedTuple):
     chunks: Iterable[bytes]
 
 
-class _Manifest(msgspec.Struct):
+class Summary(msgspec.Struct):
+    """The state of the profile when it was backed up. docs/reference/profile.md explains the fields."""
+
+    endpoint_id: str | None
+    lists: list[str]
+    topics: dict[str, int]
+    damaged: list[str]
+    repairs: list[str]
+
+
+class _Version(msgspec.Struct):
     version: int
 
 
-def packed(members: Iterable[Member]) -> Iterator[bytes]:
+class _Manifest(_Version):
+    profile: Summary | None = None
+
+
+def packed(members: Iterable[Member], summary: Summary | None = None) -> Iterator[bytes]:
     """Yield the chunks of an archive."""
-    hasher, manifest = blake3(), msgspec.json.encode(_Manifest(VERSION))
+    hasher, manifest = blake3(), msgspec.json.encode(_Manifest(VERSION, summary))
     for member in chain([Member(MANIFEST, len(manifest), [manifest])], members):
         for chunk in _blocks(member):
             hasher.update(chunk)
@@ -46,27 +60,28 @@ def packed(members: Iterable[Member]) -> Iterator[bytes]:
     yield _END
 
 
-def unpacked(chunks: Iterator[bytes]) -> Iterator[Member]:
-    """Yield the files of an archive. They are known to be intact only after the last one."""
+def unpacked(chunks: Iterator[bytes]) -> tuple[Summary | None, Iterator[Member]]:
+    """Return the summary and the files of an archive. They are known to be intact only after the last one."""
     source = _Source(chunks)
     if not source.starts_with(MANIFEST.encode()):
         raise BackupDamaged(
             "this file is not a backup of kukuri-sidecar; if it is compressed, unpack it first"
         )
     try:
-        version = msgspec.json.decode(_whole(source.member()), type=_Manifest).version
+        if msgspec.json.decode(manifest := _whole(source.member()), type=_Version).version > VERSION:
+            raise BackupTooNew(TOO_NEW)
+        return msgspec.json.decode(manifest, type=_Manifest).profile, _members(source, chunks)
     except (ValueError, msgspec.DecodeError, RecursionError):
         raise BackupDamaged(DAMAGED) from None
-    if version > VERSION:
-        raise BackupTooNew(TOO_NEW)
+
+
+def _members(source: _Source, chunks: Iterator[bytes]) -> Iterator[Member]:
     while True:
         checksum, member = source.hasher.hexdigest().encode(), source.member()
         if member.name == CHECKSUM:
             break
         if not is_allowed(member.name):
-            raise BackupDamaged(
-                "the backup contains a file name that is not allowed in a profile on this system"
-            )
+            raise BackupDamaged("the backup contains a file name that is not allowed in a profile")
         yield member
     if _whole(member) != checksum or source.read(len(_END)) != _END or any(chunks):
         raise BackupDamaged(DAMAGED)

@@ -5,8 +5,12 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Iterator
-from pathlib import Path, PureWindowsPath
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from kukuri_sidecar.node.blobs.long_paths import LONG_CHARS, extended
+from kukuri_sidecar.wire.collection import refusal
 
 _ID = "[0-9a-f]{64}"
 DATABASE = re.compile(rf"(history|state)-{_ID}(\.[a-z]+)?\.sqlite2?(\.spare)?")
@@ -19,6 +23,22 @@ _STORED = re.compile(
     rf"blobs/{_ID}\.(json|tree|data)|blobs/folders-1/{_ID}\.(folder|trees|files(/.+)?)"
     r"|sealed-files/[0-9a-f]+/[0-9a-f]+"
 )
+NO_IDENTITY = "the backup lacks the node's key, which the application supplies: keep a copy of that too"
+
+Report = Callable[[int, int], None]
+"""Is told the bytes that are done and those that are expected. It raises to stop the work."""
+
+
+def deep(path: Path) -> Path:
+    """Return a path below which Windows takes names of any length, instead of calling them missing."""
+    return Path(extended(path, LONG_CHARS))
+
+
+def size_of(path: Path) -> int:
+    """Return the size of a file, or 0 if it is gone."""
+    with suppress(FileNotFoundError):
+        return path.stat().st_size
+    return 0
 
 
 def names_in(folder: Path, kind: re.Pattern[str]) -> list[str]:
@@ -36,14 +56,19 @@ def stored_files(folder: Path) -> Iterator[str]:
 
 
 def is_allowed(name: str) -> bool:
-    """Return whether a name is that of a profile's file, and stays inside the folder on this system."""
+    """Return whether a name is that of a profile's file. Ask ``fits_system`` too before it is created."""
     is_known = any(kind.fullmatch(name) for kind in (DATABASE, FILE_INDEX, GROUP_LOG, SETTINGS, _STORED))
     return is_known and all(map(_is_plain, name.split("/")))
 
 
+def fits_system(name: str) -> bool:
+    """Return whether this system takes an allowed name for that of a plain file inside the folder."""
+    if sys.platform != "win32":
+        return True
+    return not (re.search(r'[<>"|?*]', name) or any(refusal([part]) for part in name.split("/")))
+
+
 def _is_plain(part: str) -> bool:
-    if sys.platform == "win32" and (re.search(r"[\\:]|[. ]$", part) or PureWindowsPath(part).is_reserved()):
-        return False
     return part not in ("", ".", "..") and "\0" not in part
 
 

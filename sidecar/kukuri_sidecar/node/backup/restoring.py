@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 from collections.abc import Iterator
@@ -10,9 +11,9 @@ from pathlib import Path
 from typing import BinaryIO
 
 from kukuri_sidecar.errors import BackupDamaged, FileError, FileExists
-from kukuri_sidecar.node.backup.archive import unpacked
+from kukuri_sidecar.node.backup.archive import Member, unpacked
+from kukuri_sidecar.node.backup.contents import NO_IDENTITY, Report, deep, fits_system
 from kukuri_sidecar.node.backup.encryption import DAMAGED, decrypted
-from kukuri_sidecar.node.backup.writing import NO_IDENTITY, Report
 from kukuri_sidecar.node.blobs.files import require_space, typed_errors
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.own_databases import refuse_database
@@ -25,12 +26,16 @@ from kukuri_sidecar.node.storage.profile import (
     write_private,
 )
 
+WAS_DAMAGED = "the profile was damaged when this backup was made: look for one with `.kept-` in its name"
+SKIPPED = "files of stored folders that are left out, as this system refuses their names: {}, such as {!r}"
+_REFUSED_NAME = (errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG)
 _IGNORED = {LOCK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"}
 
 
 def restore(path: Path, folder: Path, password: str | None, report: Report) -> list[str]:
     """Return warnings. After a failure, the folder is as it was."""
     with typed_errors("restore"), ExitStack() as undo:
+        path, folder = deep(path), deep(folder)
         if not path.is_file():
             raise FileError("there is no backup at this path", operation="restore", reason="not a file")
         refuse_database(path)
@@ -46,7 +51,7 @@ def restore(path: Path, folder: Path, password: str | None, report: Report) -> l
         require_space(folder, size := path.stat().st_size)
         staging.mkdir(DIRECTORY_MODE)
         with path.open("rb") as file:
-            _unpack(_reported(file, password, size, report), staging)
+            warnings = _unpack(_reported(file, password, size, report), staging)
         report(size, size)
         for name in os.listdir(staging):
             undo.callback(_remove, folder / name)
@@ -54,7 +59,7 @@ def restore(path: Path, folder: Path, password: str | None, report: Report) -> l
         staging.rmdir()
         undo.pop_all()
         profile.close()
-    return [] if (folder / IDENTITY_FILE).exists() else [NO_IDENTITY]
+    return warnings + [NO_IDENTITY] * (not (folder / IDENTITY_FILE).exists())
 
 
 def _require_empty(folder: Path) -> None:
@@ -68,14 +73,30 @@ def _reported(file: BinaryIO, password: str | None, size: int, report: Report) -
         yield chunk
 
 
-def _unpack(chunks: Iterator[bytes], folder: Path) -> None:
-    for member in unpacked(chunks):
-        try:
-            for parent in reversed(Path(member.name).parents):
-                (folder / parent).mkdir(DIRECTORY_MODE, exist_ok=True)
-            write_private(folder / member.name, member.chunks)
-        except FileExistsError:
-            raise BackupDamaged(DAMAGED) from None
+def _unpack(chunks: Iterator[bytes], folder: Path) -> list[str]:
+    (summary, members), skipped, example = unpacked(chunks), 0, ""
+    for member in members:
+        if not (fits_system(member.name) and _create(member, folder)):
+            skipped, example = skipped + 1, member.name.partition(".files/")[2]
+            for _ in member.chunks:
+                pass
+    warnings = [WAS_DAMAGED] if summary and summary.damaged else []
+    return warnings + [SKIPPED.format(skipped, example)] * bool(skipped)
+
+
+def _create(member: Member, folder: Path) -> bool:
+    """Return False if the disk refuses the name of a stored folder's file, as exFAT does on any system."""
+    try:
+        for parent in reversed(Path(member.name).parents):
+            (folder / parent).mkdir(DIRECTORY_MODE, exist_ok=True)
+        write_private(folder / member.name, member.chunks)
+    except FileExistsError:
+        raise BackupDamaged(DAMAGED) from None
+    except OSError as exc:
+        if exc.errno in _REFUSED_NAME and exc.filename and ".files/" in member.name:
+            return False
+        raise
+    return True
 
 
 def _remove(path: Path) -> None:

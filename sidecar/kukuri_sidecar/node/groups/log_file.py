@@ -94,5 +94,16 @@ def without_later_sweeps(data: bytes, size: int) -> bytes:
     return bytes(kept)
 
 
+def is_intact(data: bytes) -> bool:
+    """Return whether a log is undamaged. Its last entry may be unfinished, as it is while it is written."""
+    at = len(HEADER)
+    while True:
+        length = int.from_bytes(data[at : (start := at + _LENGTH_BYTES)])
+        if (at := start + length + _CHECK_BYTES) > len(data):
+            return data.startswith(HEADER) and len(data) - start <= MAX_RECORD_BYTES + _CHECK_BYTES
+        if data[start + length : at] != _checksum(data[start : start + length]):
+            return False
+
+
 def _checksum(content: bytes) -> bytes:
     return content_hash(content)[:_CHECK_BYTES]

@@ -276,6 +276,16 @@ class _RecordsFile(Struct):
     records: Entries[RememberedRecord]
 
 
+FILE_TYPES: dict[str, type[Struct]] = {
+    TOPICS_FILE: _TopicsFile,
+    PRIVATE_TOPICS_FILE: _PrivateTopicsFile,
+    GROUPS_FILE: _PrivateTopicsFile,
+    TRACES_FILE: _TracesFile,
+    OPINIONS_FILE: _OpinionsFile,
+}
+"""The files whose entries the node cannot learn again, which a backup therefore checks one by one."""
+
+
 class Memory(StateFiles):
     """Loads and saves the node's state files, such as its topics, known peers and bans."""
 

@@ -6,8 +6,16 @@ import errno
 import os
 import sys
 
+UNFINISHED_BACKUP = ".backup-"
 # The beginnings of the names of files with keys. The others are written too often to empty the drive's cache.
-_KEY_FILES = ("identity.json", "topics.json", "private-topics.json", "groups.json", "group-")
+_KEY_FILES = (
+    "identity.json",
+    "topics.json",
+    "private-topics.json",
+    "groups.json",
+    "group-",
+    UNFINISHED_BACKUP,
+)
 _UNSUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY, errno.ENOSYS)
 
 

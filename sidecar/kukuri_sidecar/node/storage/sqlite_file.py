@@ -28,7 +28,6 @@ LOG_PAGES = 1_000  # A longer log is checkpointed at once, which keeps each chec
 SPARE_PAGES, FREED_PAGES = 256, 4_096  # A file with more free pages gives back so many at each checkpoint.
 # Our two connections lock each other for moments. Another program's reader can hold up a checkpoint for long.
 BUSY_MS, CHECKPOINT_BUSY_MS = 250, 20
-SNAPSHOT_BUSY_MS = 10_000
 
 _T = TypeVar("_T")
 
@@ -257,15 +256,9 @@ class SqliteFile:
         return self._path.with_name(self._name + suffix)
 
 
-def snapshot(path: Path, empty: Path, on_step: Callable[[], None]) -> None:
-    """Copy a database as it is now into an empty file. Any thread or process may call this."""
-    with (
-        closing(_connect(_uri(path, "ro"), f"PRAGMA busy_timeout = {SNAPSHOT_BUSY_MS}")) as source,
-        closing(_connect(_uri(empty, "rw"), "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")) as copy,
-    ):
-        source.execute("BEGIN")  # Outside a transaction, each commit of the writer would restart the copy.
-        _value(source, "PRAGMA user_version")
-        source.backup(copy, pages=LOG_PAGES, progress=lambda *_: on_step())
+def connect_to(path: Path, mode: str, pragmas: str) -> sqlite3.Connection:
+    """Open an existing file. Further parameters of SQLite's URIs may follow ``mode``."""
+    return _connect(_uri(path, mode), pragmas)
 
 
 def _uri(path: Path, mode: str) -> str:

@@ -24,7 +24,8 @@ from kukuri_sidecar.rpc.methods.values import invalid, read_path
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.backup.writing import Report
+    from kukuri_sidecar.node.backup.contents import Report
+    from kukuri_sidecar.node.backup.writing import Written
 
 PROGRESS_S = 0.2
 _ERRORS = (FileError, FileExists, DiskFull, StorageError)
@@ -61,6 +62,14 @@ class ProfileBackupResult(Result):
 
     size: Annotated[int, Meta(description="Size of the backup in bytes.")]
     warnings: _Warnings
+    damaged: Annotated[bool, Meta(description="true: the profile has damaged files, and so has the backup.")]
+    kept_as: Annotated[
+        str | None,
+        Meta(
+            description="The earlier backup's new file name, in the same folder, if it may hold something "
+            "that this one lacks. null: none was kept."
+        ),
+    ]
 
 
 class ProfileRestoreParams(Params):
@@ -94,15 +103,15 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
         await copy.settle()
     unsaved = [_UNSAVED] if profile.worst_trouble() else []
 
-    def work(report: Report) -> tuple[int, list[str]]:
+    def work(report: Report) -> Written:
         from kukuri_sidecar.node.backup.writing import back_up
 
         return back_up(
             profile.path, path, params.password, report, files=params.files, overwrite=params.overwrite
         )
 
-    size, warnings = await _in_thread(call, work)
-    return ProfileBackupResult(size, warnings + unsaved)
+    written = await _in_thread(call, work)
+    return ProfileBackupResult(written.size, written.warnings + unsaved, written.is_damaged, written.kept_as)
 
 
 @rpc(

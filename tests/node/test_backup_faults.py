@@ -1,0 +1,403 @@
+"""Backups on the bad day: of damaged profiles, from bad disks, after kills, and on emulated systems."""
+
+import errno
+import io
+import os
+import posixpath
+import shutil
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+from random import Random
+from types import SimpleNamespace
+
+import anyio
+import pytest
+
+from e2e import groups
+from e2e.kept_files import PICTURE, share
+from e2e.test_backup import held, terminal
+from kukuri_sidecar.errors import FileError, FileExists
+from kukuri_sidecar.node.backup import contents, databases, earlier, encryption, restoring, scratch, writing
+from kukuri_sidecar.node.backup.archive import Member, packed, unpacked
+from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.node.blobs import long_paths
+from kukuri_sidecar.node.storage import profile as profiles
+from kukuri_sidecar.wire.hashes import content_hash
+from node.test_backup_file import FILES, FOLDER, content, made, quiet
+from peers import released
+from peers.sidecar import ROOT, command, named, node
+
+ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
+DATABASE = f"history-{'b' * 64}.sqlite"
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+@pytest.fixture
+def cheap_keys(monkeypatch):
+    monkeypatch.setattr(encryption, "stretch", lambda password, salt: content_hash(password + salt))
+
+
+async def fill(ada, folder):
+    topic = await groups.create(ada)
+    await groups.put(ada, topic, rose=Random(1).randbytes(2000))
+    await groups.say(ada, topic, Random(2).randbytes(2000))
+    await groups.put(ada, topic, weed=b"green")
+    await groups.put(ada, topic, weed=None)
+    typo = await groups.say(ada, topic, b"typo")
+    await ada.call("topic.retract", topic_id=topic, message_id=typo["message_id"])
+    await share(ada, topic, PICTURE)
+    for album in ("stored", "outside"):
+        (folder / album).mkdir()
+        for name in ("Why?.txt", "rose"):
+            (folder / album / name).write_text(album + name)
+        await ada.call("blob.add", topic_id=topic, path=named(folder / album), copy=album == "stored")
+    (folder / "letter").write_text("Dear Ben")
+    await ada.call("blob.add", topic_id=topic, path=named(folder / "letter"))
+    return topic
+
+
+@pytest.fixture(scope="module")
+def lived(tmp_path_factory):
+    async def live():
+        async with node(data_dir=named(folder / "old")) as ada:
+            await fill(ada, folder)
+            await ada.call("profile.backup", path=named(folder / "backup"), files=True)
+
+    folder = tmp_path_factory.mktemp("lived")
+    anyio.run(live)
+    restore(folder / "backup", folder / "whole", None, quiet)  # This one has no rows in `-wal` files.
+    (folder / "whole/sealed-files/aa").mkdir(parents=True)
+    (folder / "whole/sealed-files/aa/bb").write_bytes(Random(3).randbytes(2000))
+    return folder / "whole"
+
+
+@pytest.fixture
+def old(lived, tmp_path, cheap_keys):
+    return shutil.copytree(lived, tmp_path / "old")
+
+
+def night(old, word="roses", report=quiet):
+    return writing.back_up(old, old.with_name("backup"), word, report, files=True, overwrite=True)
+
+
+def zero(path, start=0, size=None):
+    data = bytearray(path.read_bytes())
+    part = slice(start, size and start + size)
+    data[part] = bytes(len(data[part]))
+    path.write_bytes(data)
+
+
+def zero_a_page(path):
+    zero(path, 8192, 4096)
+
+
+def zero_the_end(path):
+    zero(path, -20)
+
+
+def zero_in_a_row(path):
+    with closing(sqlite3.connect(path)) as sql:
+        value = max((row[-1] for row in sql.execute("SELECT * FROM entries")), key=len)
+    zero(path, path.read_bytes().index(value[200:232]), 32)
+
+
+def halve(path):
+    os.truncate(path, path.stat().st_size // 2)
+
+
+def empty(path):
+    os.truncate(path, 0)
+
+
+def misspell(path):
+    path.write_text(path.read_text().replace("topic_id", "topic_ie"))
+
+
+def rekey(path):
+    path.write_text(f'{{"version":1,"secret_key_hex":"{"1" * 64}"}}')
+
+
+def repair(path):
+    path.rename(f"{path}.corrupt")
+    path.write_text('{"version":1,"topics":[]}')
+
+
+VITAL = ("identity.json", "groups.json", "group-*.log", "history-*.sqlite2", "state-*.sqlite")
+STORED = ("blobs/*.data", "blobs/*.json", "blobs/*/*.folder", "blobs/*/*.files/rose", "sealed-files/*/*")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "harm", "is_damage"),
+    [
+        *((name, zero, True) for name in VITAL + STORED),
+        *((name, harm, True) for name in VITAL[3:] for harm in (zero_a_page, zero_in_a_row, halve)),
+        *((name, os.unlink, False) for name in VITAL),
+        *((name, empty, name in VITAL[:3]) for name in VITAL),
+        ("group-*.log", zero_the_end, True),
+        ("groups.json", misspell, True),
+        ("blobs/*.data", os.unlink, True),
+        ("groups.json", repair, False),
+        ("identity.json", rekey, False),
+    ],
+)
+def test_the_good_backup_outlasts_later_nights(old, tmp_path, pattern, harm, is_damage):
+    assert night(old)[2:] == (False, None)
+    good = (tmp_path / "backup").read_bytes()
+    harm(min(old.glob(pattern)))
+    bad = night(old)
+    assert bad.is_damaged == is_damage
+    assert bad.kept_as in "".join(bad.warnings)
+    assert night(old)[2:] == (is_damage, None)
+    assert sorted(os.listdir(tmp_path)) == ["backup", bad.kept_as, "old"]
+    assert (tmp_path / bad.kept_as).read_bytes() == good
+    assert (
+        restoring.WAS_DAMAGED in restore(tmp_path / "backup", tmp_path / "new", "roses", quiet)
+    ) == is_damage
+
+
+def test_a_new_profile_is_noticed_where_the_host_has_the_key(old):
+    (old / "identity.json").unlink()
+    night(old)
+    for path in [path for name in VITAL[2:] for path in old.glob(name)]:
+        path.unlink()
+    (old / "groups.json").write_text('{"version":1,"topics":[]}')
+    assert night(old).kept_as
+
+
+def test_another_password_keeps_the_earlier_backup_but_a_first_one_does_not(old):
+    assert [bool(night(old, word).kept_as) for word in (None, "a", "b", None)] == [False, False, True, True]
+
+
+def test_a_record_that_is_being_written_is_no_damage(old):
+    os.truncate(log := min(old.glob("group-*.log")), log.stat().st_size - 1)
+    assert not night(old).is_damaged
+
+
+def test_files_at_their_own_paths_are_counted(old):
+    assert night(old).warnings == [writing.OUTSIDE.format(3)]
+
+
+@pytest.mark.parametrize("step", [-1, 0, 1])
+def test_the_largest_summary_fits_the_manifest(step):
+    names = [f"state-{one:08x}" for one in range(earlier.MAX_TOPICS + step)]
+    marks = names[: earlier.LISTED_MARKS + step]
+    summary = earlier.summary(
+        "a" * 64, [*names, "topics.json", "private-topics.json", "groups.json"], marks, marks
+    )
+    assert (
+        len(summary.topics) - earlier.MAX_TOPICS
+        == len(summary.damaged) - earlier.LISTED_MARKS
+        == min(step, 0)
+    )
+    assert unpacked(filter(None, packed([], summary)))[0] == summary
+
+
+@pytest.mark.long
+@pytest.mark.anyio
+async def test_leaving_is_no_loss_and_cron_hears_of_a_new_or_damaged_profile(tmp_path):
+    old, backup = tmp_path / "old", tmp_path / "backup"
+    params = {"path": named(backup), "files": True, "overwrite": True}
+    async with node(data_dir=named(old)) as ada:
+        topic = await fill(ada, tmp_path)
+        await ada.call("profile.backup", **params)
+        await ada.call("topic.leave", topic_id=topic)
+        result = await ada.call("profile.backup", **params)
+        assert (result["damaged"], result["kept_as"]) == (False, None)
+    async with node(data_dir=named(tmp_path / "new")) as new:
+        assert (tmp_path / (await new.call("profile.backup", **params))["kept_as"]).exists()
+    assert "another identity" in await terminal("backup", "--data-dir", old, "--overwrite", backup, code=1)
+    zero(old / "identity.json")
+    assert "identity.json" in await terminal("backup", "--data-dir", old, tmp_path / "other", code=1)
+
+
+@pytest.mark.long
+@pytest.mark.anyio
+async def test_the_release_and_we_restore_each_others_backups(tmp_path):
+    old, backup = tmp_path / "old", tmp_path / "backup"
+    async with released.node(commit=released.FIFTH, data_dir=named(old)) as ada:
+        before = await held(ada, topic := await fill(ada, tmp_path))
+        await ada.call("profile.backup", path=named(backup), password="roses", files=True)
+        assert restore(backup, tmp_path / "ours", "roses", quiet) == []
+        theirs = backup.read_bytes()
+        assert night(old)[2:] == (False, None)
+        await ada.call(
+            "profile.restore", path=named(backup), password="roses", data_dir=named(tmp_path / "its")
+        )
+    (old / "blobs/partials.json").unlink(missing_ok=True)
+    for name, start in (("ours", node), ("its", lambda **more: released.node(commit=released.FIFTH, **more))):
+        assert content(tmp_path / name / "blobs") == content(old / "blobs")
+        async with start(data_dir=named(tmp_path / name)) as again:
+            assert (again.endpoint_id, await held(again, topic)) == (ada.endpoint_id, before)
+    backup.write_bytes(theirs)
+    rekey(old / "identity.json")
+    assert (tmp_path / night(old).kept_as).read_bytes() == theirs
+
+
+def large(folder, rows=1200):
+    """Return the writer of a database whose last change is only in its log."""
+    folder.mkdir()
+    rekey(folder / "identity.json")
+    sql = sqlite3.connect(folder / DATABASE, isolation_level=None, timeout=0)
+    sql.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF; CREATE TABLE rows (age, text)")
+    sql.executemany("INSERT INTO rows VALUES (0, ?)", [(b"rose" * 1000,)] * rows)
+    sql.executescript("PRAGMA wal_checkpoint(TRUNCATE); UPDATE rows SET age = 1 WHERE rowid % 100 = 0")
+    return closing(sql)
+
+
+def ages(path):
+    with closing(sqlite3.connect(path)) as sql:
+        assert sql.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+        return sql.execute("SELECT count(*), sum(age) FROM rows").fetchone()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("has_log", "then"),
+    [
+        (True, "true"),
+        (True, "rm disk/*-shm && ! cat /dev/zero > disk/filler"),
+        (True, "mount -o remount,bind,ro disk"),
+        (True, "rm disk/*-shm && mount -o remount,bind,ro disk"),
+        (False, "mount -o remount,bind,ro disk"),
+    ],
+)
+def test_a_full_or_read_only_disk_is_backed_up(tmp_path, has_log, then):
+    if subprocess.run(["unshare", "-rm", "true"], check=False).returncode:
+        pytest.skip("needs a mount namespace")
+    (tmp_path / "secret").write_text("roses")
+    with large(tmp_path / "closed"):
+        shutil.copytree(tmp_path / "closed", tmp_path / "killed")
+    source = "killed" if has_log else "closed"
+    script = f'mkdir disk && mount -t tmpfs -o size=8m none disk && cp {source}/* disk && {then} && exec "$@"'
+    words = [*command(), "backup", "--data-dir=disk", "--password-file=secret", "backup"]
+    subprocess.run(["unshare", "-rm", "sh", "-c", script, "sh", *words], cwd=tmp_path, env=ENV, check=True)
+    restore(tmp_path / "backup", tmp_path / "new", "roses", quiet)
+    assert ages(tmp_path / "new" / DATABASE) == (1200, 12)
+
+
+@pytest.mark.parametrize("free", [0, 1 << 40])
+@pytest.mark.parametrize(
+    "first",
+    [
+        "",
+        "PRAGMA wal_checkpoint",
+        "PRAGMA wal_checkpoint(TRUNCATE)",
+        "PRAGMA cache_size = 1; BEGIN; UPDATE rows SET age = 9 WHERE rowid < 50; ROLLBACK",
+    ],
+)
+def test_a_database_is_of_one_moment_with_or_without_a_copy(tmp_path, monkeypatch, cheap_keys, first, free):
+    def write(done, size):
+        if done and not done % (256 << 10):
+            sql.executescript(
+                "UPDATE rows SET age = age + 1 WHERE rowid % 50 = 0; PRAGMA wal_checkpoint(TRUNCATE)"
+            )
+            assert not any(b"roserose" in one.read_bytes() for one in tmp_path.iterdir() if one.is_file())
+
+    monkeypatch.setattr(databases, "shutil", SimpleNamespace(disk_usage=lambda _: SimpleNamespace(free=free)))
+    with large(old := tmp_path / "old", 300) as sql, closing(profiles.Profile.open(old)):
+        sql.executescript(first)
+        night(old, report=write)
+        assert f":{(old / DATABASE).stat().st_ino} " in Path("/proc/locks").read_text()
+    assert ages(old / DATABASE)[1] > 3
+    assert not list(old.glob(".backup*"))
+    restore(tmp_path / "backup", tmp_path / "new", "roses", quiet)
+    assert ages(tmp_path / "new" / DATABASE) == (300, 3)
+
+
+@pytest.mark.long
+def test_unfinished_files_go_once_their_backup_is_killed(tmp_path):
+    script = (
+        "from pathlib import Path; from kukuri_sidecar.node.backup.writing import back_up\n"
+        "back_up(Path.cwd() / 'old', Path.cwd() / 'backup', 'roses', lambda done, _: done and input('\\n'),"
+        " files=True, overwrite=True)"
+    )
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with (
+        large(old := tmp_path / "old", 300),
+        subprocess.Popen([sys.executable, "-c", script], cwd=tmp_path, env=ENV, **pipes) as other,
+    ):
+        other.stdout.readline()
+        night(old, None)
+        assert len(list(tmp_path.rglob(".backup-*"))) == 4
+        other.kill()
+    night(old, None)
+    assert not list(tmp_path.rglob(".backup-*"))
+
+
+@pytest.mark.parametrize("step", [-1, 0, 1])
+def test_an_unfinished_file_without_a_lock_goes_after_a_day(tmp_path, monkeypatch, step):
+    left, foreign = tmp_path / f".backup-{'0' * 16}.sidecar-tmp", tmp_path / ".backup-notes"
+    for path in (left, foreign):
+        path.touch()
+        os.utime(path, (0, 0))
+    monkeypatch.setattr(scratch, "time", SimpleNamespace(time=lambda: scratch.ABANDONED_S + step))
+    made(tmp_path)
+    assert (left.exists(), foreign.exists()) == (step < 0, True)
+
+
+def test_a_link_is_followed(old, tmp_path):
+    (tmp_path / "backup").symlink_to("stick/real")
+    with pytest.raises(FileError):
+        night(old)
+    (stick := tmp_path / "stick").mkdir()
+    night(old)
+    rekey(old / "identity.json")
+    assert ["real", night(old).kept_as] == sorted(os.listdir(stick))
+    assert (tmp_path / "backup").is_symlink()
+    (stick / "real").write_text("a letter")
+    with pytest.raises(FileExists):
+        night(old)
+
+
+@pytest.mark.parametrize(
+    ("system", "name"),
+    [
+        *(("win32", name) for name in ("Why?.txt", "a*/b", '"a"', "a|b", "aux.c", "a.", "C:a", "..\\..\\a")),
+        ("linux", "x" * 256),
+    ],
+)
+def test_only_a_refused_name_is_skipped(tmp_path, monkeypatch, system, name):
+    files = {f"{FOLDER}/{name}": b"because"} | FILES
+    (tmp_path / "backup").write_bytes(
+        b"".join(packed(Member(one, len(data), [data]) for one, data in files.items()))
+    )
+    monkeypatch.setattr(contents, "sys", SimpleNamespace(platform=system))
+    assert restore(tmp_path / "backup", tmp_path / "new", None, quiet) == [restoring.SKIPPED.format(1, name)]
+    assert content(tmp_path / "new") == FILES
+
+
+@pytest.mark.parametrize("password", [None, "roses"])
+def test_on_windows_only_a_plain_backup_is_tied_to_the_account(tmp_path, monkeypatch, cheap_keys, password):
+    tied = []
+    monkeypatch.setattr(profiles, "sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setattr(profiles, "_restrict_access", lambda fd, path: tied.append(os.fstat(fd).st_ino))
+    assert (made(tmp_path, password).stat().st_ino in tied) == (not password)
+
+
+def test_long_paths_of_windows_are_backed_up_and_restored(old, tmp_path, monkeypatch):
+    def limited(call):
+        def checked(path, *more, **options):
+            if len(str(path)) >= 260 and not str(path).startswith("/dev/.."):
+                raise FileNotFoundError(errno.ENOENT, "The system cannot find the path specified")
+            return call(path, *more, **options)
+
+        return checked
+
+    (far := old / FOLDER / ("d" * 200)).mkdir(parents=True)
+    (far / "rose").write_text("red")
+    with monkeypatch.context() as windows:
+        for name, value in {"_IS_WINDOWS": True, "_PREFIX": "/dev/..", "ntpath": posixpath}.items():
+            windows.setattr(long_paths, name, value)
+        for module, name in ((io, "open"), (os, "open"), (os, "stat"), (os, "scandir"), (os, "mkdir")):
+            windows.setattr(module, name, limited(getattr(module, name)))
+        backup = tmp_path / ("b" * 250)
+        assert not writing.back_up(old, backup, None, quiet, files=True, overwrite=False).is_damaged
+        restore(backup, tmp_path / "new", None, quiet)
+    assert content(tmp_path / "new/blobs") == content(old / "blobs")
