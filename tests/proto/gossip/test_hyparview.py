@@ -303,6 +303,27 @@ def test_a_neighbor_is_never_answered_twice_in_a_row() -> None:
     assert answers == [1, 0, 1, 0]
 
 
+def test_joins_that_have_piled_up_are_forwarded_once() -> None:
+    script = Script(active=[1])
+    assert [len(sent_to(script.got(2, Join(None)), 1)) for _ in range(3)] == [1, 0, 0]
+
+
+def test_the_reply_to_a_late_yes_evicts_nobody() -> None:
+    script = Script()
+    script.join([1])
+    script.wait(10.0)
+    assert sent_to(script.got(1, Neighbor(HIGH, None), now=20.0), 1) == [Neighbor(LOW, OUR_DATA)]
+
+
+@pytest.mark.parametrize("count", [127, 128, 129])
+def test_refusals_are_remembered_up_to_a_bound(count: int) -> None:
+    script = Script()
+    for number in range(1, count + 1):
+        script.join([number])
+        script.got(number, Disconnect(alive=True))
+    assert list(script.state.passive.refused) == list(peers(range(1, count + 1)))[-128:]
+
+
 def test_a_neighbor_on_a_new_connection_is_answered() -> None:
     script = Script(active=[1])
     script.state.connection_opened(peer_id(1))
@@ -405,7 +426,7 @@ def test_an_evicted_neighbor_that_we_were_asking_is_answered_when_it_comes_back(
     assert script.pending == [1]
     script.got(9, Join(None))
     assert script.active == [2, 9]
-    assert sent_to(script.got(1, Neighbor(HIGH, None)), 1) == [Neighbor(HIGH, OUR_DATA)]
+    assert sent_to(script.got(1, Neighbor(HIGH, None)), 1) == [Neighbor(LOW, OUR_DATA)]
 
 
 # --- refill -------------------------------------------------------------------------------------------------

@@ -12,6 +12,7 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from kukuri_sidecar.proto.core import Rng, pick, sample
+from kukuri_sidecar.proto.gossip.asked import Asked
 from kukuri_sidecar.proto.gossip.config import MembershipConfig
 from kukuri_sidecar.proto.gossip.events import (
     DownReason,
@@ -64,6 +65,7 @@ class HyParView:
 
     __slots__ = (
         "_answered",
+        "_asked",
         "_config",
         "_counters",
         "_high_requests",
@@ -122,6 +124,7 @@ class HyParView:
         self._pending = Requests(config.request_timeout_s)
         # Key: a peer. Value: when we last accepted it as a neighbor. The oldest comes first.
         self._answered: dict[EndpointId, float] = {}
+        self._asked = Asked(config)
         # The neighbors whose next Neighbor may be a reply to our answer, however late it comes.
         self._may_echo: set[EndpointId] = set()
         self._holds: dict[EndpointId, _Hold] = {}
@@ -161,12 +164,14 @@ class HyParView:
             self.hold(peer, now, out, is_choice=True)
             if not (self._is_member and self._request(peer, Priority.HIGH, now, out, is_choice=True)):
                 newly.append(peer)
+                self._asked.note(peer, now)
         if newly:
             out.append(Send(tuple(newly), self._topic_id, Join(self.own_data)))
 
     def connection_closed(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
         """Handle the loss of the last connection to ``peer``, or a failed dial."""
         self._holds.pop(peer, None)
+        self._asked.forget(peer)
         if peer in self.active:
             self._remove_active(peer, DownReason.CONNECTION_LOST, now, out)
             self._refill(now, out)
@@ -215,7 +220,7 @@ class HyParView:
         rated = max(len(self._joins), len(self._high_requests), len(self._answered))
         return {
             "gossip.pending": (len(self._pending), config.max_pending),
-            "gossip.joining": (len(self._holds), config.max_joining),
+            "gossip.joining": (max(len(self._holds), len(self._asked)), config.max_joining),
             "gossip.reserve": (self.passive.reserve, config.max_reserve),
             "gossip.seekers": (len(self._seekers), config.max_seekers),
             "gossip.rated_peers": (rated, config.max_peer_buckets),
@@ -298,6 +303,8 @@ class HyParView:
         if not is_within_rate and sender in self.active and self._has_just_answered(sender, now):
             self._counters.joins_refused += 1
             return True
+        # Joins pile up while we are slow or a group's gate is shut. One set of walks serves them all.
+        is_news = is_within_rate and not (sender in self._may_echo and self._has_just_answered(sender, now))
         priority = Priority.HIGH if is_within_rate else Priority.LOW
         if not self._add_active(sender, priority, now, out):
             self._counters.joins_refused += 1
@@ -305,7 +312,7 @@ class HyParView:
         self._counters.joins += 1
         self._learn(sender, data, out)
         self._answer(sender, priority, now, out)
-        others = tuple(peer for peer in self.active if peer != sender) if is_within_rate else ()
+        others = tuple(peer for peer in self.active if peer != sender) if is_news else ()
         if others:
             # The received ``data`` may be oversized, so forward the stored copy, which passed the size check.
             data = self._peer_data.get(sender)
@@ -347,10 +354,11 @@ class HyParView:
         # new request, so it gets no reply and must not evict a neighbor.
         is_echo = request is None and (sender in self._may_echo or self._has_just_answered(sender, now))
         self._may_echo.discard(sender)
+        was_asked = self._asked.answered(sender, now)
         if sender in self.active:
             self._learn(sender, message.data, out)
             if request is None and not is_echo:
-                self._answer(sender, message.priority, now, out)
+                self._answer(sender, Priority.LOW if was_asked else message.priority, now, out)
             return True
         priority = message.priority
         if request is None and (is_echo or not self._high_requests.take(sender, now)):
@@ -362,14 +370,16 @@ class HyParView:
             self.chosen[sender] = None
         self._learn(sender, message.data, out)
         if request is None:
-            self._answer(sender, priority, now, out)
+            # This may be a late yes, and the peer may have dropped us since. Our reply must not evict there.
+            self._answer(sender, Priority.LOW if was_asked else priority, now, out)
         return True
 
     def _on_disconnect(
         self, sender: EndpointId, message: Disconnect, now: float, out: list[GossipEffect]
     ) -> None:
-        request = self._pending.pop(sender, None)
+        self._pending.pop(sender, None)
         self._holds.pop(sender, None)
+        was_asked = self._asked.answered(sender, now)
         if sender in self.active:
             reason = DownReason.EVICTED_US if message.alive else DownReason.LEFT
             self._remove_active(sender, reason, now, out)
@@ -381,8 +391,8 @@ class HyParView:
                 self.passive.remove(sender)
             elif sender in self.passive:
                 self.passive.leaving[sender] = None
-                if request is not None:
-                    self.passive.refused[sender] = None
+            if message.alive and was_asked:
+                self.passive.note_refusal(sender)
             self._schedule_refill(now)
         self._forget_data(sender)
 
@@ -605,8 +615,9 @@ class HyParView:
             return True
         if len(self._pending) >= self._config.max_pending:
             return False
-        deadline = now + self._config.request_timeout_s
+        deadline = now + self._asked.patience_s(now)
         self._pending[peer] = Request(deadline, is_choice)
+        self._asked.note(peer, now)
         self.due = min(self.due, deadline)
         self._learn(peer, data, out)
         out.append(Send((peer,), self._topic_id, Neighbor(priority, self.own_data)))

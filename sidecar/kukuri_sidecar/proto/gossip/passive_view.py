@@ -71,13 +71,19 @@ class PassiveView:
         self.sources.pop(peer, None)
         self._networks.pop(peer, None)
         self.leaving.pop(peer, None)
-        self.refused.pop(peer, None)
         self.tips.pop(peer, None)
 
     def promote(self, peer: EndpointId) -> None:
         """Stop tracking ``peer``, because it has moved to the active view."""
         self.remove(peer)
         self._reserve.pop(peer, None)
+        self.refused.pop(peer, None)
+
+    def note_refusal(self, peer: EndpointId) -> None:
+        """Remember a refusal even if the peer is not in the view, as the next one may name it again."""
+        self.refused[peer] = None
+        if len(self.refused) > self.config.max_reserve:
+            del self.refused[next(iter(self.refused))]
 
     def take_reserve(self, is_welcome: Callable[[EndpointId], bool]) -> None:
         """Move previously evicted peers back into the view; call this when no other passive peer is left."""
