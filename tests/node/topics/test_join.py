@@ -524,3 +524,16 @@ def test_the_same_seed_asks_the_same(seed: int, numbers: list[int]) -> None:
         join.add(peers(*numbers), START)
         runs.append(_run(join, START, 100))
     assert runs[0] == runs[1]
+
+
+@pytest.mark.parametrize("news", ["found", "named", "network"])
+def test_only_the_host_or_a_new_network_ends_a_rest(news: str) -> None:
+    join, other = JoinSupervisor(EndpointId(bytes(32)), Random(0)), EndpointId(b"o" * 32)
+    join.rest(0.0)
+    join.found(other, 1.0)
+    if news == "named":
+        join.add([other], 1.0, by_host=True)
+    elif news == "network":
+        join.network_changed(1.0)
+    asked = [join.on_deadline(now) for now in (1.0, ATTEMPT_TIMEOUT_S)]
+    assert asked == ([[], [other]] if news == "found" else [[other], []])

@@ -177,11 +177,17 @@ class Membership:
 
     # --- for the host --------------------------------------------------------------------------------------
 
-    async def saved(self) -> None:
+    @property
+    def is_saving_admission(self) -> bool:
+        """Whether the record that lets this device in is on its way to the disk."""
+        own = self.group.own
+        return self._is_saving and own is not None and own.made[0].index >= self.access.saved
+
+    async def saved(self, *, may_cancel: bool = False) -> None:
         """Wait until the records that there are now are on the disk, or that has failed."""
         size = len(self.group.log.entries)
         while self._is_saving and self.access.saved < size:
-            await self._writer.drained()
+            await (anyio.sleep(POLL_S) if may_cancel else self._writer.drained())
 
     async def commit(self) -> None:
         """Act on a change at once. Raises StorageError if it is not on the disk."""
@@ -335,6 +341,8 @@ class Membership:
                 self._swarm.frames(link, self.topic.topic_id, [])
                 self.topic.part(Joining).offer(link.peer)
 
+        if link.peer in self._gate.waiting:
+            self.topic.part(Joining).join_released()
         self._lease(link.peer)
         self._context.timer_queue.set((self, link), anyio.current_time(), release_frames)
 

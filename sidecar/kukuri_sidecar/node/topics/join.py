@@ -68,6 +68,7 @@ class JoinSupervisor:
         # The current join attempt or backoff ends at this time; -inf makes the first attempt due at once.
         self._until = -inf
         self._news_at = inf
+        self._rest_until = -inf
         self._hurry = TokenBucket(HURRY_PER_S, HURRY_BURST)
         self.neighbors: OrderedSet[EndpointId] = OrderedSet()
         # The number of join attempts so far, including those that had no candidate to contact.
@@ -98,7 +99,7 @@ class JoinSupervisor:
     @property
     def deadline(self) -> float:
         """The monotonic time at which to call ``on_deadline``; ``inf`` while the topic has a neighbour."""
-        return inf if self.neighbors else min(self._until, self._news_at)
+        return inf if self.neighbors else max(self._rest_until, min(self._until, self._news_at))
 
     @property
     def next_attempt(self) -> float | None:
@@ -125,6 +126,7 @@ class JoinSupervisor:
                 fresh.append(candidate)
             if by_host:
                 self._named.add(candidate)
+                self._rest_until = -inf
             is_asked = self._is_trying and candidate in self._asked
             if (is_fresh or by_host) and not self.neighbors and not is_asked:
                 self._news.add(candidate)
@@ -164,7 +166,7 @@ class JoinSupervisor:
         self._note_member(peer)
         for group in (self._news, self._present, self._asked, self._asked_twice, self._turns):
             group.clear()
-        self._news_at = inf
+        self._news_at, self._rest_until = inf, -inf
         self._failures = 0
         self._is_trying = False
         self.state = TopicState.JOINED
@@ -179,12 +181,16 @@ class JoinSupervisor:
             self._until = now + self._hurry.wait_s(now)
             self._hurry.take(now)
 
+    def rest(self, now: float) -> None:
+        """Ask nobody for the time of one attempt, unless the host names a peer or the network changes."""
+        self._rest_until = now + ATTEMPT_TIMEOUT_S
+
     def network_changed(self, now: float) -> None:
         """If the topic has no neighbour, retry joining now: the new network may reach more peers."""
         if not self.neighbors:
             self._failures = 0
             self._is_trying = False
-            self._until = now
+            self._until, self._rest_until = now, -inf
 
     def unreachable(self, peer: EndpointId, now: float) -> None:
         """Record a failed dial. End the current join attempt if every peer that we tried is unreachable."""

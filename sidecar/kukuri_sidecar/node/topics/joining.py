@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Iterable, Sequence
+from math import inf
 
 import anyio
 from msgspec import Struct
@@ -35,6 +36,9 @@ LATEST_MESSAGES = 5
 FEW_NEIGHBORS = 3
 # If the first attempt has brought no neighbour after this long, we try the addresses of all candidates.
 ROLL_CALL_AFTER_S = 1.0
+# Ours: so long a group's newcomer asks only its inviters, if one is there. In a crowd, the other connected
+# peers are mostly waiting too, and every Join to them would evict several members later.
+INVITERS_FIRST_S = 15.0
 
 _log = logging.getLogger(__name__)
 
@@ -59,6 +63,7 @@ class Joining(Part):
         self._peers, self._swarm = finders.peers, finders.swarm
         self._context = topic.context
         self._shown: tuple[TopicState, int] | None = None  # The state and neighbour count last reported.
+        self._inviters_until = -inf
 
     def open(self) -> None:
         """Enter the swarm. A resumed topic starts afresh, but for its candidates."""
@@ -85,6 +90,8 @@ class Joining(Part):
         """Look for members, first among the peers that a join has ``named``."""
         topic, now = self.topic, anyio.current_time()
         topic.bootstrap |= dict.fromkeys(hint.endpoint_id for hint in named)
+        if is_new and not topic.access.is_admitted:
+            self._inviters_until = now + INVITERS_FIRST_S
         self.extend((*named, *(bootstrap_peers(self._context.config) if is_new else ())), now)
         if is_new or is_new_plan:
             self._finders.common.changed()
@@ -115,7 +122,7 @@ class Joining(Part):
         """Report the new neighbour."""
         topic = self.topic
         topic.join.neighbor_up(peer)
-        topic.last_error = None
+        topic.last_error, self._inviters_until = None, -inf
         self._context.emit(NeighborUpEvent(topic.topic_id.hex(), peer.hex(), role=topic.role_of(peer)))
         topic.on_member(peer)
         self._show(anyio.current_time(), None)
@@ -128,7 +135,11 @@ class Joining(Part):
         if self._finders.rendezvous:
             self._finders.rendezvous.neighbor_down(topic.topic_id, peer)
         if not topic.join.neighbors:
-            topic.join.add(self._swarm.passive_view(topic.topic_id), now)
+            known = self._swarm.passive_view(topic.topic_id)
+            topic.join.add(known, now)
+            # Gossip is asking those whom the peer has named. Each request of ours would evict somebody else.
+            if reason == "evicted_us" and any(other != peer for other in known):
+                topic.join.rest(now)
             self._consider([other for other in self._peers.links.peers if other != peer], now)
         link = self._peers.links.get(peer)
         if reason == "connection_lost" and link and not link.connection.is_closed:
@@ -141,6 +152,11 @@ class Joining(Part):
         if not self.topic.join.neighbors:
             self._consider([peer], anyio.current_time())
             self._book_attempt()
+
+    def join_released(self) -> None:
+        """Give a newcomer's Join, which has waited for its admission, the time of a whole attempt."""
+        if self._inviters_until > -inf:
+            self.topic.join.rest(anyio.current_time())
 
     def ask_for_proof(self, peer: EndpointId) -> bool:
         """Ask a connected peer for its role in a private topic; return False if it may not learn the id."""
@@ -216,10 +232,16 @@ class Joining(Part):
         """Send the Joins that are due, and set the timer for the next ones."""
         topic = self.topic
         while now >= topic.join.deadline:
-            if chosen := topic.join.on_deadline(now):
+            if chosen := self._inviters_first(topic.join.on_deadline(now), now):
                 self._swarm.handle(JoinTopic(topic.topic_id, tuple(chosen)))
         self._show(now, topic.last_error)
         self._book_attempt()
+
+    def _inviters_first(self, chosen: list[EndpointId], now: float) -> list[EndpointId]:
+        named, listed = self.topic.join.named, (self.topic.topic_id, self.topic.settings.rendezvous_secret)
+        if now < self._inviters_until and any(self._finders.common.has_shown(one, listed) for one in named):
+            return [peer for peer in chosen if peer in named]
+        return chosen
 
     def _consider(self, connected: Iterable[EndpointId], now: float) -> None:
         """Put connected peers in line for a Join: those that show the topic, then other candidates."""

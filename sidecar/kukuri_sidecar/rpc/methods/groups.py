@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta
+from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import (
     PAGE_LIMIT,
@@ -240,11 +241,14 @@ async def group_wait(call: Call, params: GroupWaitParams) -> GroupMembersResult:
     with anyio.move_on_after(params.timeout_ms / 1000):
         while (membership := _membership(call, params)).group.standing == "waiting":
             await membership.changed.wait()
+        await membership.saved(may_cancel=True)
     membership = _membership(call, params)
-    await membership.saved()
     if membership.group.standing not in ("active", "waiting"):
         raise membership.group.standing_error()
-    return _members(membership)
+    members = _members(membership)
+    if membership.is_saving_admission:  # A kill would still undo it.
+        return replace(members, standing="waiting", person=None, role=None)
+    return members
 
 
 @rpc("group.remove", errors=_WRITE_ERRORS)
