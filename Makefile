@@ -324,6 +324,9 @@ nat: setup ## [ARGS="--only home cone --parts names"]: who meets whom through wh
 day: setup $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside 0.3.0: bytes at the router, CPU time, the time to meet again (root)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.day $(ARGS)
 
+crowd: setup $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--size 12 --source --no-released"]: a class of 25 joins five groups at once, beside 0.3.0 (root; 6 minutes)
+	PYTHONPATH=sidecar:tests $(PY) -m bench.classroom $(ARGS)
+
 networks: setup .cache/debian/.ready ## meeting by name between five kinds of network, and the requests that it costs (root)
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
