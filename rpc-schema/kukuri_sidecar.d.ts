@@ -809,8 +809,8 @@ export interface GroupDoubt {
   person: string | null;
   /** The devices in doubt. */
   devices: Array<string>;
-  /** `invitation_withdrawn`: its invitation was withdrawn by somebody who had not heard of its arrival. `inviter_removed`: the device that invited it was removed, is in doubt, or is no longer an admin's. `admitter_removed`: the device that let it in was removed, is in doubt, or is no longer an admin's. `remover_removed`: it was removed by an admin who had lost that power without knowing it. */
-  reason: "admitter_removed" | "invitation_withdrawn" | "inviter_removed" | "remover_removed";
+  /** `invitation_withdrawn`: its invitation was withdrawn by somebody who had not heard of its arrival. `inviter_removed`: the device that invited it was removed, is in doubt, or is no longer an admin's. `admitter_removed`: the device that let it in was removed, is in doubt, or is no longer an admin's. `remover_removed`: it was removed by an admin who had lost that power without knowing it. `removed_meanwhile`: it was removed, and brought back by somebody who had not heard of that. */
+  reason: "admitter_removed" | "invitation_withdrawn" | "inviter_removed" | "removed_meanwhile" | "remover_removed";
   /** true: only this device is in doubt, not its person. Pass it on to `group.remove`. */
   device_only: boolean;
   /** true: it is confirmed, and has yet to come back online. */
@@ -918,7 +918,7 @@ export interface GroupMembersResult {
   /** Those on whom an admin must decide. */
   in_doubt: Array<GroupDoubt>;
   /** Why this node is in doubt; null: it is not. */
-  doubt: "admitter_removed" | "invitation_withdrawn" | "inviter_removed" | "remover_removed" | null;
+  doubt: "admitter_removed" | "invitation_withdrawn" | "inviter_removed" | "removed_meanwhile" | "remover_removed" | null;
   /** true: if this node leaves, no device can invite or remove. Ask the user before leaving. */
   is_last_admin: boolean;
 }

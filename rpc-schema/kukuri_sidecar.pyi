@@ -752,8 +752,8 @@ class GroupDoubt(TypedDict, total=False):
     """The person; null for a keeper."""
     devices: Required[list[str]]
     """The devices in doubt."""
-    reason: Required[Literal["admitter_removed", "invitation_withdrawn", "inviter_removed", "remover_removed"]]
-    """`invitation_withdrawn`: its invitation was withdrawn by somebody who had not heard of its arrival. `inviter_removed`: the device that invited it was removed, is in doubt, or is no longer an admin's. `admitter_removed`: the device that let it in was removed, is in doubt, or is no longer an admin's. `remover_removed`: it was removed by an admin who had lost that power without knowing it."""
+    reason: Required[Literal["admitter_removed", "invitation_withdrawn", "inviter_removed", "removed_meanwhile", "remover_removed"]]
+    """`invitation_withdrawn`: its invitation was withdrawn by somebody who had not heard of its arrival. `inviter_removed`: the device that invited it was removed, is in doubt, or is no longer an admin's. `admitter_removed`: the device that let it in was removed, is in doubt, or is no longer an admin's. `remover_removed`: it was removed by an admin who had lost that power without knowing it. `removed_meanwhile`: it was removed, and brought back by somebody who had not heard of that."""
     device_only: Required[bool]
     """true: only this device is in doubt, not its person. Pass it on to `group.remove`."""
     confirmed: Required[bool]
@@ -852,7 +852,7 @@ class GroupMembersResult(TypedDict, total=False):
     """The keepers."""
     in_doubt: Required[list[GroupDoubt]]
     """Those on whom an admin must decide."""
-    doubt: Required[Literal["admitter_removed", "invitation_withdrawn", "inviter_removed", "remover_removed"] | None]
+    doubt: Required[Literal["admitter_removed", "invitation_withdrawn", "inviter_removed", "removed_meanwhile", "remover_removed"] | None]
     """Why this node is in doubt; null: it is not."""
     is_last_admin: Required[bool]
     """true: if this node leaves, no device can invite or remove. Ask the user before leaving."""

@@ -93,7 +93,7 @@ export interface RoomDoubt {
   /** null for a keeper. */
   person: string | null;
   devices: string[];
-  reason: "invitation_withdrawn" | "inviter_removed" | "admitter_removed" | "remover_removed";
+  reason: "invitation_withdrawn" | "inviter_removed" | "admitter_removed" | "remover_removed" | "removed_meanwhile";
   /** Only this device is in doubt, not its person. */
   deviceOnly: boolean;
   /** It is confirmed, and has yet to come back online. */

@@ -165,12 +165,15 @@ StandingField = Annotated[
         "admin confirms it."
     ),
 ]
-DoubtReason = Literal["invitation_withdrawn", "inviter_removed", "admitter_removed", "remover_removed"]
+DoubtReason = Literal[
+    "invitation_withdrawn", "inviter_removed", "admitter_removed", "remover_removed", "removed_meanwhile"
+]
 DOUBT_TEXTS: dict[DoubtReason, str] = {
     "invitation_withdrawn": "its invitation was withdrawn by somebody who had not heard of its arrival",
     "inviter_removed": "the device that invited it was removed, is in doubt, or is no longer an admin's",
     "admitter_removed": "the device that let it in was removed, is in doubt, or is no longer an admin's",
     "remover_removed": "it was removed by an admin who had lost that power without knowing it",
+    "removed_meanwhile": "it was removed, and brought back by somebody who had not heard of that",
 }
 PersonHex = Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="Id of a person in a group.")]
 PersonOf = Annotated[

@@ -5,10 +5,12 @@ from __future__ import annotations
 from random import Random
 
 from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.proto.group.exchange import TRIAL_S, Exchange
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.strangers import MAX_CLAIMS
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.group_keys import GroupKeys
-from kukuri_sidecar.wire.group_log import Record, encode_record
+from kukuri_sidecar.wire.group_log import Record, decode_frame, encode_frame, encode_record
 from kukuri_sidecar.wire.keys import SecretKey
 
 NOW_MS = 1_798_000_000_000
@@ -44,6 +46,18 @@ def level(*groups: Group) -> None:
     for content in dict.fromkeys(one for group in groups for one in contents(group)):
         for group in groups:
             group.log.add(content)
+
+
+def talk(first: Group, second: Group) -> None:
+    """Connect two devices until neither has more to say."""
+    sides = [(one, Exchange(one)) for one in (first, second)]
+    for (_, exchange), (other, _) in (sides, sides[::-1]):
+        exchange.start(other.device.endpoint_id)
+    for turn in range(2 * MAX_CLAIMS):
+        for (group, exchange), (_, other) in (sides, sides[::-1]):
+            exchange.advance(turn * TRIAL_S)
+            for _, frame in exchange.poll(turn * TRIAL_S, len(group.log.entries), lambda _: True):
+                other.receive(group.device.endpoint_id, decode_frame(encode_frame(frame)))
 
 
 def signed(group: Group, body, *, parents=None, as_person: bool = False) -> bytes:

@@ -1,4 +1,4 @@
-"""The thirteen invariants of groups. Each check names its number; only honest devices are judged.
+"""The fourteen invariants of groups. Each check names its number; only honest devices are judged.
 
  1. Equal sets of records give equal states, in any order of arrival.
  2. No further record revives an ended grant.
@@ -13,6 +13,7 @@
 11. A record is on disk before it is sent.
 12. Nobody is out unless somebody named them, or they are listed as in doubt.
 13. What a staying member once held ends up at every staying member, unless it was lost in a restore.
+14. Whom a rightful admin has removed is active only by a decision or invitation that knew of the removal.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ class Judge(Watcher):
         model, view, roster = self.model, node.view, node.group.roster
         active = {key: grant.id for key, grant in roster.active.items()}
         require(view.live.issuperset(active.values()), 2, f"{node} has an ended device as active")
+        self._removals_hold(node)
         require(active == view.active, 4, f"{node} has other devices as active than the rules")
         unnamed = {model.rights[one].key for one in view.live if model.rights[one].kind in DEVICES}
         require(unnamed <= _listed(node), 12, f"{node} has lost somebody whom nobody has named")
@@ -96,6 +98,28 @@ class Judge(Watcher):
                     not self._has_flooded(view, person, core_log.RESERVE_BYTES), 10, f"{node} takes a flood"
                 )
 
+    def _removals_hold(self, node: Node) -> None:
+        """Goes by keys and by the device's own roster, so that it does not rest on the model's rule."""
+        model, view, roster = self.model, node.view, node.group.roster
+        counted = {one.id for one in roster.counted}
+        grants = {one.id: one for device in roster.active.values() for one in device.chain}
+        for grant in grants.values():
+            same = (one.id for one in node.log.by_key[grant.key] if one is not grant)
+            for old, end in ((one, end) for one in same for end in view.removals(one) if end in counted):
+                seen, record = model.view(model.past[end]).made, model.records[end]
+                has_power = grant.person.id != model.owner or record.office == model.owner
+                # A remover who saw both grants has chosen between them.
+                if not (record.office and has_power) or old not in seen or grant.id in seen:
+                    continue
+                permits = []
+                for entry in grant.made:
+                    body = entry.record.body
+                    recalls = [one for one in model.records if one[:8] == body.request.nonce[:8]]
+                    permits += [body.via] if model.rights[body.via].terms else recalls or [entry.id]
+                    permits += counted.intersection(view.decisions(entry.id))
+                is_known = any(end in model.past[one] for one in permits)
+                require(is_known, 14, f"{node} has somebody as active whose return knew of no removal")
+
     def sent(self, node: Node, peer: Node, frame: wire.Records) -> None:
         require(set(frame.contents) <= set(node.disk), 11, f"{node} sends a record that it has not saved")
         if frame.contents and peer.id not in node.view.active:
@@ -141,6 +165,13 @@ class Judge(Watcher):
         if hub.id not in hub.view.active:
             return
         readers = [one for one in camp if self.model.rights[hub.view.active[one.id]].kind == "device"]
+        for admin in (one for one in readers if hub.view.offices(one.group.own.person.id)):
+            for device, claim in hub.group.open_claims().items():
+                is_due = not claim.is_referred and device in {one.id for one in hub.peers}
+                if is_due and hub.view.names.issuperset(claim.exits) and admin.group.is_in:
+                    is_told = device in _listed(admin) or device in admin.group.refused
+                    require(is_told, 12, f"a doubt does not get from {hub} to {admin}")
+                    self.net.done["referrals"] += admin is not hub
         # Only a device that holds the secret can answer a complaint about a box, and a keeper passes none on.
         if hub in readers or not self.net.done["bad boxes"]:
             self._messages(camp, readers)
@@ -232,7 +263,9 @@ class Judge(Watcher):
                 )
                 is_open = all(view.is_open(via, node.id, one.wall_ms()) for one in judges)
                 is_spent = is_spent or view.is_outdated(via, node.id)
-                require(is_spent or not is_open, 8, f"{node} is kept waiting")
+                is_spent = is_spent or view.missed_by(wire.Admit(via, request), view.names)
+                is_early = any(one[:8] == request.nonce[:8] for one in node.view.names - view.names)
+                require(is_spent or is_early or not is_open, 8, f"{node} is kept waiting")
 
     def order(self, node: Node) -> None:
         """Give a new log the same records in another order."""

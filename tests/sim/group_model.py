@@ -166,11 +166,52 @@ class View:
                     counts |= b"?" + name in found and (
                         via.kind == "invitation" or b"+" + via.person in found
                     )
+                    if missed := self.missed(name):
+                        counts &= any(
+                            one in found and not self.unheard(missed, model.past[one])
+                            for one in self.decisions(name)
+                        )
                 if counts:
                     found.update([name], (b"+" + one for one in model.makes[name]))
                     found.update(b"!" + one for one in getattr(body, "admissions", ()))
                     if next(iter(model.records)) in getattr(body, "admissions", ()):
                         found.update(b"?" + one for one in body.admissions)
+        return found
+
+    def decisions(self, admission: bytes) -> list[bytes]:
+        both = {next(iter(self.records)), admission}
+        return [
+            name for name, one in self.records.items() if both <= set(getattr(one.body, "admissions", ()))
+        ]
+
+    def unheard(self, ends: set[bytes], past: frozenset[bytes]) -> set[bytes]:
+        """Return those of the Ends that a past lacks, and whose signers it has not ended."""
+        ended = self.model.view(past).ends.keys()
+        return {end for end in ends - past if ended.isdisjoint(self.model.under(self.records[end]))}
+
+    def missed(self, admission: bytes) -> set[bytes]:
+        return self.missed_by(self.records[admission].body, self.model.past[admission])
+
+    def missed_by(self, body: wire.Admit, past: frozenset[bytes]) -> set[bytes]:
+        """Return the removals of its keys that an admission with this past would undo unknowingly."""
+        model, rights, request, found = self.model, self.model.rights, body.request, set()
+        for old in self.made.keys() - self.live:
+            if rights[old].key not in (request.device, request.person or None):
+                continue
+            grant = wire.record_id(body.via + request.id)
+            if old in (grant, wire.person_grant(grant)):
+                continue
+            permits = (
+                [body.via]
+                if rights[body.via].terms
+                else [one for one in past if one[:8] == request.nonce[:8]]
+            )
+            permits += list(self.records)[:1] if request.nonce[8:] == b"recall" else []
+            for end in self.unheard(set(self.removals(old)), model.past[permits[0]] if permits else past):
+                seen = model.view(model.past[end]).made
+                is_upwards = rights[body.via].person == model.owner != rights[self.records[end].by].person
+                if grant not in seen and not is_upwards and (old in seen or old in model.view(past).made):
+                    found.add(end)
         return found
 
     def counts(self, grant: bytes) -> bool:

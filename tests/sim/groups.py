@@ -36,6 +36,8 @@ class Run:
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
         self.has_rare_start = seed % 10 == 7
+        self.has_quarrels = seed % 4 == 2
+        self.has_lost_phone = seed % 20 == 10
         self.net = Net(self.rng)
         self.liars = Liars(self.net)
         self.judge = self.net.watcher = Judge(self.net, self.liars)
@@ -49,12 +51,14 @@ class Run:
             self.found_with_conflicts()
         else:
             self.found()
+        if self.has_lost_phone:
+            self.lose_phone()
         steps = {
             self.write: 8, self.invite: 2, self.join: 3, self.restore_person: 0.5, self.rejoin: 1,
             self.appoint: 1, self.remove: 3, self.end_other: 1, self.leave: 0.7, self.retract: 0.3,
             self.crash: 1.5, self.back_up: 2, self.set_clock: 1, self.split: 2, self.meet: 6,
             self.lie: rng.choice([0, 10, 20, 30]), Node.do_chores: 4, self.decide: 3, self.cross: 1.5,
-            self.thin_out: rng.choice([0, 0, 10]), self.undo: 1,
+            self.thin_out: rng.choice([0, 0, 10]), self.undo: 1, self.disagree: 8 * self.has_quarrels,
         }  # fmt: skip
         for step in rng.choices(list(steps), list(steps.values()), k=rng.choice([30, 60, 100])):
             node = rng.choice(net.nodes)
@@ -139,6 +143,25 @@ class Run:
         self.end(owner, person)
         net.settle()
 
+    def lose_phone(self) -> None:
+        """The owner's lost phone withdraws an invitation and admits somebody, who meets one other device."""
+        net, owner, other = self.net, self.founder, self.rng.choice(self.net.nodes[1:])
+
+        def bring(inviter: Node, role: str) -> Node:
+            self.tickets.append((role, inviter.group.invite(role, 1, inviter.wall_ms() + DAY_MS)[1]))
+            inviter.note()
+            net.connect(node := Node(net, self.keys_for(*self.tickets[-1])), inviter)
+            net.settle()
+            net.disconnect(node, inviter)
+            return node
+
+        phone = bring(owner, "device")
+        self.end(owner, owner.group.roster.active[phone.id])
+        self.end(phone, phone.log.grants[phone.group.invite("member", 1, 0)[0]])
+        net.connect(bring(phone, "member"), other)
+        net.settle()
+        self.judge.meeting(other)
+
     def heal(self) -> None:
         """Liars fall silent, and the others meet through one device: first a keeper, then a member."""
         rng, net, judge = self.rng, self.net, self.judge
@@ -205,12 +228,12 @@ class Run:
         person = self.rng.randbytes(32) if role == "member" else b""
         return GroupKeys(self.founder.keys.secret, is_keeper=role == "keeper", ticket=seed, person=person)
 
-    def admin(self, node: Node) -> Node:
+    def admin(self, node: Node, but: tuple[Node, ...] = ()) -> Node:
         """Mostly choose a device that takes itself for an admin's, as others are only refused."""
         admins = [
             one
             for one in self.net.nodes
-            if one.group.can_write and one.group.roster.office_of(one.group.own.person)
+            if one not in but and one.group.can_write and one.group.roster.office_of(one.group.own.person)
         ]
         return self.rng.choice(admins) if admins and self.rng.random() < 0.85 else node
 
@@ -244,11 +267,12 @@ class Run:
     def rejoin(self, _: Node) -> None:
         is_keeper = self.tickets[-1][0] == "keeper"
         if out := [one for one in self.net.nodes if not one.group.own and one.keys.is_keeper == is_keeper]:
-            node = self.rng.choice(out)
-            node.keys = node.group.keys = renewed(
-                node.group.roster, node.id, node.keys, self.keys_for(*self.tickets[-1])
-            )
-            node.is_due = True
+            self.take_ticket(self.rng.choice(out))
+
+    def take_ticket(self, node: Node) -> None:
+        offer = self.keys_for(*self.tickets[-1])
+        node.keys = node.group.keys = renewed(node.group.roster, node.id, node.keys, offer)
+        node.is_due = True
 
     def appoint(self, _: Node) -> None:
         if (group := self.founder.group).can_write:
@@ -292,23 +316,70 @@ class Run:
             self.end(node, rng.choice([other, other.person]))
 
     def undo(self, victim: Node) -> None:
-        """A demoted admin ends a person or each of its devices, and the owner confirms one of them."""
-        net, rng, owner, admin = self.net, self.rng, self.founder, self.admin(victim)
-        if not (owner.group.can_write and admin.group.can_write):
+        """The owner confirms one device of a person whom a demoted admin has removed."""
+        if self.wrong(victim, self.admin(victim)):
+            self.confirm(self.founder, victim.id)
+            self.steal(self.founder, victim)
+
+    def disagree(self, victim: Node) -> None:
+        """One admin confirms somebody or invites them anew, while another, who is cut off, removes them."""
+        net, rng, owner = self.net, self.rng, self.founder
+        if victim is owner:
             return
+        self.appoint(owner)
+        for node in net.honest:
+            self.talk(owner, node, 1)
+        if not (
+            victim.id in owner.group.doubts.grants
+            or self.wrong(victim, self.admin(victim, but=(owner, victim)))
+        ):
+            return
+        active = owner.group.roster.active
+        others = [one for one in net.honest if one not in (owner, victim) and one.id in active]
+        others = [one for one in others if active[one.id].kind == "device"]
+        if not (others and owner.group.can_write):
+            return
+        owner.group.appoint(active[(second := rng.choice(others)).id].person)
+        owner.note()
+        self.talk(owner, second)
+        remover, friend = rng.sample([owner, second], 2)
+        for peer in list(remover.peers):
+            net.disconnect(remover, peer)
+        grant = remover.group.doubts.grants.get(victim.id)
+        if not (grant and remover.group.can_write and friend.group.can_write):
+            return
+        self.end(remover, rng.choice([grant, grant.person]))
+        if rng.random() < 0.75:
+            self.confirm(friend, victim.id)
+        else:
+            role = "keeper" if victim.keys.is_keeper else "member"
+            self.tickets.append((role, friend.group.invite(role, 1, friend.wall_ms() + DAY_MS)[1]))
+            friend.note()
+            self.take_ticket(victim)
+        self.talk(friend, victim, rng.choice([2, 3, 8]))
+        self.talk(remover, rng.choice([friend, victim]))
+        net.done["disagreements"] += 1
+
+    def talk(self, first: Node, second: Node, turns: int = 6) -> None:
+        self.net.connect(first, second)
+        for _ in range(turns):
+            self.net.turn()
+
+    def wrong(self, victim: Node, admin: Node) -> bool:
+        """A demoted admin ends a person or each of its devices. Return whether it was an admin."""
+        rng, owner = self.rng, self.founder
+        if not (owner.group.can_write and admin.group.can_write):
+            return False
         known, target = owner.group.roster.active.get(admin.id), admin.group.roster.active.get(victim.id)
         if not (known and target and (office := owner.group.roster.office_of(known.person))):
-            return
+            return False
         self.end(owner, office)
         devices = [one for one in admin.group.roster.active.values() if one.person is target.person]
         for one in rng.choice([devices, [target.person]]):
             if admin.group.can_write and one.id in admin.log.grants:  # It may have crashed.
                 self.end(admin, admin.log.grants[one.id])
-        net.connect(owner, admin)
-        for _ in range(6):
-            net.turn()
-        self.confirm(owner, victim.id)
-        self.steal(owner, victim)
+        self.talk(owner, admin)
+        return True
 
     def steal(self, member: Node, victim: Node) -> None:
         """Another device asks by an invitation that the log has sent to the victim."""

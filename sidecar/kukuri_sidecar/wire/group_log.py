@@ -199,10 +199,19 @@ class Records(_Item, frozen=True, tag=1):
     is_last: bool
 
 
+class Piece(_Item, frozen=True):
+    """One of the ``count`` records that show a stranger to be in doubt."""
+
+    index: int
+    count: int
+    content: bytes
+
+
 class Knock(_Item, frozen=True, tag=2):
-    """A keeper passes on a request that it cannot grant."""
+    """A keeper passes on a request that it cannot grant. With a ``piece``, only the device has a meaning."""
 
     request: Request
+    piece: Piece | None = None
 
 
 class Refusal(_Item, frozen=True, tag=3):
@@ -253,6 +262,8 @@ def decode_record(content: bytes) -> Record:
 
 def encode_frame(frame: Frame) -> bytes:
     """Return the body of a frame on the topic's stream."""
+    if isinstance(frame, Knock) and frame.piece is None:  # It keeps the bytes of earlier releases.
+        return FRAME_PREFIX + _encode((2, frame.request))
     return FRAME_PREFIX + _encode(frame)
 
 

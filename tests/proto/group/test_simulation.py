@@ -13,7 +13,7 @@ FIRST |= {"recalls": 6, "strangers-listed": 20, "knocks": 4}
 FIRST |= {"strangers-heard": 20, "expiry": 4, "recalls-only-named": 7}
 FIRST |= {"recalls-linked": 7, "refusals": 7, "sent-for-recalled": 7}
 FIRST |= {"epoch-after-doubts": 7, "older-invitations": 7, "sent-by-maker": 7}
-FIRST |= {"strangers-only-admit": 7}
+FIRST |= {"strangers-only-admit": 7, "missed-removals": 6, "referrals": 10}
 
 
 @pytest.mark.parametrize("seed", range(8))

@@ -68,6 +68,7 @@ export const en = {
       inviter_removed: "Was invited by somebody who can no longer invite.",
       admitter_removed: "Was let in by somebody who can no longer let people in.",
       remover_removed: "Was removed by somebody who was no longer an admin.",
+      removed_meanwhile: "Was removed, and brought back by somebody who had not heard of that.",
     },
     doubts: (count: number) => `${count} to confirm`,
     confirm: "Confirm",

@@ -110,6 +110,7 @@ export const ja: Words = {
       inviter_removed: "招待した人が、その権限を失いました。",
       admitter_removed: "参加を受け付けた人が、その権限を失いました。",
       remover_removed: "すでに管理者ではない人に外されました。",
+      removed_meanwhile: "外されましたが、それを知らない人がグループに戻しました。",
     },
     doubts: (count: number) => `確認待ち${count}件`,
     confirm: "承認する",

@@ -23,7 +23,9 @@ _NOT_ADMITTED = {
 
 Role = Literal["owner", "admin", "member"]
 Standing = Literal["waiting", "active", "removed", "expired", "used", "withdrawn", "full", "in_doubt"]
-DoubtReason = Literal["invitation_withdrawn", "inviter_removed", "admitter_removed", "remover_removed"]
+DoubtReason = Literal[
+    "invitation_withdrawn", "inviter_removed", "admitter_removed", "remover_removed", "removed_meanwhile"
+]
 
 
 @dataclass(frozen=True)

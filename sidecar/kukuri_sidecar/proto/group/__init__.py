@@ -33,11 +33,15 @@ has admitted Cem by it, outside the cut. Cem may be innocent, or he may be Eve w
 *The lost phone.* Ada ends her phone from a laptop that was off. The phone had invited Ben, so he is in doubt
 too. If only Ben has the records of his admission, they come from a stranger. We take them if they do nothing
 but admit. Otherwise they could remove people, so they wait as a *claim* until an admin confirms Ben.
+A keeper or member who holds a claim passes it on to the admins.
 
 *The removed remover.* Eve, unaware of her removal, removes Ben. That End takes effect although it does not
 count: it could also be the last act of an honest phone, and a removed person must never return by default.
 Ben is listed as in doubt. As no grant is ever revived, a decision *recalls* him: the admin puts a new
 invitation into the log, which only Ben's devices can open, and they come back with the same person key.
+
+*The missed removal.* Fay recalls Ben while Ada removes him. Ada's End names only his old grant. But the new
+one has the same keys, and Fay did not know of that End, so it does not count and Ben is in doubt again.
 
 *Two removals at once.* Ada removes Eve while Ben removes Max. Each new epoch is known to one of the removed,
 so the next writer makes a third. Admins cannot remove each other, so there is never a tie to break.
@@ -50,5 +54,6 @@ The modules
 ``log`` stores the records that their own past authorises. ``roster`` says which of them count, and ``doubts``
 whom an admin must decide on. ``keyring`` opens the epochs, ``asking`` makes a device's requests to get in,
 and ``group`` writes its records. ``exchange`` compares logs with peers, ``strangers`` examines those of peers
-that are not in, and ``access`` judges and seals envelopes.
+that are not in, and ``access`` judges and seals envelopes. ``returns`` finds missed removals, and
+``referrals`` carries claims.
 """

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import DoubtReason
 from kukuri_sidecar.proto.group.log import Entry, Grant
+from kukuri_sidecar.proto.group.returns import knows_removals
 from kukuri_sidecar.proto.group.roster import Roster
 
 
@@ -26,6 +27,8 @@ class Claim(Struct, frozen=True):
     doubt: Doubt
     contents: tuple[bytes, ...]  # What we lack of the past of its admission.
     exits: tuple[bytes, ...]  # The ids of the Ends that put it in doubt.
+    admission: bytes
+    is_referred: bool  # A member or keeper has passed it on to us.
 
 
 class Doubts:
@@ -80,6 +83,7 @@ class Doubts:
             return None
         decisions = (one for entry in grant.made for one in self.roster.decisions.get(entry.id, ()))
         informed = (one for one in decisions if all(map(one.sees, grant.all_ends)))
+        informed = (one for one in informed if knows_removals(self.roster.log, one, grant))
         return min(informed, key=lambda one: one.id, default=None)
 
     def _reason(self, grant: Grant) -> DoubtReason:
@@ -88,6 +92,8 @@ class Doubts:
             return "remover_removed"
         first = grant if roster.counts(grant.person) else grant.person
         admission = min(first.made, key=lambda one: one.id)
+        if any(map(roster.is_overtaken, (*first.made, *grant.made))):
+            return "removed_meanwhile"
         via = roster.log.via_of(admission)
         if via and not (roster.counts(via) and admission.is_within(via.above)):
             return "inviter_removed"

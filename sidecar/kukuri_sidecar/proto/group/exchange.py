@@ -15,13 +15,16 @@ from msgspec import Struct, field
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import ENTRY_BYTES
-from kukuri_sidecar.proto.group.strangers import examine
+from kukuri_sidecar.proto.group.referrals import Referrals
+from kukuri_sidecar.proto.group.returns import awaits_decision
+from kukuri_sidecar.proto.group.strangers import MAX_CLAIMS, examine, examine_referred, is_news
 from kukuri_sidecar.wire.group_log import (
     MAX_NAMED,
     MAX_RECORD_BYTES,
     Frame,
     Hello,
     Knock,
+    Piece,
     Reason,
     Records,
     Refusal,
@@ -56,6 +59,7 @@ class _Session(Struct):
     refusal: Refusal | None = None
     owes_refusal: bool = False
     knocked: set[Request] = field(default_factory=set)
+    referrals: Referrals = field(default_factory=Referrals)
     said: tuple[object, ...] = ()  # What our last ``Hello`` has asked for.
 
 
@@ -65,9 +69,10 @@ class Exchange:
     def __init__(self, group: Group) -> None:
         self.sessions: dict[EndpointId, _Session] = {}
         self.knocks: dict[bytes, Request] = {}  # The requests that wait here, as we are a keeper.
+        self.referred: dict[bytes, list[bytes]] = {}  # The claims that await a trial, by device.
         self._group = group
         self._shared: set[tuple[EndpointId, bytes]] = set()
-        self._trial_at = -inf
+        self._trial_at = self._referred_at = -inf
         self._keeper_until: float | None = None
 
     @property
@@ -101,6 +106,10 @@ class Exchange:
                 self._on_hello(peer, session, frame)
             case Records():
                 self._on_records(peer, session, frame)
+            case Knock(Request(device=device), Piece() as piece) if peer in group.roster.active:
+                contents = session.referrals.receive(piece)
+                if contents and is_news(group, device) and len(self.referred) < MAX_CLAIMS:
+                    self.referred[device] = contents
             case Knock() if peer in group.roster.active:
                 self._consider(frame.request)
             # The answer to an earlier invitation may arrive after the host has given another.
@@ -110,7 +119,8 @@ class Exchange:
     def deadline(self) -> float:
         """Return when ``advance`` must run."""
         has_trial = any(map(self._awaits_trial, self.sessions.values()))
-        return min(self._trial_at if has_trial else inf, self._keeper_until or inf)
+        referred_at = self._referred_at if self.referred else inf
+        return min(self._trial_at if has_trial else inf, referred_at, self._keeper_until or inf)
 
     def advance(self, now: float) -> None:
         """Try strangers' records, and answer requests. This can add to the log."""
@@ -122,6 +132,10 @@ class Exchange:
                 self._trial_at = now + TRIAL_S
                 self.sessions[peer] = self.sessions.pop(peer)  # The others have their turn first.
                 self._try(peer, session)
+        if self.referred and now >= self._referred_at:
+            self._referred_at, device = now + TRIAL_S, next(iter(self.referred))
+            with suppress(DecodeError):
+                examine_referred(group, device, self.referred.pop(device))
         if group.is_new and any(one.is_heard and one.has for one in self.sessions.values()):
             group.finish_leaving()
         for peer, session in self.sessions.items():
@@ -165,6 +179,7 @@ class Exchange:
             or one.owes_refusal
             or self._due(peer, one, saved)
             or self._knock_for(peer, one)
+            or self._has_referral(peer, one, saved)
             for peer, one in self.sessions.items()
         )
 
@@ -183,6 +198,7 @@ class Exchange:
             hello.lacks,
         )
         session.owes_last, session.judged, session.refusal, session.knocked = True, None, None, set()
+        session.referrals.told.clear()
 
     def _on_records(self, peer: EndpointId, session: _Session, frame: Records) -> None:
         group = self._group
@@ -219,7 +235,8 @@ class Exchange:
     def _answer(self, peer: EndpointId, session: _Session) -> None:
         """A request or a lack stands until the next ``Hello``, as a later record can make it good."""
         group, keyring = self._group, self._group.keyring
-        refusals = [Refusal(reason, one.key) for one in session.requests if (reason := self._consider(one))]
+        requests = [one for one in session.requests if not awaits_decision(group.log, one, session.offered)]
+        refusals = [Refusal(reason, one.key) for one in requests if (reason := self._consider(one))]
         if refusals and refusals[-1] != session.refusal:
             session.refusal, session.owes_refusal = refusals[-1], True
         fresh = [
@@ -273,6 +290,11 @@ class Exchange:
         session.knocked.intersection_update(self.knocks.values())
         return next((one for one in self.knocks.values() if one not in session.knocked), None)
 
+    def _has_referral(self, peer: EndpointId, session: _Session, saved: int) -> bool:
+        """A claim builds on our whole log, which must have been sent before it."""
+        is_level = session.is_heard and session.has is not None and saved == len(self._group.log.entries)
+        return is_level and session.referrals.has_next(self._group, peer)
+
     def _due(self, peer: EndpointId, session: _Session, saved: int) -> int:
         """Return a bit for each record to send. A device that is out gets what came before its end."""
         group, log = self._group, self._group.log
@@ -305,6 +327,8 @@ class Exchange:
         is_owed, session.owes_last = session.owes_last, False
         if contents or is_owed:
             return Records(tuple(contents), not due)
+        if self._has_referral(peer, session, saved):
+            return session.referrals.take_next()
         if request := self._knock_for(peer, session):  # It comes last, as its invitation must be known.
             session.knocked.add(request)
         return Knock(request) if request else None

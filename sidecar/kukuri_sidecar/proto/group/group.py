@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
@@ -20,7 +19,7 @@ from kukuri_sidecar.errors import (
     UnknownMember,
 )
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.group import asking
+from kukuri_sidecar.proto.group import asking, returns
 from kukuri_sidecar.proto.group.doubts import Claim, Doubt, Doubts
 from kukuri_sidecar.proto.group.keyring import Keyring, boxed_ticket, commitment, random_bytes
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, invited_as, terms_of
@@ -61,7 +60,7 @@ class Group:
         self.refusal: Reason | None = None  # What a peer has answered to our request.
         self.is_new = False  # True from a join without a stored log until a member has sent us one.
         self.claims: dict[bytes, Claim] = {}  # By endpoint id.
-        self.refused: deque[bytes] = deque(maxlen=MAX_DEVICES)  # Whose claims an admin has refused here.
+        self.refused: dict[bytes, bytes] = {}  # The admission of each device whose claim was refused here.
         self._roster = Roster(self.log)
         self._doubts = Doubts(self._roster)
 
@@ -98,14 +97,17 @@ class Group:
 
     def in_doubt(self) -> list[Doubt]:
         """Return the doubts of the log, and the claims that it has not overtaken."""
-        open_claims = (
-            claim.doubt
+        return [*self.doubts.listed(), *(claim.doubt for claim in self.open_claims().values())]
+
+    def open_claims(self) -> dict[bytes, Claim]:
+        """Return the claims that the log has not overtaken, by endpoint id."""
+        return {
+            peer: claim
             for peer, claim in self.claims.items()
             if peer not in self.roster.active
             and peer not in self.doubts.grants
-            and any(record_id(content) not in self.log.by_id for content in claim.contents[-1:])
-        )
-        return [*self.doubts.listed(), *open_claims]
+            and claim.admission not in self.log.by_id
+        }
 
     @property
     def own(self) -> Grant | None:
@@ -188,9 +190,13 @@ class Group:
     def requests(self) -> list[Request]:
         """Return how this device asks to get in."""
         if self.is_recalled:
-            recall = asking.by_recall(self.doubts, self.device, self.keys, self.keyring.tickets)
+            own_id = self.device.endpoint_id
+            tickets = {
+                via: seed for via, seed in self.keyring.tickets.items() if self._is_current(via, own_id)
+            }
+            recall = asking.by_recall(self.doubts, self.device, self.keys, tickets)
             if recall or not self._has_new_ticket:
-                return recall
+                return [returns.marked(one, self.keys, self.device) for one in recall]
         return [] if self.is_removed else asking.by_ticket(self.roster, self.device, self.keys)
 
     def find(self, name: bytes) -> list[Grant]:
@@ -266,6 +272,8 @@ class Group:
             if name in one.devices or (name == one.person and not one.device_only)
         ]
         grants = [self.doubts.grants[key] for one in doubts for key in one.devices] or self._excess_of(name)
+        for grant in grants:
+            self.refused.pop(grant.key, None)
         undecided = [one for one in grants if one.key not in self.doubts.recalls]
         # A person's admission is also that of its first device, which must not be recalled in passing.
         persons = [one.person for one in undecided if not (one.is_ended or self.roster.counts(one.person))]
@@ -283,8 +291,9 @@ class Group:
         if peers := self._claimants(name):
             self._require_admin("refuse somebody")
         for peer in peers:
-            del self.claims[peer]
-            self.refused.append(peer)
+            self.refused[peer] = self.claims.pop(peer).admission
+            if len(self.refused) > MAX_DEVICES:
+                del self.refused[next(iter(self.refused))]
         return bool(peers)
 
     def retract(self, body: Retract) -> None:
@@ -332,7 +341,8 @@ class Group:
             return None, None
         via = min(known, key=lambda one: bool(self.obstacle(one, request.device)))
         reason = "used" if is_repeated else self.obstacle(via, request.device)
-        reason = reason or ("withdrawn" if asking.predates_removal(via, grants) else None)
+        if asking.predates_removal(via, grants) or returns.would_miss_removal(self.log, via, request):
+            reason = reason or "withdrawn"
         # A spare one, from two confirmations at once, must not serve the thief of a device later.
         if via in self.log.sent and not (
             request.device in self.doubts.recalls and via in self.log.sent_to(request.device)
@@ -357,13 +367,19 @@ class Group:
 
     def has_chores(self) -> bool:
         """Return whether ``do_chores`` has something to do."""
-        return self.can_write and bool(self._missing_boxes() or self._unconfirmed() or self._unlinked())
+        return self.can_write and bool(
+            self._missing_boxes() or self._unconfirmed() or self._unlinked() or self._unwanted()
+        )
 
     def do_chores(self) -> None:
         """Share secrets that devices lack, and link our recalled devices. An admin confirms admissions."""
         if not self.can_write:
             return
         with suppress(LimitReached):
+            while unwanted := self._unwanted():
+                self.end(unwanted[:1])
+                if not self.can_write:
+                    return
             self._share(self._missing_boxes())
             if admissions := self._unconfirmed()[:MAX_NAMED]:
                 self._as_admin(Confirm(tuple(admissions)), "confirm")
@@ -450,7 +466,23 @@ class Group:
 
     def _tickets_of(self, device: bytes) -> list[Grant]:
         """Return the open invitations and links that the log has sent to a device."""
-        return [via for via in asking.sent_since_removal(self.log, device) if not self.obstacle(via)]
+        sent = asking.sent_since_removal(self.log, device)
+        return [via for via in sent if not self.obstacle(via) and self._is_current(via, device)]
+
+    def _is_current(self, via: Grant, device: bytes) -> bool:
+        grant = self.doubts.grants.get(device)
+        return grant is None or returns.knows_removals(self.log, via.made[0], grant)
+
+    def _unwanted(self) -> list[Grant]:
+        """Return whom we have refused while no End could name them, and another admin has let in since."""
+        grants = (
+            grant.person if entry in grant.person.made else grant
+            for device, admission in self.refused.items()
+            for grant in self.log.devices_with(device)
+            for entry in grant.made
+            if entry.id == admission and self.roster.is_active(grant)
+        )
+        return [one for one in grants if self._could_end([one])]
 
     def _unlinked(self) -> list[bytes]:
         """Return the recalled devices of our own person that have no open link."""

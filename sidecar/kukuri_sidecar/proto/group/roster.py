@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from kukuri_sidecar.common_types import GroupRole
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, terms_of
+from kukuri_sidecar.proto.group.returns import missed_removals, overrules
 from kukuri_sidecar.wire.group_log import Admit, Confirm, Epoch
 
 
@@ -43,10 +44,17 @@ class Roster:
         if not isinstance(body, Admit):
             return signer_had_power
         via = self.log.grants[body.via]
+        if self.is_overtaken(entry):
+            return False
         if entry.id in self.decisions:
             # A further device of a person counts only together with that person.
             return via.kind == "invitation" or self.counts(via.person)
         return (signer_had_power or entry.id in self.confirmed) and self._were_in_force(via.chain, entry)
+
+    def is_overtaken(self, admission: Entry) -> bool:
+        """Return whether an admission has missed removals, and no decision for it knew them."""
+        missed, decisions = missed_removals(self.log, admission), self.decisions.get(admission.id, ())
+        return bool(missed) and not any(all(overrules(one, end) for end in missed) for one in decisions)
 
     def _were_in_force(self, grants: tuple[Grant, ...], entry: Entry) -> bool:
         """Return whether the grants count, and no End of them cuts the record off."""
@@ -124,7 +132,9 @@ class Roster:
     def exits_of(self, grant: Grant) -> list[Entry]:
         """Return the Ends that show a device that it is out."""
         if grant.is_ended:
-            return [min(grant.all_ends, key=lambda end: end.index)]
+            # After a decision, the first End alone would leave it waiting to be let in again.
+            is_decided = any(entry.id in self.decisions for entry in grant.made)
+            return grant.all_ends if is_decided else [min(grant.all_ends, key=lambda end: end.index)]
         return self._cuts_behind([grant])
 
     def _cuts_behind(self, grants: list[Grant]) -> list[Entry]:
@@ -138,6 +148,7 @@ class Roster:
                 continue
             seen.add(entry)
             todo += self.log.confirmations.get(entry.id, ())
+            cuts.update(dict.fromkeys(missed_removals(self.log, entry)))
             via = self.log.via_of(entry)
             for needed in (*entry.chain, *(via.chain if via else ())):
                 cuts.update((end, None) for end in needed.ends if not end.sees(entry))

@@ -17,20 +17,41 @@ MAX_CLAIMS = 16
 
 def examine(group: Group, peer: bytes, contents: Sequence[bytes]) -> bool:
     """Return whether the records make the peer active, and note any doubt. Raises DecodeError."""
+    roster = _trial(group, peer, contents)
+    if peer in roster.active:
+        return True
+    if _may_claim(group, peer):
+        _note_doubt(group, peer, Doubts(roster), is_referred=False)
+    return False
+
+
+def is_news(group: Group, device: bytes) -> bool:
+    """Return whether a claim that is passed on to us is worth a trial."""
+    return (
+        _may_claim(group, device) and device not in group.roster.active and device not in group.open_claims()
+    )
+
+
+def examine_referred(group: Group, device: bytes, contents: Sequence[bytes]) -> None:
+    """Note the claim of a device that somebody else has met, if the records show it. Raises DecodeError."""
+    if is_news(group, device):
+        _note_doubt(group, device, Doubts(_trial(group, device, contents)), is_referred=True)
+
+
+def _may_claim(group: Group, peer: bytes) -> bool:
+    return group.is_in and peer not in group.doubts.grants and peer not in group.refused
+
+
+def _trial(group: Group, peer: bytes, contents: Sequence[bytes]) -> Roster:
     trial = Log(group.log.group_id)
     for entry in group.log.entries:
         trial.add(encode_record(entry.record), is_trusted=True)
     for content in contents:
         trial.add(content, carrier=peer)
-    roster = Roster(trial)
-    if peer in roster.active:
-        return True
-    if group.is_in and peer not in group.doubts.grants and peer not in group.refused:
-        _note_doubt(group, peer, Doubts(roster))
-    return False
+    return Roster(trial)
 
 
-def _note_doubt(group: Group, peer: bytes, trial: Doubts) -> None:
+def _note_doubt(group: Group, peer: bytes, trial: Doubts, *, is_referred: bool) -> None:
     log, grant = group.log, trial.grants.get(peer)
     group.claims.pop(peer, None)
     if grant is None:
@@ -41,13 +62,13 @@ def _note_doubt(group: Group, peer: bytes, trial: Doubts) -> None:
     only_admits = all(isinstance(one.record.body, Invite | Admit | Confirm | Share) for one in fresh)
     is_harmless = only_admits and peer not in log.by_key and all(name in log.by_id for name in exits)
     uncounted = [one for one in log.entries if one not in group.roster.counted]
-    if is_harmless and _size_bytes([*uncounted, *fresh]) <= MAX_UNCOUNTED_BYTES:
+    if is_harmless and not is_referred and _size_bytes([*uncounted, *fresh]) <= MAX_UNCOUNTED_BYTES:
         for content in contents:
             log.add(content, is_trusted=True)
     elif _size_bytes(fresh) <= MAX_UNCOUNTED_BYTES:
         if len(group.claims) == MAX_CLAIMS:
             del group.claims[next(iter(group.claims))]
-        group.claims[peer] = Claim(trial.of(peer), contents, exits)
+        group.claims[peer] = Claim(trial.of(peer), contents, exits, grant.made[0].id, is_referred)
 
 
 def _size_bytes(entries: Sequence[Entry]) -> int:
