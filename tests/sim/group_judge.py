@@ -195,6 +195,8 @@ class Judge(Watcher):
             has_key = node in holders or any(one.group.person_key for one in holders)
             is_stranded = rights[grant].kind == "device" and grant not in view.live and not has_key
             has_left = node.view.ends_of(grant) - set(node.view.removals(grant))
+            # Nobody takes an End from a device that is out, so no decision can know one that only it has.
+            is_stranded |= grant not in view.live and not node.view.ends_of(grant) <= view.names
             require(is_stranded or has_left, 12, f"{node} does not come back")
 
     def _boxes(self, node: Node) -> None:
