@@ -237,6 +237,7 @@ async def test_a_damaged_log_heals_from_a_member(tmp_path, damage):
             await say(ben, topic, b"after")
             await reads(ada, topic, b"before", b"after")
             assert await texts(ben, topic) == [b"after", b"before"]
+        assert log.with_suffix(".log.corrupt").exists() == (damage != "deleted")
 
 
 @pytest.mark.long

@@ -37,6 +37,15 @@ class TopicAccess:
         """Whether this node is in the topic. Only a group can keep it waiting, or remove it."""
         return True
 
+    @property
+    def secret_count(self) -> int:
+        """How many of a group's secrets we have. ``is_locked`` changes only when this grows."""
+        return 0
+
+    def is_locked(self, envelope: Envelope) -> bool:
+        """Return whether we lack the secret of a stored envelope. That is no damage: it may come back."""
+        return False
+
     def lets_in(self, peer: EndpointId, *, to_read: bool = False) -> bool:
         """Return whether a peer that has the topic's secret is entitled to it."""
         return True

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.durable import sync
-from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.profile import Profile, backup_path
 from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 from kukuri_sidecar.wire.group_log import MAX_RECORD_BYTES
 from kukuri_sidecar.wire.hashes import content_hash
@@ -72,10 +72,13 @@ class LogFile:
         return trouble
 
     def _cut(self, end: int, *, is_torn: bool) -> None:
-        if not is_torn:
-            from shutil import copy
+        from shutil import copy
 
-            copy(self._path, self._path.with_name(f"{self._name}.corrupt"))
+        try:  # Even a short rest may be damage, and have the only copy of a secret.
+            copy(self._path, backup_path(self._path))
+        except OSError:
+            if not is_torn:
+                raise
         if end:
             os.truncate(self._path, end)
         else:

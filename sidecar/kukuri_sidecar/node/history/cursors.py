@@ -30,7 +30,7 @@ STEP_ROWS = 64
 SORTED_ROWS = 10_000  # A burst is sorted in portions of this size.
 MAX_WAITING_BYTES = 1 << 20  # Live entries beyond this do not wait for a save or for the stored ones.
 ENTRY_BYTES = 400  # What a waiting entry takes besides its payload.
-PAUSE_S, HOST_POLL_S = 0.001, 0.02
+PAUSE_S, HOST_POLL_S, SECRET_POLL_S = 0.001, 0.02, 0.25
 LAST_ARRIVAL = 10**17  # A position that is made up must not push the numbers beyond what positions can hold.
 
 _POSITION = r"(\d{1,18})\.(\d{1,18})(?:\.([pb])([1-9]\d{0,17})\.((?:[0-9a-f]{92})?))?"
@@ -73,6 +73,7 @@ class Cursor(Struct, eq=False):
     waiting: deque[tuple[int, TopicEntryEvent]]  # with their arrival numbers, or 0
     waiting_bytes: int = 0
     burst: list[tuple[bytes, int]] | None = None  # (position, arrival) of the rest of a burst, newest first
+    awaits_secret: bool = False
 
 
 class TopicCursors(Watcher):
@@ -206,8 +207,9 @@ class TopicCursors(Watcher):
                     self._pass_stored(cursor, history)
             if not self._is_behind(cursor):
                 self._pass_waiting(cursor)
-        if any(map(self._has_stored, self.cursors.values())):
-            self._book(HOST_POLL_S if is_blocked else PAUSE_S)
+        if behind := list(filter(self._has_stored, self.cursors.values())):
+            is_locked = all(one.awaits_secret for one in behind)
+            self._book(SECRET_POLL_S if is_locked else HOST_POLL_S if is_blocked else PAUSE_S)
 
     def _pass_stored(self, cursor: Cursor, history: TopicHistory) -> None:
         """Take one step. A read that has found damage moves nothing, and is repeated after the repair."""
@@ -216,6 +218,8 @@ class TopicCursors(Watcher):
             low = max(position.at + b"\0", store.start())
             rows = store.rows(Kind.MESSAGE, low, END, STEP_ROWS, ascending=True)
             for row in rows if history.is_whole else ():
+                if self._stops_at(row, cursor, history):
+                    return
                 position.at = row.position
                 if row.arrival <= position.until:
                     self._pass_row(cursor, row)
@@ -224,6 +228,8 @@ class TopicCursors(Watcher):
         elif position.live < cursor.stored_until:
             rows = store.arrived(position.live, cursor.stored_until, STEP_ROWS)
             for row in rows if history.is_whole else ():
+                if self._stops_at(row, cursor, history):
+                    return
                 position.live = row.arrival
                 if not row.flags & (SORTED | HEARD):
                     self._pass_row(cursor, row)
@@ -247,11 +253,26 @@ class TopicCursors(Watcher):
             rows = history.store.arrived(arrival - 1, arrival, 1)
             if not (history.is_whole and self._has_room(self._topic_hex)):
                 return
+            if rows and self._stops_at(rows[0], cursor, history):
+                return
             cursor.position.at = at
             burst.pop()
             for row in rows:
                 if row.kind == Kind.MESSAGE and row.position >= history.store.start():
                     self._pass_row(cursor, row)
+
+    def _stops_at(self, row: Row, cursor: Cursor, history: TopicHistory) -> bool:
+        """Wait for a row's secret. As that may be lost for good, it must not hold up newer messages."""
+        cursor.awaits_secret = (
+            self._is_locked(row)
+            and not cursor.waiting
+            and all(map(self._is_locked, history.store.rows(Kind.MESSAGE, b"", END, 1)))
+        )
+        return cursor.awaits_secret
+
+    def _is_locked(self, row: Row) -> bool:
+        envelope = parse_envelope(row.content) if self._topic.access.has_persons else None
+        return envelope is not None and self._topic.access.is_locked(envelope)
 
     def _pass_row(self, cursor: Cursor, row: Row) -> None:
         if event := self._read(row):

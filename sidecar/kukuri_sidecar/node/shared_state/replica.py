@@ -26,6 +26,7 @@ from kukuri_sidecar.node.shared_state.gone import Gone
 from kukuri_sidecar.node.shared_state.host_calls import Changes, HostCall, Written
 from kukuri_sidecar.node.shared_state.merge import Batch, Merged, Opened
 from kukuri_sidecar.node.shared_state.store import ENTRY_BYTES, Entry, Replaced, StateStore
+from kukuri_sidecar.node.shared_state.unlocking import Unlocking
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import HistoryMessage, Synced
 from kukuri_sidecar.proto.history.state_exchange import StateExchange, is_push
@@ -82,6 +83,8 @@ class Replica(LocalCopy):
         self._began_at = self._commit_at = -inf
         # The least growth for which a neighbour's write was refused, by whether its author has gone.
         self._refused_bytes: dict[bool, int] = {}
+        self._unlocking = Unlocking(topic, store, self._unlocked)
+        self._unlocking.start()
 
     @property
     def is_full(self) -> bool:
@@ -125,6 +128,7 @@ class Replica(LocalCopy):
 
     async def close(self) -> None:
         """Also fail the calls that wait."""
+        self._unlocking.close()
         await super().close()
         while self._calls:
             self._end(UnknownTopic("this topic is not joined"))
@@ -315,10 +319,20 @@ class Replica(LocalCopy):
                 exchange.retry(peer, now)
 
     def _recovered(self, *, has_imported: bool) -> None:
-        if has_imported:  # The jump of the version has the host list again.
-            self.store.version += 1
-            self._tell([])
+        if has_imported:
+            self._have_host_list_again()
+            self._unlocking.start()
         super()._recovered(has_imported=has_imported)
+
+    def _unlocked(self, has_news: bool) -> None:
+        if has_news:
+            self._have_host_list_again()
+        self.changed()
+        self.wake()
+
+    def _have_host_list_again(self) -> None:
+        self.store.version += 1  # The jump shows that the event lacks changes.
+        self._tell([])
 
     # --- devices that have gone from a group ---------------------------------------------------------------
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from copy import copy
 from math import inf
@@ -36,6 +36,7 @@ PAGE_BYTES = 384 << 10  # A page of entries ends once its keys and values have t
 PARSED_BYTES = 2 << 20  # It also ends after reading this much of the writes that hold them.
 ENTRY_BYTES = 150  # What an entry takes in JSON besides its key and value.
 SAMPLED_ENTRIES = 1_000
+INDEX_SLOTS, INDEX_KEYS = 4_096, 64  # One step of ``index_keys`` looks at so many slots, and opens so many.
 
 _POSITIONS = "SELECT slot, position FROM slots JOIN entries USING (arrival) WHERE slot IN ({})"
 _STORED = "SELECT position FROM entries WHERE kind = 0 AND position IN ({})"
@@ -76,6 +77,7 @@ class StateStore(SqlStore):
         self.totals = Totals()
         self.version = 0  # Counts the events that have told the host of changes.
         self.is_merging = False
+        self.on_locked: Callable[[], None] = lambda: None  # A read has left out what we lack the secret of.
         self._access = access
         self._wall_ms = wall_ms
 
@@ -95,16 +97,24 @@ class StateStore(SqlStore):
 
     def entries(self, low: bytes, high: bytes, limit: int, *, reverse: bool) -> tuple[list[Entry], bool]:
         """Return the first entries with keys in a range that excludes ``high``, and whether more follow."""
-        order = "DESC" if reverse else "ASC"
-        read = f"SELECT key, arrival, slot FROM slots WHERE key >= ? AND key < ? ORDER BY key {order} LIMIT ?"  # noqa: S608
-        found, entries = self._query(read, (low, high, limit + 1)), list[Entry]()
+        entries, locked = list[Entry](), set[int]()
         writes: dict[int, tuple[Envelope, dict[bytes, Item]]] = {}
         size = parsed = 0
         try:
-            for key, arrival, slot in found[:limit]:
+            for key, arrival, slot in self._indexed(low, high, limit + 1, reverse=reverse):
+                if len(entries) == limit:
+                    return entries, True
+                if arrival in locked:
+                    continue
                 if arrival not in writes:
                     rows = self.database.query(WRITE_OF, (arrival,))
                     write = stored_write(rows[0] if rows else None)
+                    if self._access.is_locked(write.envelope):
+                        self.on_locked()
+                        locked.add(arrival)
+                        if self._access.secret_count:
+                            continue
+                        break
                     writes[arrival] = write.envelope, {item.slot: item for item in write.items}
                     parsed += len(rows[0][2])
                 envelope, items = writes[arrival]
@@ -113,11 +123,51 @@ class StateStore(SqlStore):
                     raise sqlite3.DatabaseError("a key without its value")
                 size += 2 * len(key) + len(opened[1]) + ENTRY_BYTES
                 if entries and (size > PAGE_BYTES or parsed > PARSED_BYTES):
-                    break
+                    return entries, True
                 entries.append(Entry(*opened, envelope))
         except ERRORS as exc:
             self._fail(exc)
-        return entries, len(found) > len(entries)
+        return entries, False
+
+    def _indexed(self, low: bytes, high: bytes, step: int, *, reverse: bool) -> Iterator[Values]:
+        order = "DESC" if reverse else "ASC"
+        read = f"SELECT key, arrival, slot FROM slots WHERE key >= ? AND key < ? ORDER BY key {order} LIMIT ?"  # noqa: S608
+        while True:
+            yield from (found := self._query(read, (low, high, step)))
+            if len(found) < step:
+                return
+            low, high = (low, found[-1][0]) if reverse else (found[-1][0] + b"\0", high)
+
+    def index_keys(self, after: bytes, done: Callable[[bool | None], None]) -> bytes | None:
+        """Index the next values that were locked when they were stored; return where to go on, if anywhere.
+
+        ``done`` is called only if there is something to commit.
+        """
+        step = "(SELECT * FROM slots WHERE slot > ? ORDER BY slot LIMIT ?)"
+        read = f"SELECT slot, arrival FROM {step} WHERE key IS NULL AND size ORDER BY slot LIMIT ?"  # noqa: S608
+        keys: list[tuple[bytes, bytes]] = []
+
+        def change(sql: sqlite3.Connection) -> bool:
+            sql.executemany("UPDATE slots SET key = ? WHERE slot = ?", keys)
+            return True
+
+        try:
+            found = self.database.query(read, (after, INDEX_SLOTS, INDEX_KEYS))
+            for slot, arrival in found:
+                write = stored_write(next(iter(self.database.query(WRITE_OF, (arrival,))), None))
+                if self._access.is_locked(write.envelope):
+                    self.on_locked()
+                item = next((one for one in write.items if one.slot == slot), None)
+                if item and (opened := open_item(self._access, write.envelope, item)):
+                    keys.append((opened[0], slot))
+            found = found or self.database.query(f"SELECT max(slot) FROM {step}", (after, INDEX_SLOTS))  # noqa: S608
+        except ERRORS as exc:
+            self._fail(exc)
+            return after
+        if keys:
+            self.database.commit(change, done)
+        last: bytes | None = found[-1][0]
+        return last
 
     def arrived(self, after: int, limit: int) -> list[tuple[int, Write]]:
         """Return the first writes whose arrival numbers are above ``after``; fewer if they are large."""

@@ -42,6 +42,16 @@ class GroupAccess(TopicAccess):
         """Whether this device is in the group."""
         return self._group.is_in
 
+    @property
+    def secret_count(self) -> int:
+        """How many epochs we can open."""
+        return len(self._group.keyring.secrets)
+
+    def is_locked(self, envelope: Envelope) -> bool:
+        """The names in a state also need the first secret."""
+        epoch, first = envelope.payload[_EPOCH_AT:_NONCE_AT], self.topic_id[:EPOCH_BYTES]
+        return epoch != _NO_EPOCH and not (self._key(epoch, b"read") and self._key(first, b"tags"))
+
     def lets_in(self, peer: EndpointId, *, to_read: bool = False) -> bool:
         """Return whether the log has both us and the peer."""
         grant = self._group.roster.active.get(peer)
@@ -125,7 +135,7 @@ class GroupAccess(TopicAccess):
     def reveal(self, envelope: Envelope, hidden: bytes) -> bytes | None:
         """Decrypt."""
         key = self._key(envelope.payload[_EPOCH_AT:_NONCE_AT], b"state")
-        return _decrypt(key, hidden, self.topic_id + envelope.author)
+        return None if self.is_locked(envelope) else _decrypt(key, hidden, self.topic_id + envelope.author)
 
     def lock(self, plain: bytes, associated: bytes, random_bits: Callable[[int], int]) -> bytes:
         """Encrypt under the present epoch, which the nonce names."""
