@@ -1753,6 +1753,8 @@ export interface ProfileRestoreParams {
   data_dir?: string | null;
   /** Without `data_dir`: the folder for this `client.name`. Default: null. */
   app?: string | null;
+  /** true: keep the data but take a new endpoint id, as is needed after a theft. Default: false. */
+  new_device?: boolean;
 }
 
 /** Result of `profile.restore`. */
@@ -2481,7 +2483,7 @@ export interface TopicJoinResult {
   max_payload_bytes: number;
   /** true: the topic is new. false: it was joined or paused before. */
   created: boolean;
-  /** Warnings in English: the name has outer spaces or invisible characters or is not NFC (it is used unchanged), a private topic has the name of this public one, the key is not random, or `remember` could not be saved. */
+  /** Warnings in English: the name has outer spaces or invisible characters or is not NFC (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group. */
   note: string | null;
   /** The topic's name, also from an invitation; null: it has none. */
   name: string | null;

@@ -1619,6 +1619,8 @@ class ProfileRestoreParams(TypedDict, total=False):
     """Absolute path of a new or empty folder."""
     app: str | None
     """Without `data_dir`: the folder for this `client.name`."""
+    new_device: bool
+    """true: keep the data but take a new endpoint id, as is needed after a theft."""
 
 class ProfileRestoreResult(TypedDict, total=False):
     """Result of `profile.restore`."""
@@ -2295,7 +2297,7 @@ class TopicJoinResult(TypedDict, total=False):
     created: Required[bool]
     """true: the topic is new. false: it was joined or paused before."""
     note: Required[str | None]
-    """Warnings in English: the name has outer spaces or invisible characters or is not NFC (it is used unchanged), a private topic has the name of this public one, the key is not random, or `remember` could not be saved."""
+    """Warnings in English: the name has outer spaces or invisible characters or is not NFC (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group."""
     name: Required[str | None]
     """The topic's name, also from an invitation; null: it has none."""
     access: Required[Literal["keeper", "private", "public"]]

@@ -205,7 +205,7 @@ export interface Kukuri extends Rooms, Pick<KeptSidecar, "call"> {
 export declare const Kukuri: {
   open(options: OpenOptions): Promise<Kukuri>;
   /** Makes the profile of `app`, or one in `dataDir`, from a backup. Call it before `open`: it never replaces a profile. */
-  restore(path: string, options: Partial<OpenOptions> & { password?: string }): Promise<{ warnings: string[] }>;
+  restore(path: string, options: Partial<OpenOptions> & { password?: string; newDevice?: boolean }): Promise<{ warnings: string[] }>;
 };
 
 /** A DHT on 127.0.0.1, in which rooms meet by name without the internet. */

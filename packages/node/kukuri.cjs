@@ -52,11 +52,11 @@ const Kukuri = {
   },
 
   async restore(path, given = {}) {
-    const { app, dataDir, password } = knownOptions("Kukuri.restore", given, [...OPTIONS, "password"]);
+    const { app, dataDir, password, newDevice } = knownOptions("Kukuri.restore", given, [...OPTIONS, "password", "newDevice"]);
     const params = { path: runtime.path.resolve(path), password, app, data_dir: dataDir && runtime.path.resolve(dataDir) };
     const sidecar = Sidecar.spawn(Object.fromEntries(SPAWN_OPTIONS.map((name) => [name, given[name]])));
     try {
-      return await sidecar.call("profile.restore", params);
+      return await sidecar.call("profile.restore", { ...params, new_device: newDevice });
     } finally {
       await sidecar.close();
     }

@@ -50,7 +50,7 @@ export declare const Kukuri: {
    * Unpacks a backup, which becomes the profile when the app next starts. The present profile is then moved into
    * `<dataDir>.profiles`. It needs `kukuri:restore` and a granted path.
    */
-  restore(path: string, options?: { password?: string }): Promise<{ warnings: string[] }>;
+  restore(path: string, options?: { password?: string; newDevice?: boolean }): Promise<{ warnings: string[] }>;
 };
 
 /** Where a page is in its events: `seq` counts anew in each run of the sidecar. */

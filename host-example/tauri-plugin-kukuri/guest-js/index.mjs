@@ -25,7 +25,7 @@ export const Kukuri = {
     return client.open();
   },
   restore(path, options = {}) {
-    checkOptions("Kukuri.restore", options, ["password"]);
-    return client.ask("restore", { path, password: options.password });
+    checkOptions("Kukuri.restore", options, ["password", "newDevice"]);
+    return client.ask("restore", { path, password: options.password, newDevice: options.newDevice });
   },
 };

@@ -66,12 +66,13 @@ pub(crate) async fn restore<R: Runtime>(
     scope: Scope,
     path: String,
     password: Option<String>,
+    new_device: Option<bool>,
 ) -> Result<Box<RawValue>> {
     if scope.denied.has_method("profile.restore") {
         require(&scope, "profile.restore")?;
     }
     scope.require_path(&webview, "profile.restore", &json!(path))?;
-    places.restore(&path, password.as_deref()).await
+    places.restore(&path, password.as_deref(), new_device.unwrap_or(false)).await
 }
 
 fn require(scope: &Scope, method: &str) -> Result<()> {

@@ -33,7 +33,12 @@ impl Places {
     }
 
     /// It uses a process of its own, as the app's may be unable to open a damaged profile.
-    pub(crate) async fn restore(&self, path: &str, password: Option<&str>) -> Result<Box<RawValue>> {
+    pub(crate) async fn restore(
+        &self,
+        path: &str,
+        password: Option<&str>,
+        new_device: bool,
+    ) -> Result<Box<RawValue>> {
         let Some(others) = self.profile.as_deref().map(other_profiles) else {
             return Err(Error::new("mode_mismatch", "an ephemeral app has no profile to restore"));
         };
@@ -42,7 +47,8 @@ impl Places {
         }
         let unpacked = others.join(dated("unpacked"));
         let process = Process::spawn(&self.find_program()?)?;
-        let params = json!({ "path": path, "password": password, "data_dir": unpacked });
+        let params =
+            json!({ "path": path, "password": password, "data_dir": unpacked, "new_device": new_device });
         let answer = process.call("profile.restore", params, None).await;
         process.close().await;
         let result = answer?;

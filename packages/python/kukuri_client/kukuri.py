@@ -122,15 +122,20 @@ class Kukuri:
         *,
         data_dir: FilePath | None = None,
         password: str | None = None,
+        new_device: bool = False,
         command: Command | None = None,
         env: dict[str, str] | None = None,
         log: Log = LOG,
     ) -> schema.ProfileRestoreResult:
-        """Make the profile of ``app``, or one in ``data_dir``, from a backup. Call it before ``open``."""
+        """Make the profile of ``app``, or one in ``data_dir``, from a backup. Call it before ``open``.
+
+        ``new_device`` keeps the data but takes a new id, as is needed after a theft.
+        """
+        more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
         folder = full_path(data_dir) if data_dir else None
         with Sidecar(command, env=env, log=log) as sidecar:
             return sidecar.call(
-                "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder
+                "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
 
     def create(self, name: str, **options: Unpack[CreateOptions]) -> Room:

@@ -131,7 +131,8 @@ def make_parser() -> argparse.ArgumentParser:
     backup = _add_backup(commands, "backup", "write a profile into one file, even while it is in use")
     backup.add_argument("--files", action="store_true", help="include the files that the profile stores")
     backup.add_argument("--overwrite", action="store_true", help="replace an earlier backup at FILE")
-    _add_backup(commands, "restore", "restore a backup into a new or empty folder")
+    restore = _add_backup(commands, "restore", "restore a backup into a new or empty folder")
+    restore.add_argument("--new-device", action="store_true", help="take a new device key, as after a theft")
 
     schema = commands.add_parser("schema", help="write rpc-schema/")
     schema.add_argument("--check", action="store_true", help="compare only; exit 1 when it is stale")

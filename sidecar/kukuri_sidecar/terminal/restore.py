@@ -28,8 +28,12 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _restore(arguments: argparse.Namespace, password: str | None) -> int:
     with shown("restoring") as report:
-        warnings = restore(absolute(arguments.file), absolute(arguments.data_dir), password, report)
+        path, folder = absolute(arguments.file), absolute(arguments.data_dir)
+        warnings = restore(path, folder, password, report, new_device=arguments.new_device)
     for warning in warnings:
         warn(f"warning: {warning}")
-    console().print("restored; do not run this profile and its original at the same time")
+    if arguments.new_device:
+        console().print("restored as a new device")
+    else:
+        console().print("restored; do not run this profile and its original at the same time")
     return 0

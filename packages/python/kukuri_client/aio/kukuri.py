@@ -125,15 +125,20 @@ class AsyncKukuri:
         *,
         data_dir: FilePath | None = None,
         password: str | None = None,
+        new_device: bool = False,
         command: Command | None = None,
         env: dict[str, str] | None = None,
         log: Log = LOG,
     ) -> ProfileRestoreResult:
-        """Make the profile of ``app``, or one in ``data_dir``, from a backup. Call it before ``open``."""
+        """Make the profile of ``app``, or one in ``data_dir``, from a backup. Call it before ``open``.
+
+        ``new_device`` keeps the data but takes a new id, as is needed after a theft.
+        """
+        more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
         folder = full_path(data_dir) if data_dir else None
         async with AsyncSidecar(command, env=env, log=log) as sidecar:
             return await sidecar.call(
-                "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder
+                "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
 
     async def create(self, name: str, **options: Unpack[CreateOptions]) -> AsyncRoom:

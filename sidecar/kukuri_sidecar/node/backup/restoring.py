@@ -12,6 +12,7 @@ from typing import BinaryIO
 from kukuri_sidecar.errors import BackupDamaged, FileError, FileExists
 from kukuri_sidecar.node.backup.archive import unpacked
 from kukuri_sidecar.node.backup.encryption import DAMAGED, decrypted
+from kukuri_sidecar.node.backup.new_device import settle_device
 from kukuri_sidecar.node.backup.writing import NO_IDENTITY, Report
 from kukuri_sidecar.node.blobs.files import require_space, typed_errors
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
@@ -28,7 +29,9 @@ from kukuri_sidecar.node.storage.profile import (
 _IGNORED = {LOCK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"}
 
 
-def restore(path: Path, folder: Path, password: str | None, report: Report) -> list[str]:
+def restore(
+    path: Path, folder: Path, password: str | None, report: Report, *, new_device: bool = False
+) -> list[str]:
     """Return warnings. After a failure, the folder is as it was."""
     with typed_errors("restore"), ExitStack() as undo:
         if not path.is_file():
@@ -48,13 +51,14 @@ def restore(path: Path, folder: Path, password: str | None, report: Report) -> l
         with path.open("rb") as file:
             _unpack(_reported(file, password, size, report), staging)
         report(size, size)
+        notices = settle_device(staging, is_new=new_device)
         for name in os.listdir(staging):
             undo.callback(_remove, folder / name)
             rename_durably(staging / name, folder / name)
         staging.rmdir()
         undo.pop_all()
         profile.close()
-    return [] if (folder / IDENTITY_FILE).exists() else [NO_IDENTITY]
+    return notices if (folder / IDENTITY_FILE).exists() else [NO_IDENTITY]
 
 
 def _require_empty(folder: Path) -> None:

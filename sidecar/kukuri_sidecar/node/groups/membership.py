@@ -59,6 +59,7 @@ class Owner(Protocol):
     history: History
     states: SharedStates
     founded: dict[TopicId, list[bytes]]
+    former_keys: list[SecretKey]
 
 
 class _SavedAccess(GroupAccess):
@@ -107,6 +108,7 @@ class Membership:
         """Read a group's log. Raises InvitationExpired, or StorageError if a new group cannot be saved."""
         context, profile = topic.context, service.history.disk.profile
         group = Group(keys, context.secret, context.rng, context.wall_ms)
+        group.keyring.former = service.former_keys
         file = LogFile(profile, log_name(topic.topic_id)) if profile else None
         writer = service.history.disk.writer
         founded = service.founded.get(topic.topic_id, [])
@@ -132,7 +134,8 @@ class Membership:
         """Follow the keys of the latest join."""
         group, keys = self.group, self.topic.keys
         if isinstance(keys, GroupKeys) and keys is not group.keys:
-            keys = renewed(group.roster, group.device.endpoint_id, group.keys, keys)
+            is_new = bool(group.keyring.former) or group.refusal == "withdrawn"
+            keys = renewed(group.roster, group.device.endpoint_id, group.keys, keys, is_new_device=is_new)
             if keys is not group.keys:
                 group.refusal = None
             self.use_keys(keys)

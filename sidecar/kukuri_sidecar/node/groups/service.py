@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -15,12 +16,14 @@ from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.shared_state.service import SharedStates
+from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import backup_names
 from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Joined, Topics
 from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.keys import SecretKey
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.groups.membership import Membership
@@ -28,6 +31,10 @@ if TYPE_CHECKING:
 GROUPS_SHOW = (
     "a group's members and keepers see its devices, persons, roles and invitations; a newcomer reads all "
     "earlier messages; a removed member keeps what it had, and can still find the addresses of the others"
+)
+SHARES_KEY = (
+    "this device was removed, and was restored with the key of its original, so a new invitation lets that "
+    "computer in too: if it was stolen, have yourself removed, and restore the backup as a new device"
 )
 
 
@@ -41,7 +48,16 @@ class Groups(Service):
         self.history, self.states = history, states
         self.open: dict[TopicId, Membership] = {}
         self.founded: dict[TopicId, list[bytes]] = {}  # The first records of a group that is being created.
+        self.former_keys: list[SecretKey] = []
+        self._is_restored: bool | None = None
         topics.parts[Place.GROUP] = partial(GroupPart, service=self)
+
+    def prepare(self) -> None:
+        """Load what only groups need. Blocks: call it in a thread."""
+        _import_modules()
+        if self._is_restored is None and (profile := self.history.disk.profile):
+            self.former_keys = identity.former_keys(profile)
+            self._is_restored = os.path.lexists(profile.path / identity.RESTORED_FILE)
 
     async def create(self, name: str) -> Joined:
         """Make a group and join it. Raises LimitReached or StorageError."""
@@ -73,6 +89,14 @@ class Groups(Service):
         """Return whether this node is in a group; None for other topics."""
         membership = self.open.get(topic_id)
         return membership.group.standing if membership else None
+
+    def join_warning(self, topic_id: TopicId) -> str | None:
+        """Warn a restored device that was removed, until it is in again."""
+        membership = self.open.get(topic_id)
+        if not (self._is_restored and membership) or membership.group.is_in:
+            return None
+        grants = membership.group.log.devices_with(self.context.secret.endpoint_id)
+        return SHARES_KEY if any(one.removals for one in grants) else None
 
     def fill(self) -> Fill:
         """Return the devices of the largest group, and the fullest share of a log."""
@@ -106,7 +130,7 @@ class GroupPart(Part):
         if not isinstance(settings.keys, GroupKeys):
             return
         if self._membership is None:
-            await anyio.to_thread.run_sync(_import_modules)
+            await anyio.to_thread.run_sync(self._service.prepare)
             from kukuri_sidecar.node.groups.membership import Membership
 
             self._membership = await Membership.load(self._service, self.topic, settings.keys)

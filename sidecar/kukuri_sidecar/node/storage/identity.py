@@ -5,18 +5,20 @@ from __future__ import annotations
 import os
 import stat
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Literal, TypeVar
 
 import msgspec
 
-from kukuri_sidecar.errors import IdentityCorrupt
+from kukuri_sidecar.errors import IdentityCorrupt, StorageError
 from kukuri_sidecar.node.storage.profile import Profile, has_modes
 from kukuri_sidecar.node.storage.state_files import without_bom
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.keys import SecretKey
 
 IDENTITY_FILE = "identity.json"
+RESTORED_FILE = "restored"  # It exists if a restore has kept the key, which another computer may have too.
 IDENTITY_VERSION = 1
 SEED_BYTES = 32
 
@@ -89,7 +91,7 @@ class KeySearch:
                 return secret
 
 
-def replace(profile: Profile | None, secret: SecretKey) -> None:
+def replace(profile: Profile | None, secret: SecretKey, former: Sequence[SecretKey] = ()) -> None:
     """Overwrite the profile's secret key. Does nothing if ``profile`` is None.
 
     Keeps fields written by newer versions. Blocks on the disk. A StorageError normally leaves the old key in
@@ -98,7 +100,18 @@ def replace(profile: Profile | None, secret: SecretKey) -> None:
     if profile is not None:
         before = _decode(profile.read(IDENTITY_FILE) or b"{}", dict[str, object]) or {}
         ours = {"version": IDENTITY_VERSION, "secret_key_hex": secret.seed.hex()}
+        if former:
+            ours["former_keys_hex"] = [one.seed.hex() for one in former]
         profile.write(IDENTITY_FILE, msgspec.json.encode(before | ours) + b"\n")
+
+
+def former_keys(profile: Profile) -> list[SecretKey]:
+    """Return the keys of the devices that this one was restored from, which only decrypt. Blocks."""
+    with suppress(StorageError, TypeError, ValueError):
+        fields = _decode(profile.read(IDENTITY_FILE) or b"{}", dict[str, object]) or {}
+        if isinstance(seeds := fields.get("former_keys_hex"), list):
+            return [SecretKey(bytes.fromhex(one)) for one in seeds]
+    return []
 
 
 def _decode(data: bytes, type_: type[_FileT]) -> _FileT | None:

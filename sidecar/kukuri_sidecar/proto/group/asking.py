@@ -17,11 +17,26 @@ def public_key(seed: bytes) -> bytes:
     return bytes(SecretKey(seed).endpoint_id) if seed else b""
 
 
+def holds_owner_key(log: Log, keys: GroupKeys) -> bool:
+    """Return whether the person's key is that of the group's owner."""
+    return log.owner is not None and log.owner.key == public_key(keys.person)
+
+
+def can_return(roster: Roster, device: bytes, keys: GroupKeys) -> bool:
+    """Return whether a device has left by itself, and holds the key of a person who is still in."""
+    grants = roster.log.devices_with(device)
+    has_left = bool(grants) and all(one.is_ended for one in grants) and not grants[-1].removals
+    return has_left and roster.has_person(public_key(keys.person))
+
+
 def by_ticket(roster: Roster, device: SecretKey, keys: GroupKeys) -> list[Request]:
     """Return the requests with the host's invitation: as a further device or keeper, and as a new person."""
-    log = roster.log
-    # The log has our person but not our device after this node's own key was replaced.
-    restores = device.endpoint_id not in log.by_key and roster.has_person(public_key(keys.person))
+    log, ours = roster.log, public_key(keys.person)
+    # The log has our person but not our device after this node's own key was replaced. We repeat that
+    # request once we are in, as the device that has admitted us may have been ended by then.
+    restores = roster.has_person(ours) and all(
+        came_by(one, ours, keys.nonce) and not one.is_ended for one in log.by_key.get(device.endpoint_id, ())
+    )
     seed = keys.person if restores else keys.ticket
     persons = [b""] if keys.person in (b"", seed) else [b"", keys.person]
     return [_request(log, seed, device, person, keys.nonce) for person in persons if seed]
@@ -56,7 +71,9 @@ def has_new_ticket(log: Log, device: bytes, keys: GroupKeys) -> bool:
     return bool(key) and not is_outdated and not any(came_by(one, key, keys.nonce) for one in grants)
 
 
-def renewed(roster: Roster, device: bytes, keys: GroupKeys, offer: GroupKeys) -> GroupKeys:
+def renewed(
+    roster: Roster, device: bytes, keys: GroupKeys, offer: GroupKeys, *, is_new_device: bool = False
+) -> GroupKeys:
     """Return a device's keys after the host has given it a further invitation."""
     log = roster.log
     if offer.ticket == keys.ticket:
@@ -69,7 +86,9 @@ def renewed(roster: Roster, device: bytes, keys: GroupKeys, offer: GroupKeys) ->
     # A person may have been removed because a thief has its key.
     persons = log.by_key.get(public_key(keys.person), ())
     is_spent = bool(persons) and all(one.is_ended for one in persons)
-    takes_person = offer.restores or not keys.person or (is_spent and offer.person)
+    # Nobody tells a device that the log has never had of its person's removal.
+    may_be_spent = is_new_device and device not in log.by_key and bool(persons) and log.owner not in persons
+    takes_person = offer.restores or may_be_spent or not keys.person or (is_spent and offer.person)
     fresh = offer.with_person(offer.person if takes_person else keys.person)
     fresh.is_saved = False
     return fresh

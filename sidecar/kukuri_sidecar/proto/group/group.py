@@ -161,6 +161,8 @@ class Group:
     def standing_error(self) -> SidecarError:
         """Return ``standing`` as an error."""
         match self.standing:
+            case "removed" if asking.can_return(self.roster, self.device.endpoint_id, self.keys):
+                return Removed("this device has left the group: to return, export your key and join with it")
             case "removed":
                 return Removed(
                     "this device is no longer in the group: only a new invitation lets it in again"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, terms_of
@@ -39,6 +39,7 @@ class Keyring:
         self.epochs: dict[bytes, bytes] = {}  # The id of every epoch, by its first ``EPOCH_BYTES``.
         self.holders: dict[bytes, bytes] = {}  # For a secret, an epoch in whose chain we have found it.
         self.tickets: dict[Grant, bytes] = {}  # The seeds of the invitations that the log has brought us.
+        self.former: Sequence[SecretKey] = ()  # The keys of the devices that this one was restored from.
         self._boxes: dict[bytes, list[bytes]] = {}  # By epoch.
         self._log = log
         self._device = device
@@ -59,8 +60,9 @@ class Keyring:
         for entry in reversed(fresh):  # One box of the newest epoch opens all before it.
             if isinstance(body := entry.record.body, Epoch | Share):
                 name = body.epoch if isinstance(body, Share) else entry.id
-                if name not in self.secrets:
-                    self._open(name, body)
+                for device in (self._device, *self.former):
+                    if name not in self.secrets:
+                        self._open(name, body, device)
 
     def lacking(self) -> list[bytes]:
         """Return the epochs whose secrets we lack, the newest first."""
@@ -115,14 +117,14 @@ class Keyring:
         if isinstance(body, Epoch | Share):
             self._boxes.setdefault(body.epoch if isinstance(body, Share) else entry.id, []).append(body.boxes)
 
-    def _open(self, name: bytes, body: Epoch | Share) -> None:
-        ours = self._device.endpoint_id[:PREFIX_BYTES]
+    def _open(self, name: bytes, body: Epoch | Share, device: SecretKey) -> None:
+        ours = device.endpoint_id[:PREFIX_BYTES]
         for at in range(0, len(body.boxes), BOX_BYTES):
             if body.boxes.startswith(ours, at):
-                secret = self._device.open_box(body.sender, body.boxes[at + PREFIX_BYTES : at + BOX_BYTES])
+                secret = device.open_box(body.sender, body.boxes[at + PREFIX_BYTES : at + BOX_BYTES])
                 if secret and len(secret) == KEY_BYTES:
                     self.learn(name, secret)
-                    via = self._log.grants.get(name)
+                    via = self._log.grants.get(name) if device is self._device else None
                     if via and terms_of(via) and SecretKey(secret).endpoint_id == via.key:
                         self.tickets[via] = secret
                 return

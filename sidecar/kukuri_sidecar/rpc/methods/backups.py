@@ -14,6 +14,8 @@ from kukuri_sidecar.errors import (
     DiskFull,
     FileError,
     FileExists,
+    HostIdentity,
+    IdentityCorrupt,
     ModeMismatch,
     ProfileInUse,
     StorageError,
@@ -72,6 +74,9 @@ class ProfileRestoreParams(Params):
     app: Annotated[
         _Text | None, Meta(description="Without `data_dir`: the folder for this `client.name`.")
     ] = None
+    new_device: Annotated[
+        bool, Meta(description="true: keep the data but take a new endpoint id, as is needed after a theft.")
+    ] = False
 
 
 class ProfileRestoreResult(Result):
@@ -108,7 +113,15 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
 @rpc(
     "profile.restore",
     early=True,
-    errors=(*_ERRORS, ProfileInUse, BackupDamaged, BackupTooNew, WrongPassword),
+    errors=(
+        *_ERRORS,
+        ProfileInUse,
+        BackupDamaged,
+        BackupTooNew,
+        WrongPassword,
+        HostIdentity,
+        IdentityCorrupt,
+    ),
     waits=True,
 )
 async def profile_restore(call: Call, params: ProfileRestoreParams) -> ProfileRestoreResult:
@@ -126,7 +139,13 @@ async def profile_restore(call: Call, params: ProfileRestoreParams) -> ProfileRe
         from kukuri_sidecar.node.backup.restoring import restore
         from kukuri_sidecar.node.storage.location import default_folder
 
-        return restore(path, folder or default_folder(params.app or ""), params.password, report)
+        return restore(
+            path,
+            folder or default_folder(params.app or ""),
+            params.password,
+            report,
+            new_device=params.new_device,
+        )
 
     return ProfileRestoreResult(await _in_thread(call, work))
 

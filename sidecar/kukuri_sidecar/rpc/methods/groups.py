@@ -371,15 +371,20 @@ async def group_withdraw(call: Call, params: GroupWithdrawParams) -> GroupChange
 async def group_export(call: Call, params: GroupExportParams) -> GroupExportResult:
     """Export the key of this node's person; the owner's is the key of the group.
 
-    Joining with it makes a new device one of this person, or gives a linked device the key.
+    Joining with it makes a new device one of this person, or gives a linked device the key. A device that
+    has left and still holds the key, as after a restore, can also export it, and returns by joining with it.
     """
     from kukuri_sidecar.node.topics.inviting import invite_to_group
+    from kukuri_sidecar.proto.group.asking import can_return
 
-    membership = _admitted(call, params)
+    membership = _membership(call, params)
     group, topic = membership.group, membership.topic
-    if (key := group.person_key) is None:
+    has_left = can_return(group.roster, group.device.endpoint_id, group.keys)
+    if not has_left and _admitted(call, params).group.person_key is None:
         raise NotPermitted("this device does not hold its person's key", needs="person_key")
-    recovery = invite_to_group(topic, own_ticket(call), call.server.node.peers, "person", key.seed, 0)
+    recovery = invite_to_group(
+        topic, own_ticket(call), call.server.node.peers, "person", group.keys.person, 0
+    )
     if params.forget:
         membership.use_keys(group.keys.with_person(b""))
         await topic.save()

@@ -249,7 +249,7 @@ class TopicJoinResult(Result):
         Meta(
             description="Warnings in English: the name has outer spaces or invisible characters or is not "
             "NFC (it is used unchanged), a private topic has the name of this public one, the key is not "
-            "random, or `remember` could not be saved."
+            "random, `remember` could not be saved, or a restored device was removed from this group."
         ),
     ]
     name: Annotated[
@@ -320,8 +320,10 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     }
     request = replace(base, **{name: one for name, one in options.items() if one is not None})
     cursors: list[TopicFollowResult] = []
+    warnings: list[str | None] = []
 
     def on_open(topic: Topic) -> None:
+        warnings.append(node.groups.join_warning(topic.topic_id))
         if params.visitor is not None:
             topic.is_visitor = params.visitor
         if params.follow and topic.access.name != "keeper":
@@ -340,7 +342,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         mode=literal(settings.mode),
         max_payload_bytes=joined.max_payload_bytes,
         created=joined.created,
-        note=_note(joined, params.topic if is_typed else None, unsaved),
+        note=_note(joined, params.topic if is_typed else None, unsaved, warnings),
         name=settings.name,
         access=settings.access,
         remembered=settings.remember and not unsaved,
@@ -353,10 +355,12 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     )
 
 
-def _note(joined: Joined, typed_name: str | None, unsaved: str | None) -> str | None:
+def _note(
+    joined: Joined, typed_name: str | None, unsaved: str | None, warnings: list[str | None]
+) -> str | None:
     from kukuri_sidecar.wire.topic_names import name_note
 
-    keys, notes = joined.settings.keys, [name_note(typed_name) if typed_name else None]
+    keys, notes = joined.settings.keys, [*warnings, name_note(typed_name) if typed_name else None]
     if joined.is_namesake:
         notes.append("this topic is public, but a private one has the same name: was its password left out?")
     # 32 random bytes have so few different values less than once in 10^15 times.

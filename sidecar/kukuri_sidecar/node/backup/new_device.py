@@ -1,0 +1,71 @@
+"""Gives a restored profile a device key of its own, or notes that it shares the key of its original."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from random import SystemRandom
+
+from kukuri_sidecar.errors import DecodeError, HostIdentity, StorageError
+from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.node.groups.log_file import LogFile
+from kukuri_sidecar.node.groups.names import log_name
+from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, Memory
+from kukuri_sidecar.node.storage import identity
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.proto.group import asking
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.wire.group_keys import GroupKeys
+from kukuri_sidecar.wire.group_log import encode_record
+from kukuri_sidecar.wire.keys import SecretKey
+
+THIEF_STAYS = (
+    "this is a new device, but the old one is not shut out: if it was stolen, the thief stays in each group "
+    "until an admin removes you as a person, and you then need a new invitation"
+)
+OWNED = "an owner cannot be removed, so after a theft replace these groups with new ones"
+KEYLESS = "the backup lacks a person's key for these groups, so join with a recovery key, link or invitation"
+SHARED_KEY = "nobody can be removed from these private topics, so after a theft replace them with new ones"
+
+
+def settle_device(folder: Path, *, is_new: bool) -> list[str]:
+    """Finish an unpacked backup, and return warnings. Raises HostIdentity, IdentityCorrupt, StorageError."""
+    profile = Profile(folder, -1)  # The restore holds the lock of the folder above.
+    if not is_new:
+        if (folder / GROUPS_FILE).exists():
+            profile.write(identity.RESTORED_FILE, b"")
+        return []
+    if not (folder / identity.IDENTITY_FILE).exists():
+        raise HostIdentity(
+            "the application supplies this profile's key, so a restore cannot make it a new device: restore "
+            "it as it is, and have the application supply another key"
+        )
+    former = [identity.from_profile(profile)[0], *identity.former_keys(profile)]
+    device = SecretKey(os.urandom(identity.SEED_BYTES))
+    names: dict[str, list[str]] = {}
+    for topic in Memory(profile).topics():
+        if keys := topic.keys:
+            warning = _move(profile, keys, former, device) if isinstance(keys, GroupKeys) else SHARED_KEY
+            if warning:
+                names.setdefault(warning, []).append(repr(topic.name or topic.topic_id))
+    identity.replace(profile, device, former)
+    return [THIEF_STAYS, *(f"{warning}: {', '.join(some)}" for warning, some in names.items())]
+
+
+def _move(profile: Profile, keys: GroupKeys, former: list[SecretKey], device: SecretKey) -> str | None:
+    """Have an owner's old device admit the new one, as there may be nobody else. Return a warning."""
+    group, file = Group(keys, former[0], SystemRandom(), wall_ms), LogFile(profile, log_name(keys.topic_id))
+    group.keyring.former = former[1:]
+    for content in filter(None, file.read()):
+        with suppress(DecodeError):
+            group.log.add(content, is_trusted=True)
+    # Anybody else may have been removed since the backup, and would never learn that the admission is void.
+    if not asking.holds_owner_key(group.log, keys):
+        return None if keys.person else KEYLESS
+    size, request = len(group.log.entries), asking.by_ticket(group.roster, device, keys)[0]
+    if group.can_write and (via := group.judge(request)[0]):
+        group.admit(via, request)
+        if trouble := file.append([encode_record(one.record) for one in group.log.entries[size:]]):
+            raise StorageError(f"the backup was not restored, as {trouble}", operation="write")
+    return OWNED
