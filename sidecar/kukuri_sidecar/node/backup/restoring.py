@@ -14,6 +14,7 @@ from kukuri_sidecar.errors import BackupDamaged, FileError, FileExists
 from kukuri_sidecar.node.backup.archive import Member, unpacked
 from kukuri_sidecar.node.backup.contents import NO_IDENTITY, Report, deep, fits_system
 from kukuri_sidecar.node.backup.encryption import DAMAGED, decrypted
+from kukuri_sidecar.node.backup.new_device import settle_device
 from kukuri_sidecar.node.blobs.files import require_space, typed_errors
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.own_databases import refuse_database
@@ -32,7 +33,9 @@ _REFUSED_NAME = (errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG)
 _IGNORED = {LOCK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"}
 
 
-def restore(path: Path, folder: Path, password: str | None, report: Report) -> list[str]:
+def restore(
+    path: Path, folder: Path, password: str | None, report: Report, *, new_device: bool = False
+) -> list[str]:
     """Return warnings. After a failure, the folder is as it was."""
     with typed_errors("restore"), ExitStack() as undo:
         path, folder = deep(path), deep(folder)
@@ -53,13 +56,14 @@ def restore(path: Path, folder: Path, password: str | None, report: Report) -> l
         with path.open("rb") as file:
             warnings = _unpack(_reported(file, password, size, report), staging)
         report(size, size)
+        notices = settle_device(staging, is_new=new_device)
         for name in os.listdir(staging):
             undo.callback(_remove, folder / name)
             rename_durably(staging / name, folder / name)
         staging.rmdir()
         undo.pop_all()
         profile.close()
-    return warnings + [NO_IDENTITY] * (not (folder / IDENTITY_FILE).exists())
+    return warnings + (notices if (folder / IDENTITY_FILE).exists() else [NO_IDENTITY])
 
 
 def _require_empty(folder: Path) -> None:
