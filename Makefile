@@ -380,7 +380,7 @@ sim-delivery: setup ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contra
 disk-faults: setup ## [SEEDS=30] [ARGS="--seed 7"]: does every answered write outlast kills, a full disk and failing writes?
 	DISK_SEEDS=$(or $(SEEDS),30) $(PY) -m pytest -q tests/disk/test_random_faults.py $(ARGS)
 
-life: setup ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--removals --old 0.3"]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
+life: setup ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--removals --old 0.3"] [ARGS=--files]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
 	@build/need.sh node
 	PYTHONPATH=sidecar:tests:packages/python $(PY) -m life.report --seeds $(or $(SEEDS),20) $(ARGS)
 

@@ -82,13 +82,15 @@ export interface BlobBeginResult {
 
 /** Params of `blob.clear`. */
 export interface BlobClearParams {
-  /** A topic, which need not be joined. */
-  topic_id: string;
+  /** A topic, which need not be joined. null: all, with `trash`. Default: null. */
+  topic_id?: string | null;
+  /** true: only empty the trash. Default: false. */
+  trash?: boolean;
 }
 
 /** Result of `blob.clear`. */
 export interface BlobClearResult {
-  /** How many blobs and downloads the topic had. */
+  /** How many blobs and downloads were removed. */
   removed: number;
 }
 
@@ -290,6 +292,8 @@ export interface BlobUsageResult {
   stored_bytes: number;
   /** The size of the files that only a mirror holds. */
   mirrored_bytes: number;
+  /** The size of the files in the trash, which the other figures leave out. */
+  trash_bytes: number;
 }
 
 /** Params of `blob.write`. */
@@ -3085,7 +3089,7 @@ export interface Methods {
   "blob.list": { params: BlobListParams; result: BlobListResult };
   /** Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays. */
   "blob.remove": { params: BlobRemoveParams; result: BlobRemoveResult };
-  /** Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use. */
+  /** Remove all blobs from a topic, or empty the trash. */
   "blob.clear": { params: BlobClearParams; result: BlobClearResult };
   /** Report the disk space that a topic's files use. A file in several topics counts towards each. */
   "blob.usage": { params: BlobUsageParams; result: BlobUsageResult };

@@ -94,13 +94,15 @@ class BlobBeginResult(TypedDict, total=False):
 
 class BlobClearParams(TypedDict, total=False):
     """Params of `blob.clear`."""
-    topic_id: Required[str]
-    """A topic, which need not be joined."""
+    topic_id: str | None
+    """A topic, which need not be joined. null: all, with `trash`."""
+    trash: bool
+    """true: only empty the trash."""
 
 class BlobClearResult(TypedDict, total=False):
     """Result of `blob.clear`."""
     removed: Required[int]
-    """How many blobs and downloads the topic had."""
+    """How many blobs and downloads were removed."""
 
 class BlobDiscardParams(TypedDict, total=False):
     """Params of `blob.discard`."""
@@ -284,6 +286,8 @@ class BlobUsageResult(TypedDict, total=False):
     """How much of `limits.blob_store_bytes` these files and unfinished downloads use."""
     mirrored_bytes: Required[int]
     """The size of the files that only a mirror holds."""
+    trash_bytes: Required[int]
+    """The size of the files in the trash, which the other figures leave out."""
 
 class BlobWriteParams(TypedDict, total=False):
     """Params of `blob.write`."""
@@ -2987,7 +2991,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
     ) -> BlobClearResult:
-        """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
+        """Remove all blobs from a topic, or empty the trash."""
     @overload
     def __call__(
         self, method: Literal["blob.usage"], /, *, timeout_s: float = ..., **params: Unpack[BlobUsageParams]
@@ -3354,7 +3358,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["blob.clear"], /, *, timeout_s: float = ..., **params: Unpack[BlobClearParams]
     ) -> BlobClearResult:
-        """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
+        """Remove all blobs from a topic, or empty the trash."""
     @overload
     async def __call__(
         self, method: Literal["blob.usage"], /, *, timeout_s: float = ..., **params: Unpack[BlobUsageParams]

@@ -273,8 +273,8 @@ export class Room {
   }
 
   async fileUsage() {
-    const { files, stored_bytes, mirrored_bytes } = await this.#node.inTopic("blob.usage", {});
-    return { files, storedBytes: stored_bytes, mirroredBytes: mirrored_bytes };
+    const { files, stored_bytes, mirrored_bytes, trash_bytes = 0 } = await this.#node.inTopic("blob.usage", {});
+    return { files, storedBytes: stored_bytes, mirroredBytes: mirrored_bytes, trashBytes: trash_bytes };
   }
 
   async kept(file, options = {}) {

@@ -399,7 +399,7 @@ export interface Room<Data = any, Value = any> {
   /** Removes this device's copy from the room, but no file at a path of yours. Returns whether there was one. */
   removeFile(file: Pick<SharedFile, "hash">): Promise<boolean>;
   /** The disk space that the room's files use on this device. */
-  fileUsage(): Promise<{ files: number; storedBytes: number; mirroredBytes: number }>;
+  fileUsage(): Promise<{ files: number; storedBytes: number; mirroredBytes: number; trashBytes: number }>;
   /** Waits up to `timeoutMs` (30 s) until a keeper holds the file, and returns the keepers' most favourable answer. */
   kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */

@@ -9,7 +9,7 @@ import pytest
 
 from e2e.groups import bring, create, pause, put, shows, texts
 from e2e.hosts import refused, until
-from e2e.kept_files import add, fetch, naming, share
+from e2e.kept_files import add, fetch, kept, naming, share
 from e2e.test_group_late import meet, remove_unheard
 from e2e.test_history_storage import can_mount
 from e2e.test_private_topics import join
@@ -292,6 +292,9 @@ async def test_a_picture_is_replaced_again_and_again(tmp_path, times, store_byte
         assert await fetch(host, topic, file) == content
         await shows(host, topic, picture=naming(file))
 
+    async def is_within_quota():
+        return disk_bytes(next(tmp_path.glob("keeper/sealed-files/*"))) <= store_bytes
+
     def disk_bytes(folder):
         total = 0
         for path in folder.rglob("*"):
@@ -299,11 +302,12 @@ async def test_a_picture_is_replaced_again_and_again(tmp_path, times, store_byte
                 total += 0 if path.name.endswith("-wal") else path.stat().st_size  # Logs come and go.
         return total
 
-    async with member("ada") as ada, member("ben") as ben, member("cy") as cy:
+    async with member("ada") as ada, member("ben") as ben, member("cy") as cy, member("keeper") as keeper:
         topic, hosts, sizes = await create(ada), (ada, ben, cy), []
         await join(ada, topic_id=topic, free_files=True)
         for host in (ben, cy):
             await bring(ada, topic, host, free_files=True)
+        await bring(ada, topic, keeper, "keeper", mirror={"max_bytes": store_bytes})
         for version in range(1, times + 1):
             author, content = hosts[version % 3], os.urandom(100_000)
             file = await add(author, topic, content)
@@ -312,6 +316,9 @@ async def test_a_picture_is_replaced_again_and_again(tmp_path, times, store_byte
                 for host in hosts:
                     tasks.start_soon(sees, host, file, content)
             if version % (times // 5) == 0:
+                assert await kept(author, topic, file) == "kept"
+                await until(is_within_quota, "a keeper within its quota")
                 sizes.append(max(map(disk_bytes, tmp_path.iterdir())))
         print("the largest profile, in bytes:", sizes)
+        print("the keeper:", await keeper.call("blob.usage"))
         assert max(sizes) < store_bytes + 500_000 + 300 * times  # The index keeps the latest freed hashes.

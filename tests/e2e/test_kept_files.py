@@ -78,16 +78,17 @@ async def test_a_later_keeper_fills_up_serves_after_a_restart_and_lets_go(tmp_pa
             assert await kept(ada, topic, avatar, 0) == "kept"
             await ada.call("state.delete", topic_id=topic, key="a")
             await becomes(ada, topic, avatar, "unknown")
+    async with keeper(*serve[:-1], "0"):
 
-            async def is_empty():
-                return not [
-                    path
-                    for name in ("blobs", "sealed-files")
-                    for path in (tmp_path / "keeper" / name).rglob("*")
-                    if path.is_file() and path.name != "partials.json"
-                ]
+        async def is_empty():
+            return not [
+                path
+                for name in ("blobs", "sealed-files")
+                for path in (tmp_path / "keeper" / name).rglob("*")
+                if path.is_file() and path.name != "partials.json"
+            ]
 
-            await until(is_empty, "an empty keeper")
+        await until(is_empty, "an empty keeper")
 
 
 @pytest.mark.long

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import anyio
 
+from life.files import FileLife
 from life.hosts import Product
 from life.life import Outcome, live
 from life.removals import RemovalLife
@@ -17,21 +18,29 @@ from peers import released
 
 
 def main() -> int:
+    commits = {one[:8]: one for one in (released.THIRD, released.FIFTH)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=20, help="run the seeds from 0 up to this one")
     parser.add_argument("--seed", type=int, nargs="+", help="run only these")
     parser.add_argument("--at-once", type=int, default=6, help="lives side by side; each mostly waits")
-    parser.add_argument("--released", choices=[released.THIRD[:8]], help="try that sidecar and its clients")
+    parser.add_argument("--released", choices=commits, help="try that sidecar and its clients")
+    parser.add_argument("--files", action="store_true", help="only the lives of files")
     parser.add_argument("--removals", action="store_true", help="large groups, in which few are online")
     parser.add_argument(
         "--old", type=float, default=0, help="with --removals: the share of devices with 0.2.0"
     )
     options = parser.parse_args()
-    product = Product.of(options.released and released.THIRD)
+    commit = commits.get(options.released)
+    product = Product.of(commit)
+    kinds = ["removals"] if options.removals else ["files"] if options.files else ["rooms"]
+    if kinds == ["rooms"] and commit != released.THIRD:  # That release has no groups.
+        kinds.append("files")
 
-    def run(seed: int) -> Outcome | RemovalLife:
+    def run(seed: int, kind: str) -> Outcome | RemovalLife | FileLife:
         folder = Path(tempfile.mkdtemp(prefix=f"life-{seed}-"))
-        if options.removals:
+        if kind == "files":
+            outcome = anyio.run(FileLife(seed, folder, commit).live)
+        elif kind == "removals":
             outcome = anyio.run(RemovalLife(seed, folder, options.old).live)
         else:
             outcome = live(seed, folder, product, is_timed=True)
@@ -42,7 +51,10 @@ def main() -> int:
         return outcome
 
     with ThreadPoolExecutor(options.at_once) as pool:
-        outcomes = list(pool.map(run, options.seed or range(options.seeds)))
+        runs = [
+            pool.submit(run, seed, kind) for seed in options.seed or range(options.seeds) for kind in kinds
+        ]
+        outcomes = [one.result() for one in runs]
     broken = defaultdict(list)
     for outcome in outcomes:
         for rule in outcome.faults:

@@ -106,7 +106,7 @@ def test_a_full_store_warns_or_refuses_and_files_are_freed(ours, tmp_path, caplo
     assert [room.remove_file(large), room.remove_file(large), path.exists()] == [True, False, True]
     for version in range(4):
         room.state.set("picture", room.add(bytes([version]) * 12_000))
-    assert room.file_usage() == {"files": 2, "stored_bytes": 24_000, "mirrored_bytes": 0}
+    assert room.file_usage() == {"files": 2, "stored_bytes": 24_000, "mirrored_bytes": 0, "trash_bytes": 0}
     room.leave(remove_files=True)
 
 

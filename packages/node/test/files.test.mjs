@@ -99,7 +99,7 @@ test("a full store warns or refuses, and files are freed", LIMIT, async (t) => {
   await assert.rejects(share(room, "refused", 40_001, { copy: "required" }), { kind: "limit_reached" });
   assert.deepEqual([await room.removeFile(large), await room.removeFile(large)], [true, false]);
   for (let version = 0; version < 4; version++) await room.state.set("picture", await room.add(new Uint8Array(12_000).fill(version)));
-  assert.deepEqual(await room.fileUsage(), { files: 2, storedBytes: 24_000, mirroredBytes: 0 });
+  assert.deepEqual(await room.fileUsage(), { files: 2, storedBytes: 24_000, mirroredBytes: 0, trashBytes: 0 });
 });
 
 test("any sidecar joins with freeFiles", LIMIT, async (t) => {

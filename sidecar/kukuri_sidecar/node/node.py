@@ -111,7 +111,7 @@ class Node:
         self.requests = add(Requests(context, peers, topics))
         self.blobs = add(Blobs(context, peers, topics, state.profile))
         stores = self.history, self.shared_states, self.blobs
-        self.room_files = add(RoomFiles(context, peers, topics, stores, state.profile))
+        self.room_files = add(RoomFiles(context, peers, topics, stores, self.groups, state.profile))
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))
         add(Restorer(context, state, peers, topics))

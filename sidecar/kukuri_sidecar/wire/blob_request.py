@@ -102,19 +102,31 @@ def decode_blob_ticket(text: str) -> tuple[EndpointAddr, BlobHash]:
         raise DecodeError("blob_ticket", 0, f"the ticket of a file begins with {TICKET_PREFIX!r}")
     try:
         raw = decode_base32(text.removeprefix(TICKET_PREFIX))
-        _, offset = read_tag(raw, 0, 1)
-        raw_id, offset = read_exact(raw, offset, ID_BYTES)
-        relay, offset = read_option(raw, offset, read_str)
-        direct, offset = read_seq(raw, offset, read_socket_addr, _SOCKET_ADDR_BYTES)
-        _, offset = read_tag(raw, offset, 2)
-        raw_hash, offset = read_exact(raw, offset, ID_BYTES)
+        addr, blob_hash, offset = _read_ticket(raw)
     except DecodeError as error:
         reason = f"cut short or altered ({error.reason}): copy all of it"
         raise DecodeError("blob_ticket", error.offset, reason) from None
     if offset < len(raw):
         raise DecodeError("blob_ticket", offset, "more text follows the ticket: give it alone")
+    return addr, blob_hash
+
+
+def leading_ticket(text: str) -> str:
+    """Return as much of a run of base32 as the ticket at its start takes. Raises DecodeError."""
+    digits = text.removeprefix(TICKET_PREFIX)
+    *_, size = _read_ticket(decode_base32(digits + "a" * (-len(digits) % 8)))
+    return text[: len(TICKET_PREFIX) + (8 * size + 4) // 5]
+
+
+def _read_ticket(raw: bytes) -> tuple[EndpointAddr, BlobHash, int]:
+    _, offset = read_tag(raw, 0, 1)
+    raw_id, offset = read_exact(raw, offset, ID_BYTES)
+    relay, offset = read_option(raw, offset, read_str)
+    direct, offset = read_seq(raw, offset, read_socket_addr, _SOCKET_ADDR_BYTES)
+    _, offset = read_tag(raw, offset, 2)
+    raw_hash, offset = read_exact(raw, offset, ID_BYTES)
     relays = (relay,) if relay and is_relay_url(relay) else ()
-    return EndpointAddr(EndpointId(raw_id), direct, relays), BlobHash(raw_hash)
+    return EndpointAddr(EndpointId(raw_id), direct, relays), BlobHash(raw_hash), offset
 
 
 def _read_spec(data: bytes, offset: int) -> tuple[tuple[int, tuple[int, ...]], int]:

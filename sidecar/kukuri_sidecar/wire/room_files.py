@@ -17,7 +17,7 @@ from msgspec import Meta, Struct
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.access import FILES_TAG, TopicAccess
-from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
+from kukuri_sidecar.wire.blob_request import decode_blob_ticket, leading_ticket, names_collection
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 from kukuri_sidecar.wire.keys import decrypt, encrypt
 from kukuri_sidecar.wire.private_topic import NONCE_BYTES, TopicKeys
@@ -40,7 +40,8 @@ MESSAGE, ENTRY = b"m", b"s"  # An anchor is one of these, then a message's numbe
 
 _CONTEXT = b"kukuri-sidecar/room-files/1/"
 _RESUME = struct.Struct(f">Q{MARK_BYTES}s")
-_TICKET = re.compile(rb"blob[a-z2-7]{109,%d}" % MAX_TICKET_CHARS)
+_TICKET = re.compile(rb"bloba[a-d][a-z2-7]{107,%d}" % MAX_TICKET_CHARS)  # Its first byte is 0.
+_FALSE_STARTS = 16  # After so many, a run of letters is tried only once, as each try decodes all of it.
 _Id = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 _Number = Annotated[int, Meta(ge=0, le=1 << 62)]
 
@@ -153,12 +154,16 @@ def name_of(blob_hash: BlobHash, *, is_collection: bool) -> bytes:
 def tickets_in(payload: bytes, most: int = MAX_NAMES) -> dict[bytes, str]:
     """Return the blob tickets that stand in a payload as text, by the names of their files."""
     tickets: dict[bytes, str] = {}
-    for match in _TICKET.finditer(payload):
-        ticket = match[0].decode()
+    at = failures = 0
+    while match := _TICKET.search(payload, at):
         try:
+            ticket = leading_ticket(match[0].decode())  # In a binary format, the next byte may be a letter.
             name = name_of(decode_blob_ticket(ticket)[1], is_collection=names_collection(ticket))
         except DecodeError:
+            failures += 1
+            at = match.start() + 1 if failures <= _FALSE_STARTS else match.end()
             continue
+        at = match.start() + len(ticket)
         if len(tickets) < most:
             tickets.setdefault(name, ticket)
     return tickets

@@ -8,14 +8,16 @@ from kukuri_sidecar.errors import DiskFull, StorageError
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.room_files import index as module
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE
-from kukuri_sidecar.node.room_files.index import LAST_RETRY_MS, Index, Noted, Quota
+from kukuri_sidecar.node.room_files.index import LAST_RETRY_MS, Index, Quota
+from kukuri_sidecar.node.room_files.scanner import Found
 from kukuri_sidecar.node.room_files.space import UNLIMITED, Space
+from kukuri_sidecar.node.room_files.trash import DAY_MS, KEPT_DAYS, Trash
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.keeper_options import read_size
 from kukuri_sidecar.wire.history import position_at
 from kukuri_sidecar.wire.ids import TopicId
-from kukuri_sidecar.wire.room_files import MAX_REFERENCES, Status
+from kukuri_sidecar.wire.room_files import MAX_REFERENCES, SEALED_NAME_BYTES, Status
 
 A, B = TopicId(b"a" * 32), TopicId(b"b" * 32)
 AUTHOR, NOW_MS = b"p" * 32, 1_000_000
@@ -29,9 +31,9 @@ def index():
     return index
 
 
-def refer(index, anchor, time_ms, *names, topic=A):
+def refer(index, anchor, time_ms, *names, topic=A, kind="read"):
     return index.note(
-        topic, [Noted(anchor, position_at(time_ms), AUTHOR, dict.fromkeys(names))], b"m", time_ms
+        topic, [Found(anchor, position_at(time_ms), AUTHOR, dict.fromkeys(names), kind)], {b"m": time_ms}
     )
 
 
@@ -47,7 +49,7 @@ def test_a_file_goes_with_its_last_reference_and_an_older_value_brings_nothing_b
     store(index, A, b"f", 1, 10)
     refer(index, b"entry", 2, b"f")
     assert refer(index, b"f", 1) == refer(index, b"entry", 3, b"f") == []
-    assert refer(index, b"entry", 4, b"g") == [(A, b"f")]
+    assert (refer(index, b"entry", 4, b"g"), index.trashed(A)) == ([], [(A, b"f", 10)])
     refer(index, b"entry", 3, b"f")
     assert [index.status(A, name) for name in (b"f", b"g")] == [Status.UNKNOWN, Status.WANTED]
 
@@ -78,6 +80,42 @@ def test_the_room_that_takes_most_loses_its_oldest_file(index):
 def test_a_file_above_the_quota_displaces_nothing(index, over):
     store(index, A, b"small", 1, 10)
     assert store(index, A, b"large", 2, 100 + over) == (None if over > 0 else [b"small"])
+
+
+def test_the_trash_of_any_room_makes_way_first_and_only_as_far_as_needed(index):
+    store(index, A, b"old", 1, 60)
+    for name in (b"first", b"second"):
+        store(index, B, name, 2, 20)
+        refer(index, name, 3, topic=B)
+    assert store(index, A, b"new", 4, 20) == [b"first"]
+    assert store(index, A, b"large", 5, 30) == [b"second", b"old"]
+    assert index.trashed(None) == []
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+@pytest.mark.parametrize("step_days", [1, 4_000])
+def test_the_trash_lasts_its_days_and_a_jump_of_the_clock_counts_as_one(index, over, step_days):
+    now_ms = 0
+    trash = Trash(index.execute, lambda: now_ms)
+    trash.put(A, b"f")
+    for _ in range(KEPT_DAYS + over):
+        now_ms += step_days * DAY_MS
+        found = trash.look(A)
+    assert found == {b"f": over >= 0}
+
+
+def test_a_keeper_knows_the_files_of_a_sealed_message_that_comes_back(index):
+    name = b"m" * SEALED_NAME_BYTES
+    store(index, A, name, 1, 10)
+    for kind, trash in (
+        ("sealed", {}),
+        ("moderated", {name: False}),
+        ("sealed", {}),
+        ("read", {name: False}),
+        ("retracted", {name: True}),
+    ):
+        refer(index, name, 1, kind=kind)
+        assert index.trash.look(A) == trash
 
 
 def test_a_date_in_the_future_keeps_no_file(index):
@@ -121,7 +159,10 @@ def test_a_keeper_is_told_each_reference_once_and_again_when_we_get_the_file(ind
 
 def test_the_shelf_is_the_truth_about_what_is_held(index):
     store(index, A, b"lost", 1, 10)
-    assert index.compare(A, {b"stray": None}) == [(A, b"stray")]
+    assert index.compare(A, {b"stray": 7}) == []
+    assert index.trashed(A) == [(A, b"stray", 7)]
+    refer(index, b"m", 2, b"stray")
+    assert index.status(A, b"stray") is Status.HELD
     assert index.status(A, b"lost") is Status.WANTED
 
 

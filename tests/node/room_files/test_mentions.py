@@ -5,8 +5,9 @@ import pytest
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.room_files import index as index_module
 from kukuri_sidecar.node.room_files import mentions as module
-from kukuri_sidecar.node.room_files.index import Index, Noted
+from kukuri_sidecar.node.room_files.index import Index
 from kukuri_sidecar.node.room_files.mentions import Mention, Mentions
+from kukuri_sidecar.node.room_files.scanner import Found
 from kukuri_sidecar.wire.history import position_at
 
 pytestmark = pytest.mark.anyio
@@ -24,14 +25,14 @@ def value(anchor, time_ms, *hashes):
 
 async def spare_after(mentions, *news):
     assert await mentions.run(mentions.note, news, START, START)
-    return [one for one, _ in await mentions.run(mentions.spare, False, False)]
+    return [one.hash for one in await mentions.run(mentions.spare, False, False)]
 
 
 async def test_neither_an_older_value_nor_a_trimmed_index_ends_a_mention(index, monkeypatch):
     monkeypatch.setattr(index_module, "MAX_ANCHORS", 0)
     mentions, file = Mentions(index, ROOM), b"f" * 32
     assert await spare_after(mentions, value(b"s1", 5, file), value(b"m1", 5, file)) == []
-    await index.run(index.note, ROOM, [Noted(b"s1", position_at(5), ROOM, {file + b"\0": None})], b"s", 5)
+    await index.run(index.note, ROOM, [Found(b"s1", position_at(5), ROOM, {file + b"\0": None})], {b"s": 5})
     assert await spare_after(mentions, value(b"m1", 5), value(b"s1", 4)) == []
     assert await spare_after(mentions, value(b"s1", 6)) == [file]
 

@@ -308,7 +308,7 @@ class AsyncRoom(RoomBase):
         return await self._node._run(self._state.remove_file(file))
 
     async def file_usage(self) -> Json:
-        """Return the room's ``files``, ``stored_bytes`` and ``mirrored_bytes`` on this device."""
+        """Return the room's ``files``, ``stored_bytes``, ``mirrored_bytes`` and ``trash_bytes`` here."""
         return await self._node._run(self._state.file_usage())
 
     async def kept(self, file: Mapping[str, Any], *, timeout_s: float = 30.0) -> str:

@@ -5,6 +5,8 @@ Released sidecars ignore the fields with a default, and drop them when they rewr
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -42,6 +44,7 @@ class Held(Struct, frozen=True, omit_defaults=True):
     cached_in: tuple[str, ...] = ()  # where the node has fetched it by itself
     changed_ns: int = 0
     earlier_files: tuple[HostFile, ...] = ()
+    trashed: tuple[tuple[str, bool], ...] = ()  # The uses that are in the trash: topic, and whether a cache.
 
     def __post_init__(self) -> None:
         if not self.audiences:
@@ -76,10 +79,20 @@ class Held(Struct, frozen=True, omit_defaults=True):
 
     def with_use(self, use: Use) -> Held:
         """Return the record with one more use."""
-        held = replace(self, audiences=_with(self.audiences, use.audience))
+        held = self.with_trash(use.topic, use.is_cache, is_in=False)
+        held = replace(held, audiences=_with(self.audiences, use.audience))
         if use.is_cache:
             return replace(held, cached_in=_with(self.cached_in, use.topic))
         return replace(held, topics=_with(self.topics, use.topic))
+
+    def with_trash(self, topic: str, is_cache: bool, *, is_in: bool) -> Held:
+        """Return the record with one of its uses in the trash, or out of it."""
+        use, is_in = (topic, is_cache), is_in and topic in (self.cached_in if is_cache else self.topics)
+        if is_in == (use in self.trashed):
+            return self
+        return replace(
+            self, trashed=(*self.trashed, use) if is_in else tuple(one for one in self.trashed if one != use)
+        )
 
     def with_file(self, file: HostFile | None) -> Held:
         """Return the record with ``file`` as its latest file; None: with its data in the store."""
@@ -96,10 +109,15 @@ class Held(Struct, frozen=True, omit_defaults=True):
 
     def without(self, topic: str, *, only_cache: bool) -> Held | None:
         """Return the record without its uses in a topic, or None if it has no other."""
+        return self.without_uses([(topic, True)] if only_cache else [(topic, True), (topic, False)])
+
+    def without_uses(self, uses: Collection[tuple[str, bool]]) -> Held | None:
+        """Return the record without these uses, given as in ``trashed``, or None if it has no other."""
         held = replace(
             self,
-            topics=tuple(one for one in self.topics if only_cache or one != topic),
-            cached_in=tuple(one for one in self.cached_in if one != topic),
+            topics=tuple(one for one in self.topics if (one, False) not in uses),
+            cached_in=tuple(one for one in self.cached_in if (one, True) not in uses),
+            trashed=tuple(one for one in self.trashed if one not in uses),
         )
         if not held.all_topics:
             return None

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -61,6 +62,7 @@ class Store:
         self.is_loaded = False
         self.count = 0  # without caches
         self.releases = 0
+        self.keeps_all: Callable[[str], bool] = lambda _topic: False  # Whether it is joined without freeing.
         self.unannounced: dict[BlobHash, float] = {}  # When each was recorded, until its call has ended.
         self._refused_bytes = 0
         self._held_bytes = 0
@@ -100,7 +102,35 @@ class Store:
     def audiences_of(self, blob_hash: BlobHash) -> list[str]:
         """Return who may have a blob, which is held alone or as part of folders. This does not block."""
         records = [self.held.get(blob_hash), *(folder.uses for folder, _ in self.folders.find(blob_hash))]
-        return list(dict.fromkeys(audience for held in records if held for audience in held.audiences))
+        offered = [self.offered(held) for held in records if held]
+        return list(dict.fromkeys(audience for held in offered if held for audience in held.audiences))
+
+    def offered(self, held: Held) -> Held | None:
+        """Return a record without its uses in the trash, or None if it has no other. This does not block."""
+        # Without `free_files`, nothing would notice that a file is named again.
+        uses = [
+            (topic, is_cache) for topic, is_cache in held.trashed if is_cache or not self.keeps_all(topic)
+        ]
+        return held.without_uses(uses) if uses else held
+
+    def topics_of(self, blob_hash: BlobHash) -> set[str]:
+        """Return where the host has added or fetched a blob or a folder. This does not block."""
+        return {topic for held in self._records(blob_hash) for topic in held.topics}
+
+    def set_trash(self, topic: str, hashes: Collection[BlobHash], is_cache: bool) -> None:
+        """Have just these of a topic's caches, or of the host's blobs there, in the trash."""
+        for one in dict.fromkeys([*self._trashed(), *sorted(hashes)]):
+            self._change(one, partial(Held.with_trash, topic=topic, is_cache=is_cache, is_in=one in hashes))
+
+    def empty_trash(self, topic: str | None) -> list[BlobHash]:
+        """Remove the host's uses that are in the trash of a topic or of all; return their blobs."""
+        uses = [(one, *use) for one in self._trashed() for held in self._records(one) for use in held.trashed]
+        gone = []
+        for one, where, is_cache in uses:
+            if topic in (None, where) and not (is_cache or self.keeps_all(where)):
+                self.release(one, where, lambda: True, keeps_cache=True)
+                gone += [] if where in self.topics_of(one) else [one]
+        return gone
 
     def blobs_of(self, blob_hash: BlobHash) -> list[tuple[BlobHash, int]]:
         """Return hash and size of a held folder's blobs, each once, or else nothing. This does not block.
@@ -288,13 +318,20 @@ class Store:
         begun = [one for one in list(self.unfinished.values()) if not (one.target or one.is_cache)]
         return blobs | folders | {BlobHash.from_hex(one.hash) for one in begun if one.use.topic == topic}
 
-    def release(self, blob_hash: BlobHash, topic: str, may_go: Callable[[], bool]) -> bool:
+    def release(
+        self, blob_hash: BlobHash, topic: str, may_go: Callable[[], bool], *, keeps_cache: bool = False
+    ) -> bool:
         """Remove a blob from a topic, unless another is served from its data. Return False to try later."""
         if self._lends_data(blob_hash):
             return True
         if time.monotonic() < self.unannounced.get(blob_hash, -inf) + UNANNOUNCED_S or not may_go():
             return False
-        self.releases += self.remove(blob_hash, topic)
+        records = self._records(blob_hash)
+        if keeps_cache and records and all(topic in held.cached_in for held in records):
+            self._change(blob_hash, lambda held: held.without_uses([(topic, False)]) or held)
+            self.releases += records != self._records(blob_hash)
+        else:
+            self.releases += self.remove(blob_hash, topic)
         return True
 
     def note_partial(self, path: Path, record: Unfinished) -> None:
@@ -320,6 +357,20 @@ class Store:
         for path in list(self.unfinished):
             if not os.path.exists(path) or os.path.getmtime(path) + PARTIAL_KEPT_S <= now_s:
                 self.forget_partial(path)
+
+    def _records(self, blob_hash: BlobHash) -> list[Held]:
+        folder = self.folders.held.get(blob_hash)
+        return [held for held in (self.held.get(blob_hash), folder.uses if folder else None) if held]
+
+    def _trashed(self) -> list[BlobHash]:
+        folders = [one for one, folder in self.folders.held.items() if folder.uses.trashed]
+        return [one for one, held in self.held.items() if held.trashed] + folders
+
+    def _change(self, blob_hash: BlobHash, change: Callable[[Held], Held]) -> None:
+        if held := self.held.get(blob_hash):
+            self._write(blob_hash, change(held))
+        if folder := self.folders.held.get(blob_hash):
+            self.folders.set_uses(folder, change(folder.uses))
 
     def _uses(self) -> dict[str, int]:
         folders = {"folders": len(self.folders.held), "folder_listed_bytes": self.folders.listed_bytes}

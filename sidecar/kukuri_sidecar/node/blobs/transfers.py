@@ -49,6 +49,7 @@ class Transfers:
             lambda: context.config.limits.blob_store_bytes,
             lambda blob_hash, held: from_thread.run_sync(self._report_lost, blob_hash, held),
         )
+        self.store.keeps_all = self._keeps_all
         self.thread = StoreThread(self.store, context.wall_ms)
         self.uploads = Uploads(peers, topics, self.loaded, context.emit, tasks)
         self.drafts = Drafts(self.store, lambda: context.config.limits.blob_store_bytes)
@@ -137,6 +138,10 @@ class Transfers:
         """Stop caching a blob in a topic; return whether it was cached. What the host holds stays."""
         return await self._apart(partial(self._remove, blob_hash, topic_id.hex(), only_cache=True))
 
+    async def set_trash(self, topic_id: TopicId, hashes: set[BlobHash], *, is_cache: bool) -> None:
+        """Have just these of a topic's caches, or of the host's blobs there, in the trash."""
+        await self.thread.run((await self.loaded()).set_trash, topic_id.hex(), hashes, is_cache)
+
     async def remove_topic(self, topic_id: TopicId) -> int:
         """Stop serving and fetching in a topic; return the number of blobs that it had."""
         store, topic = await self.loaded(), topic_id.hex()
@@ -165,6 +170,10 @@ class Transfers:
             if is_added:
                 self.on_added(topic_id, blob_hash)
         self.store.unannounced.pop(blob_hash, None)
+
+    def _keeps_all(self, topic_hex: str) -> bool:
+        topic = self._topics.find(TopicId.from_hex(topic_hex))
+        return topic is not None and not topic.settings.frees_files
 
     def _check_files(self) -> None:
         for blob_hash in list(self.store.held):

@@ -1,8 +1,9 @@
 """Lets keepers and mirrors hold the files that messages and state refer to (docs/reference/files.md).
 
 - ``service.py`` has the service and the part of each topic. Only it and ``constants.py`` load at the start.
-- ``room.py`` finds one topic's references and tells keepers; ``index.py`` records them, and has the quota.
-- ``collector.py`` fetches what the index wants, onto one of the ``shelves.py``.
+- ``scanner.py`` finds a topic's references, and ``trash.py`` records the files that have lost theirs.
+- ``room.py`` notes one topic's references and tells keepers; ``index.py`` records them, and has the quota.
+- ``collector.py`` fetches what the index wants, onto one of the ``shelves.py``; ``sweeper.py`` deletes it.
 - ``freeing.py`` deletes a member's files that nothing names, which ``tracker.py`` notes in ``mentions.py``.
 - ``questions.py`` and ``answers.py`` are the two sides of the protocol for sealed files, and
   ``from_keeper.py`` lets ``blob.get`` use it.

@@ -13,12 +13,14 @@ from anyio import from_thread, to_thread
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.store import Need
+from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history import files as history_files
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.room_files.index import Index
-from kukuri_sidecar.node.room_files.mentions import Mentions
+from kukuri_sidecar.node.room_files.mentions import Mentions, Spare
 from kukuri_sidecar.node.room_files.room import PAUSE_S, RETRY_S, STEP_PAUSE_S
 from kukuri_sidecar.node.room_files.tracker import Tracker
+from kukuri_sidecar.node.room_files.trash import DUE_S, RECHECK_S
 from kukuri_sidecar.node.shared_state import files as state_files
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.topics.topic import Topic
@@ -26,7 +28,6 @@ from kukuri_sidecar.wire.ids import BlobHash, TopicId
 
 WAIT_S = 10.0  # A call that needs space waits this long for rooms that are being read or catch up.
 FETCHED_S = 2.0  # The host has this long to open a file that it has fetched after its retraction.
-DUE_S, RECHECK_S = 1.0, 3_600.0
 
 _log = logging.getLogger(__name__)
 
@@ -34,8 +35,10 @@ _log = logging.getLogger(__name__)
 class Freeing:
     """Whenever it is not known whether something names a file, the file stays."""
 
-    def __init__(self, index: Index, history: History, states: SharedStates, blobs: Blobs) -> None:
-        self._index, self._history, self._states = index, history, states
+    def __init__(
+        self, index: Index, history: History, states: SharedStates, blobs: Blobs, groups: Groups
+    ) -> None:
+        self._index, self._history, self._states, self._groups = index, history, states, groups
         self._transfers, self._store = blobs.transfers, blobs.transfers.store
         self._rooms: dict[TopicId, Tracker] = {}
         self._fetched_at: dict[BlobHash, float] = {}
@@ -47,13 +50,15 @@ class Freeing:
         self._transfers.thread.make_room = self.make_room
 
     def apply(self, topic: Topic) -> None:
-        """Follow a joined topic. One that turns the option off is still followed in this run."""
+        """Follow a joined topic, also without the option: a file may have been forwarded there."""
         topic_id = topic.topic_id
+        if topic.access.name == "keeper":
+            return
         if topic_id not in self._rooms:
-            if not topic.settings.frees_files:
+            if topic_id not in self._history.open and topic_id not in self._states.open:
                 return
             mentions = Mentions(self._index, topic_id + topic.access.name.encode())
-            self._rooms[topic_id] = Tracker(topic, mentions, self._wake)
+            self._rooms[topic_id] = Tracker(topic, self._groups, mentions, self._wake)
         room = self._rooms[topic_id]
         room.topic, room.is_due = topic, True
         room.attach(self._history.open.get(topic_id), self._states.open.get(topic_id))
@@ -97,7 +102,8 @@ class Freeing:
                     STEP_PAUSE_S if any(one.is_lagging and one.has_work for one in rooms) else PAUSE_S
                 )
                 continue
-            is_due = any(one.is_due and one.copies and one.topic.is_open for one in rooms)
+            freeing = [one for one in rooms if one.topic.settings.frees_files]
+            is_due = any(one.is_due and one.copies and one.topic.is_open for one in freeing)
             with anyio.move_on_after(DUE_S if is_due else recheck_at - now):
                 await self._news.wait()
             await anyio.sleep(PAUSE_S)
@@ -109,49 +115,95 @@ class Freeing:
             while anyio.current_time() < deadline:
                 async with self._lock:
                     await self._step()
-                    ends = [await self._free(one, need) for one in list(self._rooms.values()) if one.is_sound]
+                    ends = [
+                        await self._free(one, need, with_added=with_added)
+                        for with_added in (False, True)
+                        for one in list(self._rooms.values())
+                        if one.is_sound
+                    ]
                 if all(ends) or self._store.releases != releases:
                     break
                 await anyio.sleep(PAUSE_S)
         return self._store.releases != releases
 
+    async def forwarded(self, topic: Topic, hashes: list[BlobHash], *, by_anybody: bool) -> set[BlobHash]:
+        """Return the files that we have named in another room, which does not hold them itself."""
+        mentions = Mentions(self._index, topic.topic_id + topic.access.name.encode())
+        named = await mentions.run(mentions.elsewhere, hashes, not by_anybody)
+        return {one for one, topics in named.items() if topics - self._store.topics_of(one)}
+
     async def _step(self) -> None:
         await self._transfers.loaded()
-        for room in list(self._rooms.values()):
-            if room.has_work:
-                await room.step(self._store.has)
+        rooms = list(self._rooms.values())
+        retractions = [await room.step(self._store.has) for room in rooms if room.has_work]
+        for room in rooms:
+            room.is_due |= any(retractions)
+            if room.trash is None or (room.trash and (retractions or room.is_due)):
+                await self._show_trash(room)
 
-    async def _free(self, room: Tracker, need: Need | None) -> bool:
+    async def _show_trash(self, room: Tracker) -> None:
+        """Have the store hide what is in the trash, and offer what is named again."""
+        topic, mentions, room.trash = room.topic, room.mentions, None
+        trash = await mentions.run(
+            mentions.trash, lambda one: topic.topic_id.hex() in self._store.topics_of(one)
+        )
+        hidden = set(trash)
+        if trash and topic.keys is None:
+            hidden -= await self.forwarded(topic, list(trash), by_anybody=False)
+        await self._transfers.set_trash(topic.topic_id, hidden, is_cache=False)
+        room.trash = trash
+
+    async def _spare(self, room: Tracker, need: Need | None) -> list[Spare]:
+        """Return the files that may go for a need, or else those whose time has come."""
+        with_expired, trash = room.topic.settings.free_files == "expired", room.trash or {}
+        if need and with_expired:
+            await room.expire_all()
+        rows = await room.mentions.run(room.mentions.spare, need is None, with_expired)
+        held = self._store.releasable(room.topic.topic_id.hex(), need)
+        rows = [one for one in rows if one.hash in held and (need or one.retracted or trash.get(one.hash))]
+        room.grace.begin((one.hash for one in rows if one.retracted), anyio.current_time())
+        if not rows:
+            return []
+        # A public file is also served to the rooms into which others have passed its ticket on.
+        kept = await self.forwarded(room.topic, [one.hash for one in rows], by_anybody=not room.topic.keys)
+        return [one for one in rows if one.hash not in kept]
+
+    async def _free(self, room: Tracker, need: Need | None, *, with_added: bool = True) -> bool:
         """Meet a need, or else free what was retracted. Return False if it is worth trying again soon."""
         store, topic = self._store, room.topic.topic_id.hex()
         if not room.topic.settings.frees_files or (need and store.meets(need)):
             return True
-        if not room.is_current():
+        if not room.is_current() or (need is None and room.is_cut_short):
             return False
         if room.has_work:
-            await room.step(store.has)
-        with_expired = room.topic.settings.free_files == "expired"
-        if need and with_expired:
-            await room.expire_all()
-        rows = await room.mentions.run(room.mentions.spare, need is None, with_expired)
-        # A public file is also served to the rooms into which its ticket was passed on.
-        is_public, held = room.topic.keys is None, store.releasable(topic, need)
-        spare = [one for one, is_named in rows if one in held and not (is_named and is_public)]
+            await self._step()
+        spare = [one for one in await self._spare(room, need) if with_added or not one.is_added]
         if not spare or await to_thread.run_sync(self._has_closed_store, room):
             return True
-        room.check_state()
+        for other in self._rooms.values():
+            other.verify()
         revertible, is_done = await room.revertible(), True
         for copy in room.copies.values():  # A power cut must not bring back a value whose file is gone.
             await copy.settle()
             await copy.flush()
-        for one in sorted(spare, key=self._fetched_at.__contains__):
+        release = partial(store.release, keeps_cache=bool(room.topic.settings.mirror_bytes))
+        for one in sorted(spare, key=lambda one: one.hash in self._fetched_at):
             if need and store.meets(need):
                 break
-            if one not in revertible:
-                may_go = partial(from_thread.run_sync, self._may_go, room, one, need)
-                is_done &= await self._transfers.thread.run(store.release, one, topic, may_go)
+            if one.hash in revertible:
+                continue
+            if room.grace.is_waiting(one.hash, anyio.current_time()):
+                is_done = False
+            elif need is None and one.is_for_trash:
+                room.trash = None
+                await room.mentions.run(room.mentions.throw_away, one.hash)
+            else:
+                may_go = partial(from_thread.run_sync, self._may_go, room, one.hash, need)
+                is_done &= await self._transfers.thread.run(release, one.hash, topic, may_go)
                 if not (is_done or room.is_current()):
                     break
+        if room.trash is None:
+            await self._show_trash(room)
         return is_done
 
     def _may_go(self, room: Tracker, blob_hash: BlobHash, need: Need | None) -> bool:
@@ -160,7 +212,9 @@ class Freeing:
             return False
         if self._transfers.is_fetching(blob_hash) or (need is None and blob_hash in self._fetched_at):
             return False
-        return room.is_current() and not any(one.has_news_of(blob_hash) for one in self._rooms.values())
+        rooms = self._rooms.values()
+        is_read = room.is_current() and all(one.is_read() for one in rooms if one.is_behind)
+        return is_read and not any(one.has_news_of(blob_hash) for one in rooms)
 
     def _has_closed_store(self, room: Tracker) -> bool:
         """Return whether an earlier run has left a history or a state that this join has not opened."""
@@ -176,8 +230,10 @@ class Freeing:
             self._fetched_at.pop(blob_hash, None)
 
     def _obtained(self, topic_id: TopicId, blob_hash: BlobHash) -> None:
-        if room := self._rooms.get(topic_id):
-            room.is_due, self._fetched_at[blob_hash] = True, anyio.current_time()
+        if topic_id in self._rooms:
+            self._fetched_at[blob_hash], holders = anyio.current_time(), self._store.topics_of(blob_hash)
+            for room in self._rooms.values():  # Another may have kept the file only for this room.
+                room.is_due |= room.topic.topic_id == topic_id or room.topic.topic_id.hex() in holders
             self._wake()
 
     def _wake(self) -> None:

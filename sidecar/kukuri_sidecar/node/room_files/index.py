@@ -10,6 +10,7 @@ import logging
 import sqlite3
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import Any, NamedTuple, TypeVar
 
 import anyio
@@ -18,13 +19,15 @@ from kukuri_sidecar.errors import DiskFull, StorageError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE
+from kukuri_sidecar.node.room_files.scanner import Cursors, Found
 from kukuri_sidecar.node.room_files.space import UNLIMITED, Space
+from kukuri_sidecar.node.room_files.trash import TABLE, Trash
 from kukuri_sidecar.node.storage.names import all_names
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage
 from kukuri_sidecar.node.storage.sqlite_file import ERRORS, SqliteFile
 from kukuri_sidecar.wire.history import time_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.room_files import MAX_NAMES, MAX_REFERENCES, NAME_BYTES, Status
+from kukuri_sidecar.wire.room_files import MAX_NAMES, MAX_REFERENCES, MESSAGE, NAME_BYTES, Status
 
 MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
 MAX_ANCHORS = 50_000  # of one topic; beyond this the oldest go with their files
@@ -51,20 +54,22 @@ PRAGMA user_version = 1;
 COMMIT;
 """
 _LARGEST_INTEGER = (1 << 63) - 1
-_HAS_ROOM = f"status IN ({Status.HELD}, {FETCHING})"
 _IS_BEGUN = f"status = {Status.WANTED} AND size NOT NULL"  # A part of the file may be on the disk.
+_TRASHED = "trash CROSS JOIN files ON topic = room AND files.name = trash.name"
+_AT_LOAD = (
+    f"UPDATE files SET status = {Status.WANTED} WHERE status = {FETCHING}",
+    f"CREATE {TABLE}",
+    # What retracted messages have named, as a keeper cannot read one that comes back.
+    "CREATE TABLE IF NOT EXISTS withdrawn (topic BLOB, anchor BLOB, name BLOB, UNIQUE (topic, anchor, name))",
+    # Version 0.3.0 may have used the index meanwhile, and knows neither table.
+    "DELETE FROM withdrawn WHERE topic NOT IN (SELECT topic FROM cursors)",
+    f"DELETE FROM trash WHERE length(name) >= {NAME_BYTES} AND ("
+    "EXISTS (SELECT 1 FROM refs WHERE topic = room AND name = trash.name) OR NOT "
+    f"EXISTS (SELECT 1 FROM files WHERE topic = room AND name = trash.name AND status = {Status.HELD}))",
+)
 
 _T = TypeVar("_T")
 _log = logging.getLogger(__name__)
-
-
-class Noted(NamedTuple):
-    """The files of a message or an entry, each with its ticket if we can read it."""
-
-    anchor: bytes
-    position: bytes
-    author: bytes
-    tickets: Mapping[bytes, str | None]
 
 
 class File(NamedTuple):
@@ -92,6 +97,7 @@ class Index:
     _connection: sqlite3.Connection  # during a transaction
 
     def __init__(self, disk: Disk, wall_ms: WallMs) -> None:
+        self.trash = Trash(self._sql, wall_ms)
         self._disk = disk
         self._file = SqliteFile(disk.writer, INDEX_FILE, _SCHEMA)
         self._wall_ms = wall_ms
@@ -131,30 +137,35 @@ class Index:
             self._value("SELECT max(number) FROM cursors WHERE topic = ? AND source = ?", topic, source) or 0
         )
 
-    def note(self, topic: TopicId, news: Sequence[Noted], source: bytes, number: int) -> Gone:
-        """Replace the files of each anchor, unless we know a later value, and move the cursor."""
-        loose: list[bytes] = []
+    def scanned(self, topic: TopicId) -> Cursors:
+        """Return the cursors of the topic's scanner."""
+        return dict(
+            self._sql("SELECT source, number FROM cursors WHERE topic = ? AND length(source) = 1", topic)
+        )
+
+    def note(self, topic: TopicId, news: Sequence[Found], cursors: Cursors) -> Gone:
+        """Replace the files of each anchor, unless we know a later value, and move the cursors."""
+        loose: dict[bytes, bool] = {}
         for one in news:
-            read = "SELECT position FROM anchors WHERE topic = ? AND anchor = ?"
-            known = self._value(read, topic, one.anchor)
-            if (one.tickets or known) and one.position >= (known or b""):
-                loose += self._forget(topic, one.anchor)
-                self._insert(topic, one)
-        if news:
-            loose += self._trim(topic)
-        self._sql("REPLACE INTO cursors VALUES (?, ?, ?)", topic, source, number)
+            loose |= dict.fromkeys(self._replace(topic, one), one.kind == "retracted")
+        trimmed = dict.fromkeys(self._trim(topic) if any(one.tickets for one in news) else (), True)
+        for cursor in cursors.items():
+            self._sql("REPLACE INTO cursors VALUES (?, ?, ?)", topic, *cursor)
         members = "SELECT rowid FROM cursors WHERE topic = ? AND length(source) > 1 ORDER BY 1 DESC"
         self._sql(f"DELETE FROM cursors WHERE rowid IN ({members} LIMIT -1 OFFSET ?)", topic, MAX_CURSORS)
         gone: Gone = []
-        for name in loose:
-            if not self._sql("SELECT 1 FROM refs WHERE topic = ? AND name = ? LIMIT 1", topic, name):
-                stored = f"topic = ? AND name = ? AND (status = {Status.HELD} OR {_IS_BEGUN})"
-                gone += self._files(stored, topic, name)
-                self._sql("DELETE FROM files WHERE topic = ? AND name = ?", topic, name)
-                self._file.erased()
+        for name, is_due in (loose | trimmed).items():
+            if self._sql("SELECT 1 FROM refs WHERE topic = ? AND name = ? LIMIT 1", topic, name):
+                continue
+            held = self._files(f"topic = ? AND name = ? AND status = {Status.HELD}", topic, name)
+            if held and name not in trimmed:
+                self.trash.put(topic, name, is_due=is_due)
+            else:
+                gone += held or self._files(f"topic = ? AND name = ? AND {_IS_BEGUN}", topic, name)
+                self._delete(topic, name)
         return gone
 
-    def noted_after(self, topic: TopicId, after: int) -> tuple[list[Noted], int]:
+    def noted_after(self, topic: TopicId, after: int) -> tuple[list[Found], int]:
         """Return the next references to tell a keeper, and where they end."""
         if after > (self._value("SELECT max(seq) FROM anchors WHERE topic = ?", topic) or 0):
             after = 0  # The keeper has heard an index that we have lost.
@@ -162,7 +173,7 @@ class Index:
         page, count, last = [], 0, after
         for anchor, position, author, seq in self._sql(f"{read} LIMIT ?", topic, after, MAX_REFERENCES):
             names = self._sql("SELECT name FROM refs WHERE topic = ? AND anchor = ?", topic, anchor)
-            page.append(Noted(anchor, position, author, {name: None for (name,) in names}))
+            page.append(Found(anchor, position, author, {name: None for (name,) in names}))
             count, last = count + len(names), seq
             if count >= 2 * MAX_NAMES:
                 break
@@ -184,8 +195,9 @@ class Index:
 
     def erase(self, topic: TopicId) -> None:
         """Forget a topic."""
-        for table in ("anchors", "refs", "files", "cursors"):
+        for table in ("anchors", "refs", "files", "cursors", "withdrawn"):
             self._sql(f"DELETE FROM {table} WHERE topic = ?", topic)
+        self.trash.erase(topic)
         self._file.erased()
 
     def erase_offline(self, topic: TopicId) -> None:
@@ -198,17 +210,46 @@ class Index:
     # --- files ---------------------------------------------------------------------------------------------
 
     def status(self, topic: TopicId, name: bytes) -> Status:
-        """Return what we have of a file."""
+        """Return what we have of a file. We tell nobody of the trash."""
+        if self.trash.has(topic, name):
+            return Status.UNKNOWN
         status = self._value("SELECT status FROM files WHERE topic = ? AND name = ?", topic, name)
         return Status.WANTED if status == FETCHING else Status(status or 0)
 
-    def compare(self, topic: TopicId, stored: Mapping[bytes, None]) -> Gone:
-        """Want again what is not ``stored`` after all, and return what is stored without being held."""
-        held = dict(self._sql(f"SELECT name, status FROM files WHERE {_HAS_ROOM} AND topic = ?", topic))
-        for name, status in held.items():
-            if status == FETCHING or name not in stored:
-                self._set(topic, name, Status.HELD if name in stored else Status.WANTED)
-        return [(topic, name) for name in stored if name not in held]
+    def compare(self, topic: TopicId, stored: Mapping[bytes, int]) -> Gone:
+        """Follow the names and sizes of what is ``stored`` after all; return the dropped files among them."""
+        known = dict(self._sql("SELECT name, status FROM files WHERE topic = ?", topic))
+        for name, status in known.items():
+            if status in (Status.HELD, FETCHING) and name not in stored and not self.discard(topic, [name]):
+                self._set(topic, name, Status.WANTED)
+        for name, size in stored.items():
+            if known.get(name) not in (Status.HELD, Status.DROPPED):
+                self._sql(
+                    f"INSERT INTO files VALUES (?1, ?2, NULL, zeroblob(32), 0, ?3, {Status.HELD}, 0, 0) "
+                    f"ON CONFLICT (topic, name) DO UPDATE SET size = ?3, status = {Status.HELD}",
+                    *(topic, name, size),
+                )
+            if name not in known:  # The index was lost, and the file's reference may yet come.
+                self.trash.put(topic, name)
+        return [(topic, name) for name in stored if known.get(name) == Status.DROPPED]
+
+    def trashed(self, topic: TopicId | None) -> list[tuple[TopicId, bytes, int]]:
+        """Return topic, name and size of the files in the trash of a topic or of all, oldest first."""
+        read = f"SELECT topic, files.name, size FROM {_TRASHED} WHERE ?1 IS NULL OR room = ?1"
+        return [
+            (TopicId(one), name, size) for one, name, size in self._sql(f"{read} ORDER BY trash.rowid", topic)
+        ]
+
+    def discard(self, topic: TopicId, names: Iterable[bytes]) -> Gone:
+        """Forget those of these files that are in the trash."""
+        gone = [(topic, name) for name in names if self.trash.take(topic, name)]
+        for one in gone:
+            self._delete(*one)
+        return gone
+
+    def empty_trash(self, topic: TopicId | None) -> Gone:
+        """Forget the files in the trash of a topic or of all."""
+        return self._drop([one[:2] for one in self.trashed(topic)])
 
     def next_wanted(self, topic: TopicId, running: Sequence[File] = ()) -> tuple[File | None, int | None]:
         """Return the newest file that is due, or else in how many ms one will be.
@@ -267,6 +308,8 @@ class Index:
         """Drop what exceeds the quota, and want the newest dropped files again that now have room."""
         gone = self._drop(self._displaced(topic, quota, 0, None, 0) or [])
         free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
+        for _, _, size in self.trashed(None if quota.is_shared else topic):
+            free, spare = free + _cost(size, quota), spare + size
         read = (
             f"SELECT name, size FROM files WHERE status = {Status.DROPPED} AND topic = ? ORDER BY time DESC"
         )
@@ -292,12 +335,25 @@ class Index:
     def _displaced(
         self, topic: TopicId, quota: Quota, cost: int, time_ms: int | None, shortage: float
     ) -> Gone | None:
-        """The topic that takes most loses its oldest file first. A file of ``time_ms`` displaces no newer."""
+        """The trash goes first, then the oldest file of the topic that takes most.
+
+        A file of ``time_ms`` displaces no newer one.
+        """
         used, gone = self._usage(topic, quota), Gone()
         used[topic] = used.get(topic, 0) + cost
-        read = f"SELECT name, size, time FROM files WHERE status = {Status.HELD} AND topic = ? ORDER BY time"
+        read = (
+            f"SELECT name, size, time FROM files WHERE status = {Status.HELD} AND topic = ?1 "
+            "AND name NOT IN (SELECT name FROM trash WHERE room = ?1) ORDER BY time"
+        )
         lines: dict[bytes, sqlite3.Cursor] = {}
         excess = sum(used.values()) - quota.size_bytes
+        trash = self.trashed(None if quota.is_shared else topic) if max(excess, shortage) > 0 else []
+        for owner, name, size in trash:
+            if max(excess, shortage) <= 0:
+                break
+            gone.append((owner, name))
+            used[owner] -= _cost(size, quota)
+            excess, shortage = excess - _cost(size, quota), shortage - size
         while max(excess, shortage) > 0 and cost <= quota.size_bytes:
             largest = max(used, key=used.__getitem__)
             if largest not in lines:
@@ -314,8 +370,9 @@ class Index:
         return None if max(excess, shortage) > 0 and time_ms is not None else gone
 
     def _drop(self, gone: Gone) -> Gone:
-        for one in gone:
-            self._set(*one, Status.DROPPED)
+        for topic, name in gone:
+            if not self.discard(topic, [name]):
+                self._set(topic, name, Status.DROPPED)
         return gone
 
     def _usage(self, topic: TopicId, quota: Quota) -> dict[bytes, int]:
@@ -325,11 +382,42 @@ class Index:
 
     # --- statements ----------------------------------------------------------------------------------------
 
-    def _insert(self, topic: TopicId, one: Noted) -> None:
+    def _replace(self, topic: TopicId, one: Found) -> list[bytes]:
+        """Note one anchor, and return the names that it had."""
+        where, key = "WHERE topic = ? AND anchor = ?", (topic, one.anchor)
+        known = self._value(f"SELECT position FROM anchors {where}", *key)
+        if not (one.tickets or known) or one.position < (known or b""):
+            return []
+        tickets, withdrawn = dict(islice(one.tickets.items(), MAX_NAMES)), []
+        if tickets or one.kind in ("sealed", "retracted"):
+            withdrawn = [name for (name,) in self._sql(f"SELECT name FROM withdrawn {where}", *key)]
+            self._sql(f"DELETE FROM withdrawn {where}", *key)
+        if one.kind == "sealed" and not (tickets := dict.fromkeys(withdrawn)):
+            return []
+        had = [name for (name,) in self._sql(f"SELECT name FROM refs {where}", *key)]
+        if one.arrival and one.position == known and tickets.keys() == set(had):
+            return withdrawn  # Keepers need not hear again of a row that is read again.
+        if one.anchor[:1] == MESSAGE and not tickets and one.kind != "retracted":
+            self._sql(
+                f"REPLACE INTO withdrawn SELECT * FROM refs {where} AND length(name) > {NAME_BYTES}", *key
+            )
+            self._sql(
+                "DELETE FROM withdrawn WHERE rowid <= (SELECT max(rowid) FROM withdrawn) - ?", MAX_FILES
+            )
+        self._forget(topic, one.anchor)
+        self._insert(topic, one._replace(tickets=tickets))
+        return had + withdrawn
+
+    def _delete(self, topic: TopicId, name: bytes) -> None:
+        self._sql("DELETE FROM files WHERE topic = ? AND name = ?", topic, name)
+        self._file.erased()
+
+    def _insert(self, topic: TopicId, one: Found) -> None:
         self._sql("INSERT INTO anchors VALUES (?, ?, ?, ?, ?)", topic, *one[:3], self._next_seq())
         # A date in the future must not let a file outlast those that come after it.
         time_ms = min(time_of(one.position), self._wall_ms())
         for name, ticket in one.tickets.items():
+            self.trash.take(topic, name)
             self._sql("INSERT INTO refs VALUES (?, ?, ?)", topic, one.anchor, name)
             self._sql(
                 f"INSERT INTO files VALUES (?, ?, ?, ?, ?, NULL, {Status.WANTED}, 0, 0) "
@@ -382,7 +470,8 @@ class Index:
         def change(sql: sqlite3.Connection) -> _T:
             self._connection = sql
             if not self._is_loaded:
-                self._sql(f"UPDATE files SET status = {Status.WANTED} WHERE status = {FETCHING}")
+                for statement in _AT_LOAD:
+                    self._sql(statement)
                 self._seq, self._is_loaded = self._value("SELECT max(seq) FROM anchors") or 0, True
             return action(*arguments)
 

@@ -7,10 +7,12 @@ when that is lost, every file counts as never named. The methods that are not as
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from enum import IntEnum
 from typing import NamedTuple, TypeVar
 
 from kukuri_sidecar.node.room_files.index import Index
-from kukuri_sidecar.wire.ids import BlobHash
+from kukuri_sidecar.node.room_files.scanner import Cursors
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash
 from kukuri_sidecar.wire.room_files import ENTRY, MESSAGE
 
 # A download can end after its message has gone, so a room remembers this many files that it does not hold.
@@ -24,19 +26,44 @@ _TABLES = (
     "TABLE IF NOT EXISTS ended (room BLOB, hash BLOB, retracted INT, expired INT, UNIQUE (room, hash))",
     "INDEX IF NOT EXISTS ended_by_cause ON ended (room, retracted)",
     "TABLE IF NOT EXISTS drafts (room BLOB, hash BLOB, source BLOB, last INT, UNIQUE (room, hash, source))",
+    "TABLE IF NOT EXISTS added (room BLOB, hash BLOB, UNIQUE (room, hash))",
+    "TABLE IF NOT EXISTS written (room BLOB, anchor BLOB, hash BLOB, PRIMARY KEY (hash, room, anchor)) "
+    "WITHOUT ROWID",
     "TABLE IF NOT EXISTS scans (room BLOB, source BLOB, number INT, UNIQUE (room, source))",
 )
 _SPARE = """
-SELECT hash, EXISTS (SELECT 1 FROM mentions WHERE hash = ended.hash) FROM ended
-WHERE room = ?1 AND retracted >= ?2 AND expired <= ?3
+SELECT hash, retracted, EXISTS (SELECT 1 FROM added WHERE room = ?1 AND hash = ended.hash) FROM ended
+WHERE room = ?1 AND expired <= ?3 AND (retracted >= ?2 OR hash IN (SELECT name FROM trash WHERE room = ?1))
     AND NOT EXISTS (SELECT 1 FROM mentions WHERE room = ?1 AND hash = ended.hash)
     AND NOT EXISTS (SELECT 1 FROM drafts WHERE room = ?1 AND hash = ended.hash)
 ORDER BY rowid
 """
 
 _T = TypeVar("_T")
-Cursors = dict[bytes, int]
-"""An arrival number for each of ``MESSAGE`` and ``ENTRY``."""
+
+
+class Retracted(IntEnum):
+    """Who has retracted the last message that named a file."""
+
+    NO = 0
+    BY_UNKNOWN = 1  # as version 0.3.0 notes it
+    BY_OTHER = 2
+    BY_US = 3  # This device's person has retracted their own message.
+
+
+class Spare(NamedTuple):
+    """A file that its room no longer names."""
+
+    hash: BlobHash
+    retracted: int
+    is_added: bool
+
+    @property
+    def is_for_trash(self) -> bool:
+        """Whether ours may be the last copy of a file that somebody else has retracted."""
+        return self.retracted == Retracted.BY_UNKNOWN or (
+            self.is_added and self.retracted == Retracted.BY_OTHER
+        )
 
 
 class Mention(NamedTuple):
@@ -46,6 +73,9 @@ class Mention(NamedTuple):
     position: bytes
     arrival: int
     hashes: Sequence[BlobHash]
+    is_written: bool = False  # by this device
+    added: Sequence[BlobHash] = ()  # The files whose tickets this device has made.
+    retracted: Retracted = Retracted.BY_OTHER
 
 
 class Draft(NamedTuple):
@@ -91,10 +121,36 @@ class Mentions:
             self._sql("REPLACE INTO scans VALUES (?, ?, ?)", self._room, *cursor)
         return True
 
-    def spare(self, only_retracted: bool, with_expired: bool) -> list[tuple[BlobHash, bool]]:
-        """Return the files that are no longer named, oldest first, and whether another room names each."""
+    def spare(self, only_retracted: bool, with_expired: bool) -> list[Spare]:
+        """Return the files that are no longer named, oldest first. The trash counts as retracted."""
         rows = self._sql(_SPARE, self._room, only_retracted, with_expired)
-        return [(BlobHash(one), bool(is_named)) for one, is_named in rows]
+        return [Spare(BlobHash(one), retracted, bool(is_added)) for one, retracted, is_added in rows]
+
+    def elsewhere(self, hashes: Sequence[BlobHash], only_written: bool) -> dict[BlobHash, set[str]]:
+        """Return the other topics that name each file, or in which this device has named it."""
+        read = (
+            "SELECT DISTINCT room FROM mentions LEFT JOIN written USING (hash, room, anchor) "
+            "WHERE mentions.hash = ? AND room != ? AND (NOT ? OR written.hash NOT NULL)"
+        )
+        return {
+            one: {room[:ID_BYTES].hex() for (room,) in self._sql(read, one, self._room, only_written)}
+            for one in hashes
+        }
+
+    def throw_away(self, blob_hash: BlobHash) -> None:
+        """Put a file into the trash."""
+        self._index.trash.put(self._room, blob_hash)
+        # Version 0.3.0 would delete it at once.
+        self._sql("UPDATE ended SET retracted = 0 WHERE room = ? AND hash = ?", self._room, blob_hash)
+
+    def trash(self, is_held: Callable[[BlobHash], bool]) -> dict[BlobHash, bool]:
+        """Return the files in the trash, and whether the time of each is up."""
+        found = {BlobHash(one): is_due for one, is_due in self._index.trash.look(self._room).items()}
+        spare = {one.hash for one in self.spare(True, True)} if found else set()
+        for one in [one for one in found if one not in spare or not is_held(one)]:
+            self._index.trash.take(self._room, one)
+            del found[one]
+        return found
 
     def messages(self, after: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         """Return anchor and position of the next messages that name files."""
@@ -113,14 +169,15 @@ class Mentions:
         """Now and then, forget the oldest of the files that are neither named nor held."""
         if self._unpruned >= PRUNED_EVERY:
             self._unpruned = 0
-            for table in ("ended", "drafts"):
+            for table in ("ended", "drafts", "added"):
                 rows = self._sql(f"SELECT rowid, hash FROM {table} WHERE room = ? ORDER BY 1", self._room)  # noqa: S608 - our own names
                 for number in [number for number, one in rows if not is_held(one)][:-MAX_UNHELD]:
                     self._sql(f"DELETE FROM {table} WHERE rowid = ?", number)  # noqa: S608 - our own names
 
     def erase(self) -> None:
         """Forget the room."""
-        for table in ("mentions", "ended", "drafts", "scans"):
+        self._index.trash.erase(self._room)
+        for table in ("mentions", "ended", "drafts", "scans", "added", "written"):
             self._sql(f"DELETE FROM {table} WHERE room = ?", self._room)  # noqa: S608 - our own names
 
     def _mention(self, one: Mention) -> None:
@@ -128,8 +185,13 @@ class Mentions:
         if source == ENTRY:
             self._end(one.anchor, one.position)
         elif not one.hashes:
-            self._end(one.anchor, None, is_retracted=True)
+            self._end(one.anchor, None, retracted=one.retracted)
+        for blob_hash in one.added:
+            self._sql("INSERT OR IGNORE INTO added VALUES (?, ?)", room, blob_hash)
         for blob_hash in one.hashes:
+            self._index.trash.take(room, blob_hash)
+            if one.is_written:
+                self._sql("INSERT OR IGNORE INTO written VALUES (?, ?, ?)", room, one.anchor, blob_hash)
             self._sql(
                 "INSERT INTO mentions VALUES (?, ?, ?, ?) ON CONFLICT DO NOTHING",
                 *(room, one.anchor, blob_hash, one.position),
@@ -141,11 +203,12 @@ class Mentions:
     def _draft(self, one: Draft) -> None:
         for blob_hash in one.hashes:
             self._unpruned += 1
+            self._sql("REPLACE INTO added VALUES (?, ?)", self._room, blob_hash)
             for cursor in one.last.items():
                 self._sql("REPLACE INTO drafts VALUES (?, ?, ?, ?)", self._room, blob_hash, *cursor)
 
     def _end(
-        self, anchor: bytes, below: bytes | None, *, is_retracted: bool = False, has_expired: bool = False
+        self, anchor: bytes, below: bytes | None, *, retracted: int = Retracted.NO, has_expired: bool = False
     ) -> None:
         room, read = self._room, "SELECT hash, position FROM mentions WHERE room = ? AND anchor = ?"
         for one, position in self._sql(read, room, anchor):
@@ -154,7 +217,8 @@ class Mentions:
                 self._sql(
                     "DELETE FROM mentions WHERE room = ? AND anchor = ? AND hash = ?", room, anchor, one
                 )
+                self._sql("DELETE FROM written WHERE room = ? AND anchor = ? AND hash = ?", room, anchor, one)
                 # The host may still show an expired message, whatever becomes of the file's other ones.
                 had = self._sql("SELECT 1 FROM ended WHERE room = ? AND hash = ? AND expired", room, one)
-                causes = (is_retracted, has_expired or bool(had))
+                causes = (int(retracted), has_expired or bool(had))
                 self._sql("REPLACE INTO ended VALUES (?, ?, ?, ?)", room, one, *causes)

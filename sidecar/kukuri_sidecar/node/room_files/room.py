@@ -9,17 +9,19 @@ import anyio
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.history.history import History
-from kukuri_sidecar.node.room_files import references
 from kukuri_sidecar.node.room_files.collector import Collector, erase, remove
 from kukuri_sidecar.node.room_files.constants import FILES_STREAM
-from kukuri_sidecar.node.room_files.index import Noted, Quota
+from kukuri_sidecar.node.room_files.index import Quota
+from kukuri_sidecar.node.room_files.scanner import Cursors, Found, Scanner
 from kukuri_sidecar.node.room_files.shelves import Site
+from kukuri_sidecar.node.room_files.sweeper import Sweeper
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.wire.history import TIME_BYTES
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId
+from kukuri_sidecar.wire.reconcile import Kind
 from kukuri_sidecar.wire.room_files import (
     ENTRY,
-    MESSAGE,
     Ask,
     Reference,
     Sealing,
@@ -49,7 +51,9 @@ class Room:
         self._history, self._states = history, states
         self._collector = Collector(site, topic, slots)
         self._has_quota = anyio.Event()
-        self._cursors: dict[bytes, int] = {}
+        self._scanner = Scanner(topic, site.groups)
+        self._sweeper = Sweeper(site, self._scanner, self._collector)
+        self._saved: Cursors = {}
         self._askers: dict[EndpointId, int] = {}  # The keepers that wait for references, and after which.
         self._to_ask: dict[EndpointId, None] = {}
         self._told: dict[EndpointId, Tell] = {}
@@ -100,12 +104,14 @@ class Room:
 
     def changed(self) -> None:
         """Look at the stores if they have new rows."""
-        if self._is_behind(MESSAGE) or self._is_behind(ENTRY):
+        if self._has_work():
             self._news.set()
 
-    def _is_behind(self, source: bytes) -> bool:
-        one = (self._history.open if source == MESSAGE else self._states.open).get(self._topic.topic_id)
-        return one is not None and one.is_whole and one.store.last > self._cursors.get(source, 0)
+    def _has_work(self) -> bool:
+        scanner, topic_id = self._scanner, self._topic.topic_id
+        scanner.attach(self._history.open.get(topic_id), self._states.open.get(topic_id))
+        scanner.verify()
+        return scanner.is_behind or scanner.cursors() != self._saved
 
     async def _begin(self) -> None:
         """Forget what was collected with another access, as a keeper's names and files are sealed."""
@@ -113,11 +119,12 @@ class Room:
         access = ("public", "private", "keeper").index(self._topic.access.name) + 1
         if await index.run(index.cursor, topic_id, ACCESS) not in (0, access):
             await erase(self._site, topic_id)
-        await self._note(ACCESS, [], access)
+        await self._note([], {ACCESS: access})
 
     async def _follow(self) -> None:
         index, topic_id = self._site.index, self._topic.topic_id
-        self._cursors = {one: await index.run(index.cursor, topic_id, one) for one in (MESSAGE, ENTRY)}
+        self._saved = await index.run(index.scanned, topic_id)
+        self._scanner.resume(self._saved)
         while True:
             self._news = anyio.Event()
             await self._scan()
@@ -127,48 +134,59 @@ class Room:
                 await index.run(index.renew, topic_id, obtained)
                 self._collector.wake()
             await self._tell()
-            if self._is_behind(MESSAGE) or self._is_behind(ENTRY):
+            await self._sweeper.sweep()
+            if self._scanner.is_behind:
                 await anyio.sleep(STEP_PAUSE_S)
             else:
-                await self._news.wait()
+                with anyio.CancelScope(deadline=self._sweeper.due_at):
+                    await self._news.wait()
                 await anyio.sleep(PAUSE_S)
 
     async def _scan(self) -> None:
-        topic_id, cursors = self._topic.topic_id, self._cursors
-        if self._is_behind(MESSAGE):
-            await self._note(MESSAGE, *references.in_history(self._history.open[topic_id], cursors[MESSAGE]))
-        if self._is_behind(ENTRY):
-            await self._note(ENTRY, *references.in_state(self._states.open[topic_id], cursors[ENTRY]))
+        if self._has_work():
+            news, self._saved = self._scanner.read(), self._scanner.cursors()
+            await self._note(news, self._saved)
 
-    async def _note(self, source: bytes, news: list[Noted], number: int) -> None:
+    async def _note(self, news: list[Found], cursors: Cursors) -> None:
         index = self._site.index
-        gone = await index.run(index.note, self._topic.topic_id, news, source, number)
-        if source in self._cursors:
-            self._cursors[source] = number
+        gone = await index.run(index.note, self._topic.topic_id, news, cursors)
+        self._sweeper.grace.cancel(name for one in news for name in one.tickets)
         await remove(self._site, gone)
         self._collector.is_unfit |= bool(gone)
-        if news:
+        if any(one.kind != "sealed" for one in news):
             self._collector.wake()
 
     async def _hear(self) -> None:
         """As a keeper, note what members have told, and ask for more."""
         index, topic_id = self._site.index, self._topic.topic_id
         for peer in list(self._told):
-            told, stores = (
-                self._told.pop(peer),
-                (self._history.open.get(topic_id), self._states.open.get(topic_id)),
-            )
+            told = self._told.pop(peer)
             news = [
-                Noted(one.anchor, one.position, one.author, dict.fromkeys(one.names))
+                Found(one.anchor, one.position, one.author, dict.fromkeys(one.names))
                 for one in told.references
-                if not references.is_outdated(one, *stores)
+                if not self._is_outdated(one)
             ]
             self._to_ask[peer] = None
-            await self._note(peer, news, told.last)
+            await self._note(news, {peer: told.last})
         for peer in list(self._to_ask):
             after = await index.run(index.cursor, topic_id, peer)
             del self._to_ask[peer]
             self._send(peer, Ask(topic_id, after))
+
+    def _is_outdated(self, reference: Reference) -> bool:
+        """Return whether we know better than a member, who may have been away."""
+        topic_id, name = self._topic.topic_id, reference.anchor[1:]
+        history, state = self._history.open.get(topic_id), self._states.open.get(topic_id)
+        if reference.anchor[:1] == ENTRY:
+            return bool(reference.names) and (
+                state is None or state.store.position_of(name) > reference.position
+            )
+        if history is None or name != reference.position[TIME_BYTES:]:
+            return bool(reference.names)
+        kind = history.store.kind_of(name)
+        if not reference.names:  # Our own history will show whether the retraction counts, and whose it is.
+            return kind is not None
+        return kind == Kind.RETRACTION or reference.position < history.store.start()
 
     async def _tell(self) -> None:
         """As a member, answer the keepers for whom we have new references."""

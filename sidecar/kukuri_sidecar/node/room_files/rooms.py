@@ -12,6 +12,7 @@ from anyio.abc import TaskGroup
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.wanted import Got, Wanted
+from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.room_files import collector, from_keeper
@@ -27,8 +28,8 @@ from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.score import Fault
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.room_files import Ask, Sealing, Status, decode_frame, topic_hint
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
+from kukuri_sidecar.wire.room_files import SEALED_NAME_BYTES, Ask, Sealing, Status, decode_frame, topic_hint
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.room_files.freeing import Freeing
@@ -43,6 +44,7 @@ class Owner(Protocol):
     context: NodeContext
     peers: PeerPool
     blobs: Blobs
+    groups: Groups
     history: History
     states: SharedStates
     profile: Profile | None
@@ -56,7 +58,7 @@ class Rooms:
 
     def __init__(self, owner: Owner) -> None:
         folder = owner.profile.path if owner.profile else None
-        self.peers, self.blobs = owner.peers, owner.blobs
+        self.peers, self.blobs, self.groups = owner.peers, owner.blobs, owner.groups
         self.index = Index(owner.history.disk, owner.context.wall_ms)
         self.cache = CacheShelf(owner.blobs, self.get)
         self.sealed = SealedShelf(owner.peers, folder and folder / SEALED_FOLDER)
@@ -81,6 +83,16 @@ class Rooms:
         is_blind = topic.access.name == "keeper"
         return self._owner.keeper_bytes is not None or bool(is_blind and topic.settings.mirror_bytes)
 
+    async def unforwarded(self, topic: Topic, names: list[bytes]) -> list[bytes]:
+        """Leave out the files that only ``topic`` holds for a reference of ours in another room."""
+        if self.freeing is None:
+            return names
+        await self.freeing.settle()
+        kept = await self.freeing.forwarded(
+            topic, [BlobHash(one[:ID_BYTES]) for one in names], by_anybody=False
+        )
+        return [one for one in names if one[:ID_BYTES] not in kept]
+
     # --- topics --------------------------------------------------------------------------------------------
 
     def apply(self, topic: Topic) -> None:
@@ -91,13 +103,21 @@ class Rooms:
             room.limit(Quota(own or 0, False) if shared is None else Quota(shared, True))
             for peer in topic.join.neighbors:
                 room.neighbor_up(peer)
-        if topic.settings.frees_files and self.freeing is None:
-            from kukuri_sidecar.node.room_files.freeing import Freeing
-
-            self.freeing = Freeing(self.index, self._owner.history, self._owner.states, self.blobs)
-            self._owner.tasks.start_soon(self.freeing.run)
+        joined = self._owner.joined.values()
+        may_forward = len(joined) > 1 and any(
+            one.settings.mirror_bytes and not self.is_keeper(one) for one in joined
+        )
         if self.freeing:
             self.freeing.apply(topic)
+        elif topic.settings.frees_files or may_forward:
+            from kukuri_sidecar.node.room_files.freeing import Freeing
+
+            self.freeing = Freeing(
+                self.index, self._owner.history, self._owner.states, self.blobs, self.groups
+            )
+            self._owner.tasks.start_soon(self.freeing.run)
+            for one in joined:
+                self.freeing.apply(one)
 
     def close(self, topic_id: TopicId) -> None:
         """Stop working for a topic that is paused or left."""
@@ -150,6 +170,22 @@ class Rooms:
         if topic is None or topic.access.name != "private":
             return await transfers.get(wanted)
         return await from_keeper.get(self.peers, transfers, topic, partial(self.keepers, topic), wanted)
+
+    async def sealed_trash_bytes(self, topic_id: TopicId | None) -> int:
+        """Return the size of the sealed files in the trash of a topic or of all."""
+        rows = await self.index.run(self.index.trashed, topic_id)
+        return sum(size for _, name, size in rows if len(name) == SEALED_NAME_BYTES)
+
+    async def empty_trash(self, topic_id: TopicId | None) -> int:
+        """Delete the trash of a topic or of all; return the number of files."""
+        if self.freeing:
+            await self.freeing.settle()
+        store = await self.blobs.transfers.loaded()
+        hashes = await self.blobs.transfers.thread.run(
+            store.empty_trash, topic_id.hex() if topic_id else None
+        )
+        await collector.remove(self, gone := await self.index.run(self.index.empty_trash, topic_id))
+        return len({*hashes, *(name[:ID_BYTES] for _, name in gone)})
 
     async def kept(self, topic: Topic, name: bytes, wait_s: float) -> dict[EndpointId, Status]:
         """Return what the keepers have of a file, after waiting until one holds it or all have dropped it."""

@@ -12,6 +12,7 @@ from anyio.abc import TaskGroup, TaskStatus
 
 from kukuri_sidecar.errors import SidecarError, StorageError
 from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -43,10 +44,12 @@ class RoomFiles(Service, StreamHandler):
         peers: PeerPool,
         topics: Topics,
         stores: tuple[History, SharedStates, Blobs],
+        groups: Groups,
         profile: Profile | None,
     ) -> None:
         self.context, self.peers, self.profile = context, peers, profile
         self.history, self.states, self.blobs = stores
+        self.groups = groups
         self.keeper_bytes: int | None = None
         self.joined: dict[TopicId, Topic] = {}
         self.active: Rooms | None = None

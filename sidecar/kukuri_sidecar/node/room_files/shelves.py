@@ -28,6 +28,7 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.files import typed_errors
 from kukuri_sidecar.node.blobs.wanted import Got, Wanted
+from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.room_files.index import File, Index
 from kukuri_sidecar.node.room_files.questions import STALL_S, Answer, asking
@@ -60,6 +61,7 @@ class Site(Protocol):
 
     peers: PeerPool
     blobs: Blobs
+    groups: Groups
     index: Index
     cache: CacheShelf
     sealed: SealedShelf
@@ -70,6 +72,9 @@ class Site(Protocol):
     def is_keeper(self, topic: Topic) -> bool:
         """Return whether we keep a topic's files for its members."""
 
+    async def unforwarded(self, topic: Topic, names: list[bytes]) -> list[bytes]:
+        """Leave out the files that only ``topic`` holds for a reference of ours in another room."""
+
 
 class CacheShelf:
     """Files that we can read, as caches in the blob store. ``get`` also asks keepers."""
@@ -78,15 +83,15 @@ class CacheShelf:
         self._blobs = blobs
         self._get = get
 
-    async def names(self, topic_id: TopicId) -> dict[bytes, None]:
-        """Return what is stored for a topic."""
-        store, topic = await self._blobs.transfers.loaded(), topic_id.hex()
-        singles = [one for one, held in store.in_topic(topic_id).items() if topic in held.cached_in]
-        folders = [one for one, folder in store.folders.held.copy().items() if topic in folder.uses.cached_in]
+    async def names(self, topic_id: TopicId) -> dict[bytes, int]:
+        """Return what is stored for a topic, with the sizes."""
+        store = await self._blobs.transfers.loaded()
+        folders = {one: folder.as_held() for one, folder in store.folders.held.copy().items()}
         return {
-            name_of(one, is_collection=is_folder): None
-            for is_folder, some in ((False, singles), (True, folders))
-            for one in some
+            name_of(one, is_collection=is_folder): held.size
+            for is_folder, some in ((False, store.in_topic(topic_id)), (True, folders))
+            for one, held in some.items()
+            if topic_id.hex() in held.cached_in
         }
 
     async def has(self, topic_id: TopicId, name: bytes) -> bool:
@@ -153,11 +158,11 @@ class SealedShelf:
         if self._is_temporary and self._folder:
             shutil.rmtree(self._folder, ignore_errors=True)
 
-    async def names(self, topic_id: TopicId) -> dict[bytes, None]:
-        """Return what is stored for a topic, and delete what a crash has left unfinished."""
+    async def names(self, topic_id: TopicId) -> dict[bytes, int]:
+        """Return what is stored for a topic with the sizes, and delete what a crash has left unfinished."""
 
-        def read() -> dict[bytes, None]:
-            names = dict.fromkeys(self._list(topic_id, ""))
+        def read() -> dict[bytes, int]:
+            names = {name: bytes_at(self.path(topic_id, name)) for name in self._list(topic_id, "")}
             for suffix in (WRITING, INTERRUPTED):
                 for name in self._list(topic_id, suffix):
                     if suffix == WRITING or name in names:

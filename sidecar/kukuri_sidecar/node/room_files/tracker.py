@@ -2,42 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import anyio
 
+from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.topic_history import TopicHistory
-from kukuri_sidecar.node.room_files.mentions import Cursors, Draft, Mention, Mentions
-from kukuri_sidecar.node.room_files.references import STEP_ROWS
+from kukuri_sidecar.node.replication.follower import STEP_ROWS
+from kukuri_sidecar.node.room_files.mentions import Draft, Mention, Mentions, Retracted
+from kukuri_sidecar.node.room_files.scanner import Cursors, Found, Scanner
+from kukuri_sidecar.node.room_files.trash import Grace
 from kukuri_sidecar.node.shared_state.merge import Merged
 from kukuri_sidecar.node.shared_state.replica import Replica
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.store import Row
-from kukuri_sidecar.wire.envelope import parse_envelope
-from kukuri_sidecar.wire.history import TIME_BYTES
-from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash
+from kukuri_sidecar.wire.blob_request import decode_blob_ticket
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
 from kukuri_sidecar.wire.reconcile import Kind
 from kukuri_sidecar.wire.room_files import ENTRY, MESSAGE, tickets_in
-from kukuri_sidecar.wire.state import Write, open_item
 
 MAX_UNSAVED = 10_000  # While the index fails, news beyond this is missed, and its files stay.
 
 
-class Tracker:
+class Tracker(Scanner):
     """Make one async call at a time. They raise StorageError."""
 
-    def __init__(self, topic: Topic, mentions: Mentions, wake: Callable[[], None]) -> None:
-        self.topic, self.mentions = topic, mentions
-        self.history: TopicHistory | None = None
-        self.state: Replica | None = None
+    def __init__(self, topic: Topic, groups: Groups, mentions: Mentions, wake: Callable[[], None]) -> None:
+        super().__init__(topic, groups)
+        self.mentions = mentions
+        self.grace = Grace()
+        self.trash: dict[BlobHash, bool] | None = None  # with whether the time of each file is up
         self.is_due = True  # Whether files of retracted messages may be waiting.
         self.is_lagging = False  # Whether the last step has left rows unread.
         self._wake = wake
         self._news: list[Mention | Draft] = []
         self._saved: Cursors | None = None
-        self._read: Cursors = {}
-        self._imports: Cursors = {MESSAGE: 0, ENTRY: 0}
-        self._is_state_checked = False
         self._expiry_after, self._unchecked = MESSAGE, 0
 
     def attach(self, history: TopicHistory | None, state: Replica | None) -> None:
@@ -46,38 +45,24 @@ class Tracker:
             self.history.on_retracting = None
         if self.state:
             self.state.on_merged = None
-        self.history, self.state = history, state
+        super().attach(history, state)
         if history:
             history.on_retracting = self._retracting
         if state:
             state.on_merged = self._merged
 
     @property
-    def copies(self) -> dict[bytes, TopicHistory | Replica]:
-        """The history and the state, as far as the room has them."""
-        both: dict[bytes, TopicHistory | Replica | None] = {MESSAGE: self.history, ENTRY: self.state}
-        return {source: one for source, one in both.items() if one}
-
-    @property
     def has_work(self) -> bool:
         """Whether ``step`` has something to do."""
-        return bool(self._saved is None or self._news) or any(map(self._is_behind, self.copies))
+        return bool(self._news) or self.is_behind or self.cursors() != self._saved
 
-    @property
-    def is_sound(self) -> bool:
-        """Whether the room is joined, and its stores work and lack nothing that they were offered."""
-        works = all(
-            one.is_whole and one.store.is_writable and not (one.saver and one.saver.has_unread)
-            for one in self.copies.values()
-        )
-        return bool(self.copies) and works and self.topic.is_open and not (self.state and self.state.is_full)
+    def is_read(self) -> bool:
+        """Read on, and return whether we have seen all that is stored."""
+        return self._saved is not None and self._read_on() and len(self._news) < MAX_UNSAVED
 
     def is_current(self) -> bool:
-        """Read on, and return whether we have seen all that is stored, with no catching up under way."""
-        if self._saved is None or not self._read_on() or len(self._news) >= MAX_UNSAVED:
-            return False
-        is_fetching = any(one.exchange.partners and not one.catch_up.synced for one in self.copies.values())
-        return self.is_sound and not is_fetching
+        """Return whether all is read and sound, with no catching up under way."""
+        return self.is_read() and self.is_sound and not self.is_fetching
 
     def has_news_of(self, blob_hash: BlobHash) -> bool:
         """Return whether a file was named or added since the last ``step``."""
@@ -92,20 +77,15 @@ class Tracker:
             self._saved = None  # What we drop here is read again.
         self._news.append(Draft(last, [blob_hash]))
 
-    def check_state(self) -> None:
-        """Read the state anew, once in a run: after a power cut it uses its last arrival numbers again."""
-        if not self._is_state_checked:
-            self._is_state_checked, self._read[ENTRY] = True, 0
-
-    async def step(self, is_held: Callable[[BlobHash], bool]) -> None:
-        """Read the next rows, and save the news."""
+    async def step(self, is_held: Callable[[BlobHash], bool]) -> bool:
+        """Read the next rows, and save the news. Return whether there was a retraction."""
         mentions = self.mentions
         if self._saved is None:
             self._saved = await mentions.run(mentions.cursors)
-            self._read, self._is_state_checked = dict(self._saved), not self._saved[ENTRY]
+            self.resume(self._saved)
         self.is_lagging = not self._read_on()
         line = self._news
-        news, before, after = line[:], self._saved, dict(self._read)
+        news, before, after = line[:], self._saved, self.cursors()
 
         def save() -> bool:
             mentions.prune(is_held)
@@ -113,15 +93,16 @@ class Tracker:
 
         if not await mentions.run(save) or line is not self._news:
             self._saved = None
-            return
+            return False
         del line[: len(news)]
         self._saved = after
         messages = [one for one in news if isinstance(one, Mention) and one.anchor[:1] == MESSAGE]
-        self.is_due |= any(not one.hashes for one in messages)
+        self.grace.cancel(blob_hash for one in news for blob_hash in one.hashes)
         self._unchecked += 2 * len(messages)  # So rows of expired messages go faster than new ones come.
         while self._unchecked >= STEP_ROWS:
             self._unchecked -= STEP_ROWS
             await self._expire_some()
+        return any(not one.hashes for one in messages)
 
     async def expire_all(self) -> None:
         """Note every message that the history has dropped."""
@@ -157,56 +138,37 @@ class Tracker:
             await self.mentions.run(self.mentions.expire, gone)
         return len(rows) == STEP_ROWS
 
-    def _is_behind(self, source: bytes) -> bool:
-        one = self.copies[source]
-        return one.is_whole and one.store.last != self._read[source]
-
     def _read_on(self) -> bool:
-        """Take a step in each store; return whether that has reached their ends."""
-        is_at_end = True
-        for source, one in self.copies.items():
-            if not one.is_whole or len(self._news) >= MAX_UNSAVED:
-                is_at_end = False
-                continue
-            imports, last = one.saver.imports if one.saver else 0, one.store.last
-            if imports != self._imports[source] or self._read[source] > last:  # The file was repaired.
-                self._imports[source], self._read[source] = imports, 0
-            if isinstance(one, Replica):
-                writes = one.store.arrived(self._read[source], STEP_ROWS)
-                self._news += (mention for write in writes for mention in self._of_write(*write))
-                end = writes[-1][0] if writes else last
-                # Reads also find a commit that ``last`` does not count yet.
-                is_at_end &= end >= last and not (writes and one.store.arrived(end, 1))
-            else:
-                rows = one.store.arrived(self._read[source], last, STEP_ROWS)
-                self._news += (mention for row in rows for mention in self._of_row(row))
-                end = rows[-1].arrival if rows else last
-                is_at_end &= end == last
-            if one.store.is_readable:
-                self._read[source] = min(end, last)
-        return is_at_end
+        if len(self._news) >= MAX_UNSAVED:
+            return False
+        self._news += map(self._mention, self.read())
+        return self.is_at_end
 
-    def _of_row(self, row: Row) -> Iterator[Mention]:
-        envelope = parse_envelope(row.content) if row.kind == Kind.MESSAGE else None
-        hashes = _hashes_in(self.topic.access.open(envelope) or b"") if envelope else []
-        if hashes or row.kind == Kind.RETRACTION:
-            yield Mention(MESSAGE + row.position[TIME_BYTES:], row.position, row.arrival, hashes)
-
-    def _of_write(self, arrival: int, write: Write) -> Iterator[Mention]:
-        for item in write.items:
-            if item.body or not item.has_value:
-                _, value = open_item(self.topic.access, write.envelope, item) or (b"", b"")
-                yield Mention(ENTRY + item.slot, write.position, arrival, _hashes_in(value))
+    def _mention(self, one: Found) -> Mention:
+        own_id, person_of = self.topic.context.secret.endpoint_id, self.topic.access.person_of
+        tickets = [decode_blob_ticket(ticket) for ticket in one.tickets.values() if ticket]
+        is_ours = one.kind == "retracted" and (
+            (person_of(EndpointId(one.author)) or one.author) == (person_of(own_id) or own_id)
+        )
+        return Mention(
+            *(one.anchor, one.position, one.arrival),
+            hashes=[blob_hash for _, blob_hash in tickets],
+            is_written=one.author == own_id,
+            added=[blob_hash for addr, blob_hash in tickets if addr.endpoint_id == own_id],
+            retracted=Retracted.BY_US if is_ours else Retracted.BY_OTHER,
+        )
 
     def _retracting(self, row: Row) -> None:
         if len(self._news) < MAX_UNSAVED:
-            self._news += self._of_row(row)
+            self._news += map(self._mention, self.of_row(row))
 
     def _merged(self, results: list[Merged]) -> None:
         for one in results:
+            if one.outcome == "full":
+                self._wake()
             named = {found for _, value in one.changes for found in _hashes_in(value or b"")}
             if named and self.state and len(self._news) < MAX_UNSAVED:
-                mentions = self._of_write(self.state.store.last, one.write)
+                mentions = map(self._mention, self.of_write(self.state.store.last, one.write))
                 self._news += (mention for mention in mentions if named.intersection(mention.hashes))
                 self._wake()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -33,6 +34,7 @@ from kukuri_sidecar.errors import (
     FileExists,
     ModeMismatch,
     SourceChanged,
+    StorageError,
     TransferStalled,
     UnknownBlob,
     UnknownTopic,
@@ -248,13 +250,16 @@ class BlobRemoveParams(Params):
 class BlobClearParams(Params):
     """Params of `blob.clear`."""
 
-    topic_id: Annotated[TopicIdText, Meta(description="A topic, which need not be joined.")]
+    topic_id: Annotated[
+        TopicIdText | None, Meta(description="A topic, which need not be joined. null: all, with `trash`.")
+    ] = None
+    trash: Annotated[bool, Meta(description="true: only empty the trash.")] = False
 
 
 class BlobClearResult(Result):
     """Result of `blob.clear`."""
 
-    removed: Annotated[int, Meta(description="How many blobs and downloads the topic had.")]
+    removed: Annotated[int, Meta(description="How many blobs and downloads were removed.")]
 
 
 class BlobRemoveResult(Result):
@@ -280,6 +285,9 @@ class BlobUsageResult(Result):
         Meta(description="How much of `limits.blob_store_bytes` these files and unfinished downloads use."),
     ]
     mirrored_bytes: Annotated[int, Meta(description="The size of the files that only a mirror holds.")]
+    trash_bytes: Annotated[
+        int, Meta(description="The size of the files in the trash, which the other figures leave out.")
+    ]
 
 
 @rpc("blob.add", errors=(*_STORING, UnknownBlob), waits=True)
@@ -426,7 +434,7 @@ async def blob_list(call: Call, params: BlobListParams) -> BlobListResult:
             return folder.as_held(place) if (place := store.intact_folder(folder)) else None
         return store.intact(blob_hash)
 
-    rows = list((unfinished | complete).items())
+    rows = [(one, rest) for one, held in (unfinished | complete).items() if (rest := store.offered(held))]
     if params.topic_id:
         topic = read_topic_id(params.topic_id, "topic_id").hex()
         rows = [row for row in rows if topic in row[1].all_topics]
@@ -459,26 +467,43 @@ async def blob_remove(call: Call, params: BlobRemoveParams) -> BlobRemoveResult:
     return BlobRemoveResult(hash=blob_hash.hex())
 
 
-@rpc("blob.clear", errors=(FileError, DiskFull))
+@rpc("blob.clear", errors=(FileError, DiskFull, StorageError))
 async def blob_clear(call: Call, params: BlobClearParams) -> BlobClearResult:
-    """Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use."""
-    topic_id = read_topic_id(params.topic_id, "topic_id")
+    """Remove all blobs from a topic, or empty the trash.
+
+    A blob that was also added or fetched elsewhere stays for that use.
+    """
+    topic_id = read_topic_id(params.topic_id, "topic_id") if params.topic_id is not None else None
+    if params.trash:
+        return BlobClearResult(removed=await call.server.node.room_files.rooms.empty_trash(topic_id))
+    if topic_id is None:
+        raise invalid("topic_id", "give a topic, or `trash: true`")
     return BlobClearResult(removed=await call.server.node.blobs.transfers.remove_topic(topic_id))
 
 
 @rpc("blob.usage", errors=(FileError,))
 async def blob_usage(call: Call, params: BlobUsageParams) -> BlobUsageResult:
     """Report the disk space that a topic's files use. A file in several topics counts towards each."""
-    topic = read_topic_id(params.topic_id, "topic_id").hex() if params.topic_id else None
+    topic_id = read_topic_id(params.topic_id, "topic_id") if params.topic_id else None
+    topic, rooms = topic_id.hex() if topic_id else None, call.server.node.room_files.active
     store = await call.server.node.blobs.transfers.loaded()
-    rows = [(one, one.stored_bytes) for one in store.held.copy().values()]
-    rows += [(one.as_held(), one.stored_bytes) for one in store.folders.held.copy().values()]
+    records = [(one, one.stored_bytes) for one in store.held.copy().values()]
+    records += [(one.as_held(), one.stored_bytes) for one in store.folders.held.copy().values()]
+    rows, trash_bytes = [], 0
+    with suppress(StorageError):  # The other figures matter most when the disk is full.
+        trash_bytes = await rooms.sealed_trash_bytes(topic_id) if rooms and rooms.open else 0
+    for held, size in records:
+        if (rest := store.offered(held)) and topic in (None, *rest.all_topics):
+            rows.append((rest, size))
+        elif topic in (None, *held.all_topics) and not held.path:
+            trash_bytes += held.size
     sizes = [size for one, size in rows if not one.is_cache and topic in (None, *one.topics)]
     begun = [one for one in list(store.unfinished.values()) if not (one.target or one.is_cache)]
     return BlobUsageResult(
         files=len(sizes),
         stored_bytes=sum(sizes) + sum(one.size for one in begun if topic in (None, one.use.topic)),
         mirrored_bytes=sum(one.size for one, _ in rows if one.is_cache and topic in (None, *one.cached_in)),
+        trash_bytes=trash_bytes,
     )
 
 

@@ -41,7 +41,8 @@ class FolderResponse:
         self._batches = batches
         self._knows_size_only = knows_size_only
         folder = store.folders.held.get(get.hash)
-        self._folder = folder if folder and any(one in audiences for one in folder.uses.audiences) else None
+        uses = store.offered(folder.uses) if folder else None
+        self._folder = folder if uses and any(one in audiences for one in uses.audiences) else None
         self._chunks = 0
         self._pieces = self._all_pieces()
         self._failure: Exception | None = None

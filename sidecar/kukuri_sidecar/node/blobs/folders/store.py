@@ -107,7 +107,7 @@ class FolderStore:
     def add_use(self, blob_hash: BlobHash, use: Use) -> None:
         """Record one more use of a folder, if it is held."""
         if folder := self.held.get(blob_hash):
-            self._set_uses(folder, folder.uses.with_use(use))
+            self.set_uses(folder, folder.uses.with_use(use))
 
     def remove(self, blob_hash: BlobHash, topic: str | None = None, *, only_cache: bool = False) -> bool:
         """Forget a folder, or its use in ``topic``; return whether there was any. The host's files stay."""
@@ -118,7 +118,7 @@ class FolderStore:
         ):
             return False
         if topic is not None and (rest := folder.uses.without(topic, only_cache=only_cache)):
-            self._set_uses(folder, rest)
+            self.set_uses(folder, rest)
             return True
         self._note(blob_hash, None)
         if folder.has_data:
@@ -129,7 +129,8 @@ class FolderStore:
             folder.trees_path.parent.rmdir()
         return True
 
-    def _set_uses(self, folder: Folder, uses: Held) -> None:
+    def set_uses(self, folder: Folder, uses: Held) -> None:
+        """Replace the uses of a held folder."""
         if uses != folder.uses:
             self._note(folder.listing.hash, self._write(replace(folder.record, uses=uses), folder.listing))
 

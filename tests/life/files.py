@@ -1,0 +1,195 @@
+"""A random life of files in two groups: references move, are forwarded, deleted and restored.
+
+`named_files_can_be_fetched`: a newcomer gets each file that is named at the end, unless its author has
+retracted it. What the keeper once had comes from the keeper alone. No store is small enough to evict a file.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+
+import anyio
+
+from e2e.groups import bring, create, entries, pause, put, synced, texts
+from e2e.kept_files import add, fetch, kept, naming
+from peers import released
+from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
+
+ROUNDS, ACTS = 4, 4
+REST_S = 5.0  # A retracted file is deleted within this time.
+MEMBERS = ("ada", "ben", "cy")  # Ada owns both groups, and only the first has a keeper.
+
+
+@dataclass(eq=False)
+class File:
+    author: str
+    content: bytes
+    added: Json
+    messages: dict[str, str] = field(default_factory=dict)  # The author of each, by its id.
+    is_kept: bool = False
+    is_retracted: bool = False
+
+
+class FileLife:
+    """All devices run the release ``commit``, or else this tree."""
+
+    def __init__(self, seed: int, folder: Path, commit: str | None = None) -> None:
+        self.seed, self.steps, self.faults, self.meetings = seed, [], {}, []
+        self._rng, self._folder, self._commit = Random(seed), folder, commit
+        self._hosts: dict[str, Sidecar] = {}
+        self._files: list[File] = []
+        self._away: set[str] = set()
+        self._stack = AsyncExitStack()
+
+    def __str__(self) -> str:
+        head = f'seed {self.seed}: make life ARGS="--files --seed {self.seed}"'
+        return "\n  ".join([head, *self.steps, str(self.faults)])
+
+    async def live(self) -> FileLife:
+        async with self._stack:
+            try:
+                await self._found()
+                for _ in range(ROUNDS):
+                    await self._round()
+                await self._judge()
+            except (RpcError, AssertionError, TimeoutError) as error:
+                self.faults["calls_succeed"] = repr(error)
+        return self
+
+    async def _start(self, who: str) -> Sidecar:
+        folder = str(self._folder / who)
+        run = released.node(commit=self._commit, data_dir=folder) if self._commit else node(data_dir=folder)
+        self._hosts[who] = await self._stack.enter_async_context(run)
+        return self._hosts[who]
+
+    async def _found(self) -> None:
+        ada = await self._start("ada")
+        self._topic, self._second = await create(ada), await create(ada, "friends")
+        await ada.call("topic.join", topic_id=self._topic, free_files=True)
+        await bring(ada, self._topic, await self._start("keeper"), "keeper", mirror={})
+        for who in MEMBERS[1:]:
+            await bring(ada, self._topic, await self._start(who), free_files=True)
+            await bring(ada, self._second, self._hosts[who])
+        for who in MEMBERS * 2:
+            content = self._rng.randbytes(2_000)
+            self._files.append(file := File(who, content, await add(self._hosts[who], self._topic, content)))
+            await self._act(self._rng.choice([self._send, self._set]), who, file)
+            file.is_kept = await kept(self._hosts[who], self._topic, file.added) == "kept"
+            assert file.is_kept
+
+    async def _round(self) -> None:
+        rng = self._rng
+        await self._meet(away=set(rng.sample([*MEMBERS, "keeper"], rng.randint(1, 2))))
+        for _ in range(ACTS):
+            who, file = rng.choice(MEMBERS), rng.choice(self._files)
+            ends = [self._retract] if file.messages else [self._move, self._delete]
+            for act in (*rng.choice([[], [], [self._forward]]), rng.choice(ends)):
+                await self._act(act, who, file)
+            if rng.random() < 0.6:
+                await self._act(rng.choice([self._send, self._set]), rng.choice(MEMBERS), file)
+        await anyio.sleep(REST_S)
+
+    async def _meet(self, away: set[str]) -> None:
+        self.steps.append(f"away: {sorted(away)}")
+        for who in sorted(away - self._away):
+            await pause(self._hosts[who], self._topic)
+        self._away = away
+        present = [host for who, host in self._hosts.items() if who not in away]
+        for at, host in enumerate(present):
+            await host.call(
+                "topic.join", topic_id=self._topic, bootstrap=[one.address for one in present[:at]]
+            )
+        for host in present:
+            await synced(host, self._topic)
+
+    async def _act(self, act, who: str, file: File) -> None:
+        """A device that is away acts alone, on what it knew when it left."""
+        if doer := await act(who, file):
+            self.steps.append(f"{doer}: {act.__name__[1:]} file {self._files.index(file)}")
+            await anyio.sleep(self._rng.choice([0, 0.3]))
+
+    async def _send(self, who: str, file: File) -> str:
+        if who in self._away:  # A paused room takes values, but no messages.
+            return await self._set(who, file)
+        sent = await self._hosts[who].publish(self._topic, naming(file.added), if_isolated="queue")
+        file.messages[sent["message_id"]] = who
+        return who
+
+    async def _set(self, who: str, file: File) -> str:
+        await put(self._hosts[who], self._topic, **{f"key{len(self.steps)}": naming(file.added)})
+        return who
+
+    async def _keys(self, who: str, file: File) -> dict[str, None]:
+        state = await entries(self._hosts[who], self._topic)
+        return {key: None for key, value in state.items() if value == naming(file.added)}
+
+    async def _delete(self, who: str, file: File) -> str | None:
+        if keys := await self._keys(who, file):
+            await put(self._hosts[who], self._topic, **keys)
+        return who if keys else None
+
+    async def _move(self, who: str, file: File) -> str | None:
+        if keys := await self._keys(who, file):
+            await self._set(who, file)
+            await put(self._hosts[who], self._topic, **keys)
+        return who if keys else None
+
+    async def _retract(self, _: str, file: File) -> str | None:
+        name, sender = next(iter(file.messages.items()))
+        if (who := self._rng.choice(["ada", "ada", sender])) in self._away:
+            return None
+        try:
+            await self._hosts[who].call("topic.retract", topic_id=self._topic, message_id=name)
+        except RpcError as error:
+            if error.kind != "unknown_message":
+                raise
+            return None
+        del file.messages[name]
+        file.is_retracted |= who == sender == file.author
+        file.is_kept &= who != sender
+        return who
+
+    async def _forward(self, who: str, file: File) -> str | None:
+        host = self._hosts[who]
+        try:
+            got = await host.call("blob.get", topic_id=self._topic, hash=file.added["hash"], timeout_ms=2_000)
+        except RpcError:
+            return None  # Nobody who is here offers it.
+        copy = await host.call("blob.add", topic_id=self._second, path=got["path"], copy=True)
+        await host.publish(self._second, naming(copy), if_isolated="queue")
+        return who
+
+    async def _judge(self) -> None:
+        # The keeper hears the news from members who have no files to give it.
+        await self._meet(away={"keeper"})
+        ada, new = self._hosts["ada"], await self._start("new")
+        for topic in (self._topic, self._second):
+            await bring(ada, topic, new)
+        await anyio.sleep(REST_S)
+        named = [one for one in await self._named(self._topic) if not one.is_retracted]
+        await self._fetch(self._second, await self._named(self._second), "in the second group")
+        await self._fetch(self._topic, named, "from the members")
+        await self._meet(away=set(MEMBERS))
+        await self._fetch(self._topic, [one for one in named if one.is_kept], "from the keeper")
+
+    async def _named(self, topic: str) -> list[File]:
+        new = self._hosts["new"]
+        payloads = [*await texts(new, topic), *(await entries(new, topic)).values()]
+        hashes = {json.loads(one)["file"]["hash"] for one in payloads}
+        return [one for one in self._files if one.added["hash"] in hashes]
+
+    async def _fetch(self, topic: str, files: list[File], where: str) -> None:
+        new = self._hosts["new"]
+        for file in files:
+            content = None
+            with anyio.move_on_after(DEADLINE_S - 1), suppress(RpcError):
+                content = await fetch(new, topic, file.added, wait=True)
+            self.steps.append(f"new: fetch file {self._files.index(file)} {where}")
+            if content != file.content:
+                self.faults.setdefault("named_files_can_be_fetched", self.steps[-1])
+                break
+        await new.call("blob.clear", topic_id=topic)
