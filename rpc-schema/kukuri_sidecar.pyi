@@ -2272,7 +2272,7 @@ class TopicJoinParams(TypedDict, total=False):
     mirror: MirrorParams | None
     """Fetch and serve the files whose tickets appear in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."""
     free_files: bool | Literal["expired"] | None
-    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: at once after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
+    """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
     password: str | None
     """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
     key_hex: str | None

@@ -238,7 +238,8 @@ class RoomState:
 
     def file_usage(self) -> Steps[Json]:
         """Return what the room's files take."""
-        return {"trash_bytes": 0} | (yield from self.call("blob.usage"))  # Version 0.3.0 has no trash.
+        usage = yield from self.call("blob.usage")
+        return {"trash_bytes": 0, **usage}  # Version 0.3.0 has no trash.
 
     def fetch(
         self,

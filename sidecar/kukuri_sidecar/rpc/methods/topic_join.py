@@ -186,7 +186,7 @@ class TopicJoinParams(Params):
         bool | Literal["expired"] | None,
         Meta(
             description="true: delete the store's copy of a file that the topic's stored messages and state "
-            "no longer name: at once after a retraction, and when space is needed after its entry was "
+            "no longer name: soon after a retraction, and when space is needed after its entry was "
             "replaced or deleted. `expired`: files of expired messages may also be deleted when space is "
             "needed. null: keep the setting, which is false for a new topic."
         ),
