@@ -82,13 +82,15 @@ export interface BlobBeginResult {
 
 /** Params of `blob.clear`. */
 export interface BlobClearParams {
-  /** A topic, which need not be joined. */
-  topic_id: string;
+  /** A topic, which need not be joined. null: all, with `trash`. Default: null. */
+  topic_id?: string | null;
+  /** true: only empty the trash. Default: false. */
+  trash?: boolean;
 }
 
 /** Result of `blob.clear`. */
 export interface BlobClearResult {
-  /** How many blobs and downloads the topic had. */
+  /** How many blobs and downloads were removed. */
   removed: number;
 }
 
@@ -290,6 +292,8 @@ export interface BlobUsageResult {
   stored_bytes: number;
   /** The size of the files that only a mirror holds. */
   mirrored_bytes: number;
+  /** The size of the files in the trash, which the other figures leave out. */
+  trash_bytes: number;
 }
 
 /** Params of `blob.write`. */
@@ -2459,7 +2463,7 @@ export interface TopicJoinParams {
   state?: StateParams | null;
   /** Fetch and serve the files whose tickets appear in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic. Default: null. */
   mirror?: MirrorParams | null;
-  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: at once after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
+  /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
   free_files?: boolean | "expired" | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
   password?: string | null;
@@ -3091,7 +3095,7 @@ export interface Methods {
   "blob.list": { params: BlobListParams; result: BlobListResult };
   /** Stop serving or fetching a blob, and delete what the node stores of it. A file at a `path` stays. */
   "blob.remove": { params: BlobRemoveParams; result: BlobRemoveResult };
-  /** Remove all blobs from a topic. One that was also added or fetched elsewhere stays for that use. */
+  /** Remove all blobs from a topic, or empty the trash. */
   "blob.clear": { params: BlobClearParams; result: BlobClearResult };
   /** Report the disk space that a topic's files use. A file in several topics counts towards each. */
   "blob.usage": { params: BlobUsageParams; result: BlobUsageResult };
