@@ -20,6 +20,7 @@ from kukuri_sidecar.wire.state import Write, open_item
 # Version 0.3.0 overlooks some tickets, so we move its cursor ``MESSAGE`` but trust only our own.
 _HISTORY = b"M"
 _MARK, _WAS_FULL, _WAS_FETCHING = b"P", b"F", b"C"
+_LOCKED_WITH = b"L"  # One more than the secrets that we had when a row would not open; otherwise 0.
 
 Cursors = dict[bytes, int]
 """What a scanner needs to go on in the next run. Each key is one byte."""
@@ -97,7 +98,7 @@ class Scanner:
     @property
     def is_behind(self) -> bool:
         """Whether ``read`` has something to do."""
-        return any(one.is_behind for one in (self._messages, self._writes) if one)
+        return self._has_new_secrets or any(one.is_behind for one in (self._messages, self._writes) if one)
 
     @property
     def is_at_end(self) -> bool:
@@ -111,7 +112,8 @@ class Scanner:
             one.is_whole and one.store.is_writable and not (one.saver and one.saver.has_unread)
             for one in self.copies.values()
         )
-        return bool(self.copies) and works and self.topic.is_open and not self.cursors().get(_WAS_FULL)
+        lacks = any(map(self.cursors().get, (_WAS_FULL, _LOCKED_WITH)))
+        return bool(self.copies) and works and self.topic.is_open and not lacks
 
     @property
     def is_fetching(self) -> bool:
@@ -130,6 +132,8 @@ class Scanner:
 
     def read(self) -> list[Found]:
         """Take a step in each store."""
+        if self._has_new_secrets:
+            self.resume(self.cursors() | dict.fromkeys((_HISTORY, ENTRY, _MARK, _LOCKED_WITH), 0))
         rows = self._messages.step() if self._messages else ()
         writes = self._writes.step() if self._writes else ()
         if self.is_fetching and any(row.kind == Kind.RETRACTION for _, row in rows):
@@ -148,6 +152,8 @@ class Scanner:
         elif access.name == "keeper":
             if access.has_persons:  # Only in a group can a retracted message come back.
                 yield Found(*head, {}, "sealed", row.arrival)
+        elif access.is_locked(envelope):
+            self._note_locked()
         elif tickets := tickets_in(payload := access.open(envelope) or b"", len(payload)):
             yield Found(*head, tickets, "read", row.arrival)
 
@@ -157,11 +163,22 @@ class Scanner:
         # A value that a keeper cannot read may name the files of the deleted ones, as members will tell.
         if access.name == "keeper" and any(item.has_value for item in write.items):
             return
+        if access.name != "keeper" and access.is_locked(envelope):
+            self._note_locked()
         for item in write.items:
             opened = open_item(access, envelope, item) if item.body and item.has_value else None
             if opened or not item.has_value:
                 tickets = tickets_in(opened[1], len(opened[1])) if opened else {}
                 yield Found(ENTRY + item.slot, write.position, envelope.author, tickets, "read", arrival)
+
+    def _note_locked(self) -> None:
+        """A row that we cannot open may name any file, so nothing is freed until it has been read again."""
+        self._cursors[_LOCKED_WITH] = self._cursors.get(_LOCKED_WITH) or self.topic.access.secret_count + 1
+
+    @property
+    def _has_new_secrets(self) -> bool:
+        locked_with = self._cursors.get(_LOCKED_WITH)
+        return bool(locked_with) and locked_with != self.topic.access.secret_count + 1
 
     def _is_by_author(self, row: Row, envelope: Envelope) -> bool:
         """A device signs its own retraction. Any other stands for a record of the group's log."""
