@@ -19,7 +19,7 @@ from e2e.kept_files import add, fetch, kept, naming
 from peers import released
 from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
 
-ROUNDS, ACTS = 4, 4
+ROUNDS, ACTS = 2, 5
 REST_S = 5.0  # A retracted file is deleted within this time.
 MEMBERS = ("ada", "ben", "cy")  # Ada owns both groups, and only the first has a keeper.
 
@@ -53,8 +53,8 @@ class FileLife:
         async with self._stack:
             try:
                 await self._found()
-                for _ in range(ROUNDS):
-                    await self._round()
+                for number in range(ROUNDS):
+                    await self._round(has_keeper=number % 2 == 1 or self._rng.random() < 0.5)
                 await self._judge()
             except (RpcError, AssertionError, TimeoutError) as error:
                 self.faults["calls_succeed"] = repr(error)
@@ -81,16 +81,17 @@ class FileLife:
             file.is_kept = await kept(self._hosts[who], self._topic, file.added) == "kept"
             assert file.is_kept
 
-    async def _round(self) -> None:
+    async def _round(self, *, has_keeper: bool) -> None:
         rng = self._rng
-        await self._meet(away=set(rng.sample([*MEMBERS, "keeper"], rng.randint(1, 2))))
-        for _ in range(ACTS):
-            who, file = rng.choice(MEMBERS), rng.choice(self._files)
-            ends = [self._retract] if file.messages else [self._move, self._delete]
+        stale, *present = rng.sample(MEMBERS, len(MEMBERS))
+        await self._meet(away={stale} if has_keeper else {stale, "keeper"})
+        for file in rng.sample(self._files, ACTS):
+            who = rng.choice([stale, *present * 3])
+            ends = [self._retract] if file.messages else [self._move, self._delete, self._delete]
             for act in (*rng.choice([[], [], [self._forward]]), rng.choice(ends)):
                 await self._act(act, who, file)
-            if rng.random() < 0.6:
-                await self._act(rng.choice([self._send, self._set]), rng.choice(MEMBERS), file)
+            if rng.random() < 0.8:
+                await self._act(rng.choice([self._send, self._set]), rng.choice([stale, stale, who]), file)
         await anyio.sleep(REST_S)
 
     async def _meet(self, away: set[str]) -> None:
