@@ -12,9 +12,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from kukuri_sidecar.errors import PeerBlocked
 from kukuri_sidecar.node.peers import reputation
-from kukuri_sidecar.node.peers.eviction import GRACE_S, EvictionCandidate, choose_eviction
 from kukuri_sidecar.node.peers.opinions import NEUTRAL, Opinion
 from kukuri_sidecar.node.peers.reputation import Reputation
+from kukuri_sidecar.node.peers.sharing import GRACE_S, EvictionCandidate, choose_eviction
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.ids import EndpointId
 
