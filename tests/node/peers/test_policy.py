@@ -97,7 +97,7 @@ class Policy(RuleBasedStateMachine):
             assert not by_id[leaving].is_chosen
             assert not by_id[leaving].topics
             assert self.now >= by_id[leaving].since + GRACE_S
-        for_us = choose_eviction(guests, len(PEERS), self.now, for_us=True)
+        for_us = choose_eviction(guests, len(PEERS), self.now, for_us=True, for_host=True)
         is_ours_taken = any(guest.is_chosen for guest in guests)  # one of six slots is for our dials
         assert for_us or is_ours_taken
         assert for_us is None or not by_id[for_us].is_chosen
