@@ -90,7 +90,7 @@ def _backup(data: bytes) -> None:
         if data[at + 257 : at + 262] == b"ustar":
             archive[at + 148 : at + 156] = b"%06o\0 " % tarfile.calc_chksums(data[at : at + 512])[0]
     with suppress(BackupDamaged, BackupTooNew):
-        for member in unpacked(iter([bytes(archive)])):
+        for member in unpacked(iter([bytes(archive)]))[1]:
             assert not PurePath(member.name).anchor
             assert ".." not in PurePath(member.name).parts
             assert "\0" not in member.name

@@ -145,7 +145,7 @@ PROOFS: dict[str, Proof] = {
         False, lambda node: (bool(node.dht.status()), "dht" in sources(node)), (False, False)
     ),
     "persist_peers": Proof(False, lambda node: service(node, Autosave).keeper.is_on, False),
-    "max_peers": Proof(7, lambda node: (limits(node).max_connections, node.peers._config.max_peers), (7, 7)),
+    "max_peers": Proof(7, lambda node: (limits(node).max_connections, node.peers.shares.places), (30, 7)),
     "net.bind_v4": Proof("127.0.0.2:0", lambda node: node.endpoint.bound[0].host, "127.0.0.2"),
     "net.bind_v6": Proof("[::1]:0", lambda node: [one.host for one in node.endpoint.bound][1:], ["::1"]),
     "net.port_mapping": Proof(False, lambda node: service(node, PortMapping).is_on, False),
@@ -190,7 +190,9 @@ PROOFS: dict[str, Proof] = {
         70_000, lambda node: node.peers.links._limits.bytes_per_s_per_peer, 70_000
     ),
     "limits.handshakes_per_s": Proof(7, lambda node: node.endpoint._core._admission._handshakes._rate, 7),
-    "limits.connections_per_ip": Proof(7, lambda node: limits(node).max_connections_per_ip, 7),
+    "limits.connections_per_ip": Proof(
+        7, lambda node: node.peers._eviction._config.limits.connections_per_ip, 7
+    ),
     "admission.pow_bits": Proof(9, lambda node: node.peers.admission._bits, 9),
     "limits.dht_queries": Proof(7, lambda node: node.dht._config.max_in_flight, 7),
     "bandwidth.up_bytes_per_s": Proof(
@@ -264,7 +266,7 @@ async def test_a_refused_address_leaves_everything_as_it_was(node: Node) -> None
     assert caught.value.details == {"field": "net.bind_v4", "index": None}
     assert (node.context.config, node.endpoint.bound) == (before, bound)
     assert (node.settings.effective, node.settings._layers) == data
-    assert limits(node).max_connections == 50
+    assert node.peers.shares.places == 50
     assert node.profile is not None
     assert node.profile.read(CONFIG_FILE) is None
 
@@ -280,7 +282,7 @@ async def test_a_disk_that_refuses_leaves_everything_as_it_was(
     with pytest.raises(StorageError):
         await node.live_config.apply({"net": {"bind_v4": "127.0.0.2:0"}, "max_peers": 7}, persist=True)
     assert (node.context.config, node.endpoint.bound) == (before, bound)
-    assert limits(node).max_connections == 50
+    assert node.peers.shares.places == 50
 
 
 async def test_changes_at_once_come_one_after_the_other(node: Node) -> None:
@@ -289,7 +291,7 @@ async def test_changes_at_once_come_one_after_the_other(node: Node) -> None:
             tasks.start_soon(
                 node.live_config.apply, {"enable_dht": bool(number % 2), "max_peers": 10 + number}
             )
-    assert node.context.config.max_peers == limits(node).max_connections == 19
+    assert node.context.config.max_peers == node.peers.shares.places == 19
     assert node.context.config.enable_dht
     assert node.dht.status()
 
