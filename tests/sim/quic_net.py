@@ -39,7 +39,8 @@ class SimConnection:
         self.rtt_s = 2 * LATENCY_S
         self.path = "direct"
         self.relay_url = None
-        self.is_iroh = False
+        self.is_iroh = other.is_iroh
+        self.dialled_at = -inf
         self.heard_at = inf
         self.is_closed = False
         self.reads = True  # False: sent data is never acknowledged, as if the peer's window were full
@@ -152,6 +153,7 @@ class SimEndpoint:
         self.address = SocketAddr("127.0.0.1", port)
         self.bound = (self.address,)
         self.is_up = True
+        self.is_iroh = False  # what its handshake tells the others
         self.noted: Callable[[SimConnection, bytes], None] = lambda connection, data: None
         self.nudged = lambda batch: None
         self.datagrams: list[tuple[bytes, SocketAddr, float]] = []

@@ -109,6 +109,22 @@ async def test_an_outdated_spare_is_closed_once_nothing_comes_on_it(pair):
 
 
 @pytest.mark.anyio
+@pytest.mark.parametrize(("is_iroh", "kept"), [(True, 2), (False, 1)])
+async def test_both_of_two_simultaneous_dials_stay_only_with_a_rust_node(rng, is_iroh, kept):
+    async with simulated_world(rng) as world:
+        theirs, ours = sorted([await world.node(), await world.node()], key=lambda one: one.id)
+        theirs.endpoint.is_iroh, theirs.peers.links.link_quiet = is_iroh, lambda _: None
+        del world.net.at[theirs.endpoint.address]  # Our dial is answered only after theirs has arrived.
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(ours.peers.connect, theirs.hint, 5)
+            await anyio.sleep(MOMENT_S)
+            await theirs.peers.connect(ours.hint, 1)
+        world.net.at[theirs.endpoint.address] = theirs.endpoint
+        await anyio.sleep(3 * MUTE_TIMEOUT_S)
+        assert len(ours.endpoint.connections) == kept
+
+
+@pytest.mark.anyio
 @pytest.mark.parametrize("reads_again", [True, False])
 async def test_a_peer_that_reads_nothing_is_closed(pair, reads_again):
     a, b = pair

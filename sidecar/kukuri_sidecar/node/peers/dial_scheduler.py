@@ -175,7 +175,7 @@ class DialScheduler:
             peer.dial = None
             dial.scope.cancel()
 
-    def came_to_us(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
+    def came_to_us(self, connection: Connection, peer: PeerRecord) -> None:
         """Handle an inbound connection from a peer that we may be dialling at the same time.
 
         Tasks that wait for our dial wake up. If the peer has the lower endpoint id, its connection wins the
@@ -184,10 +184,10 @@ class DialScheduler:
         if peer.dial is None:
             return
         peer.dial.done.set()
-        is_answered = self.endpoint is not None and self.endpoint.is_answered(endpoint_id)
-        # Do not cancel a dial that the peer has answered. A Rust iroh peer may already be using that
-        # connection, and would drop us as a gossip neighbour if we closed it.
-        if endpoint_id < self._own_id and not is_answered:
+        is_answered = self.endpoint is not None and self.endpoint.is_answered(connection.peer)
+        # The handshake can finish before the cancellation takes effect, and a Rust iroh peer drops us as a
+        # neighbour when we close its newest connection.
+        if connection.peer < self._own_id and not (is_answered or connection.is_iroh):
             peer.dial.scope.cancel()
 
     def network_changed(self, *, lost_address: bool) -> None:

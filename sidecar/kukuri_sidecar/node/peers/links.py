@@ -144,9 +144,13 @@ class Links:
         def judge(now: float) -> None:
             *spares, written = self.of(link.peer)
             is_outdated = link in spares and supersedes(written.connection, link.connection)
+            # Of simultaneous dials, Rust iroh writes on the one that it saw last, which may be our spare.
+            is_in_use = link.has_incoming or (
+                link.connection.is_iroh and link.connection.inbound != written.connection.inbound
+            )
             if is_outdated and now < link.heard_at + MUTE_TIMEOUT_S:
                 self.link_quiet(link)
-            elif link in spares and (is_outdated or not link.has_incoming):
+            elif link in spares and (is_outdated or not is_in_use):
                 link.connection.close(0, "superseded")
             elif not spares and not link.has_incoming:
                 for handler in self.handlers.values():

@@ -670,7 +670,7 @@ class PeerPool(Service):
         if address:
             self.book.prove(endpoint_id, address, self._wall_ms())
         if connection.inbound:
-            self._dials.came_to_us(endpoint_id, peer)
+            self._dials.came_to_us(connection, peer)
         elif not self._eviction.seat(connection, for_host=bool(peer.dial and peer.dial.is_urgent)):
             if peer.dial:
                 peer.dial.has_no_place = True
