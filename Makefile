@@ -3,6 +3,8 @@ SHELL := /bin/sh
 VENV := .venv
 BIN := $(VENV)/$(if $(filter Windows_NT,$(OS)),Scripts,bin)
 PY := $(BIN)/python
+# Building needs only this first stage of .venv. Whatever runs code of tests/ depends on `setup`.
+CAN_BUILD := $(VENV)/.can-build
 MEET := 500 or merge or only_who_knows_the_secret or another_secret
 BINARY := dist/kukuri-sidecar/kukuri-sidecar
 ONE_FILE := .cache/one-file/dist/kukuri-sidecar
@@ -41,11 +43,28 @@ help-all: ## list all commands
 
 setup: $(VENV)/.ready ## make .venv from the lock file (every other command does it by itself)
 
-$(VENV)/.ready: requirements.lock
-	@PYTHON=$(PYTHON) build/need.sh python
+# The first check names all that the command will miss later.
+$(BINARY) test test-long test-all: NEEDS += freezer
+demo chat board app check npm-packages test test-long test-all: NEEDS += node
+board app check npm-packages test test-long test-all: NEEDS += npm
+
+# A .venv whose Python is gone, or is not the one that PYTHON names, is made anew.
+version_of = $(shell "$(1)" -VV 2>/dev/null)
+VENV_VERSION := $(call version_of,$(PY))
+ifneq ($(or $(VENV_VERSION),none),$(if $(PYTHON),$(call version_of,$(PYTHON)),$(VENV_VERSION)))
+.PHONY: $(CAN_BUILD)
+endif
+BASE_PYTHON = $(or $(PYTHON),$(and $(VENV_VERSION),$(wildcard $(CAN_BUILD) $(VENV)/.ready),$(PY)),$(shell build/fastest_python.sh))
+
+$(CAN_BUILD): requirements.lock
+	@PYTHON="$(BASE_PYTHON)" build/need.sh python cryptography $(sort $(NEEDS))
 	@echo "setting up $(VENV) (once) ..."
-	@test -x $(PY) || $(or $(PYTHON),$$(build/fastest_python.sh)) -m venv $(VENV)
-	@$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes --prefer-binary --use-pep517 -r requirements.lock
+	@"$(BASE_PYTHON)" build/set_up.py build $(VENV)
+	@touch $@
+
+$(VENV)/.ready: $(CAN_BUILD)
+	@echo "adding the tools for tests to $(VENV) (once) ..."
+	@$(PY) build/set_up.py tests $(VENV)
 	@touch $@
 
 demo: $(BINARY) ##* three sidecars on this machine meet by a topic's name and talk, live
@@ -61,14 +80,14 @@ board: $(BINARY) $(BOARD) ##* a team board in React; two tabs of your browser ar
 	@echo "Open the address below. For a second person, add ?profile=ben in another tab."
 	@cd host-example/board && KUKURI_SIDECAR_BIN=$(or $(KUKURI_SIDECAR_BIN),$(CURDIR)/$(BINARY)) npm run --silent dev
 
-board-test: $(BINARY) ## the board, built from the packed packages and used by two people in Chromium; screenshots in .cache/board
+board-test: setup $(BINARY) ## the board, built from the packed packages and used by two people in Chromium; screenshots in .cache/board
 	@build/need.sh node chromium
 	build/board_test.sh $(PY) $(dir $(BINARY))
 
 app: $(APP) ##* Kanoko, the example app: topics, people and what the network does, in a window
 	@$(APP)
 
-app-test: $(APP) $(BOARD) ## the plugin with the real sidecar, and the app driven headless: meet, talk, reload, be killed
+app-test: setup $(APP) $(BOARD) ## the plugin with the real sidecar, and the app driven headless: meet, talk, reload, be killed
 	cd host-example/tauri && npm test
 	cd host-example/board && npm run build
 	CARGO_TARGET_DIR=$(CARGO_TARGET_DIR) cargo build --release --locked --quiet --all-targets --manifest-path host-example/Cargo.toml
@@ -81,11 +100,11 @@ clippy: ## lint the Rust files of the Tauri plugin and apps that are newer than 
 	@touch host-example/tauri-plugin-kukuri/build.rs
 	CARGO_TARGET_DIR=$(dir $(CARGO_TARGET_DIR))app-target $(or $(PYTHON),python3) build/clippy.py
 
-app-deb: $(APP) packages ## the app as .deb packages, with the sidecar as a folder and as one file; installs and starts both
+app-deb: setup $(APP) packages ## the app as .deb packages, with the sidecar as a folder and as one file; installs and starts both
 	CARGO_TARGET_DIR=$(CARGO_TARGET_DIR) build/app_debs.sh
 	$(PY) -m pytest -m slow tests/app/test_debs.py $(ARGS)
 
-app-photographs: $(APP) ## take the pictures of the app's README anew (root)
+app-photographs: setup $(APP) ## take the pictures of the app's README anew (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/app/photographs.py
 
 $(APP): $(BINARY) $(APP_SOURCES) host-example/tauri/node_modules/.package-lock.json
@@ -182,7 +201,8 @@ sendme: setup $(SENDME) ## a file and a folder to and from the real sendme, in n
 
 binary: $(BINARY) ##* the frozen one-dir build
 
-$(BINARY): $(VENV)/.ready $(SOURCES)
+$(BINARY): $(CAN_BUILD) $(SOURCES)
+	@PYTHON=$(PY) build/need.sh $(sort $(NEEDS))
 	@echo "freezing $@ ..."
 	@rm -rf .cache/pyinstaller # it would not notice another Python or a change of the spec's own code
 	@$(FREEZE) --workpath .cache/pyinstaller --distpath dist
@@ -200,6 +220,9 @@ PACKER := $(if $(FROZEN),$(or $(PYTHON),python3),$(PY))
 packages: $(or $(FROZEN),$(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ##* [PLATFORMS="linux-64 win-64"]: what app developers install: npm packages, wheels, archives, one-file program, SHA256SUMS
 	@$(PACKER) build/packages.py dist/packages $(or $(FROZEN),$(or $(PLATFORMS:%=dist/%/kukuri-sidecar),dist/kukuri-sidecar --one-file $(ONE_FILE)) --archive)
 
+npm-packages: $(or $(FROZEN),$(BINARY)) ##* only the two packages that a Node app installs, in dist/npm-packages
+	@$(PACKER) build/packages.py dist/npm-packages $(or $(FROZEN),$(dir $(BINARY))) --only-npm
+
 npm-folder: $(or $(FROZEN),$(BINARY)) ## client and program in dist/npm; npm runs this when it installs from a folder or from git
 	@$(PACKER) build/npm_folder.py dist/npm $(or $(FROZEN),$(dir $(BINARY)))
 
@@ -208,13 +231,16 @@ publish: setup ## [PLATFORMS=linux-64]: upload the packages to npm and PyPI (mai
 	@$(MAKE) --silent $(PLATFORMS:%=dist/%/start)
 	build/publish.sh $(PLATFORMS:%=dist/%/kukuri-sidecar)
 
-dist/%/start: $(VENV)/.ready $(SOURCES)
+dist/%/start: $(CAN_BUILD) $(SOURCES)
 	build/freeze_for.sh $*
 
 reproduce: $(BINARY) ## freeze again from nothing: is every byte the same?
 	@rm -rf .cache/again
 	@$(FREEZE) --clean --workpath .cache/again/work --distpath .cache/again
 	diff -r dist/kukuri-sidecar .cache/again/kukuri-sidecar && echo "the same, $$(find dist/kukuri-sidecar -type f | wc -l) files"
+
+freeze-with: ## [VERSION=3.14]: freeze a copy of the clone with another Python, and run its self-test (needs conda)
+	build/freeze_with.sh $(or $(VERSION),3.14)
 
 schema: setup ## write rpc-schema/ from the code
 	$(PY) -m kukuri_sidecar schema
@@ -224,72 +250,76 @@ format: setup ##* let ruff format and mend
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-bench-rpc: $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
+bench-rpc: setup $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
 	$(PY) tests/bench/rpc.py $(BINARY) $(ARGS)
+
+bench-setup: setup ## [ARGS="--only HEAD"]: from a clone and an empty home to the tutorial's first message, beside 0.3.0 (needs the package index)
+	@build/need.sh node npm
+	PYTHONPATH=sidecar:tests $(PY) -m bench.first_message $(ARGS)
 
 bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can publish, and another can hear
 	@node tests/bench/feed.mjs $(BINARY) $(ARGS)
 
 # `make bench NAME=rpc` is another spelling of `make bench-rpc`.
-bench: $(if $(NAME),bench-$(NAME),$(BINARY)) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed
+bench: $(if $(NAME),bench-$(NAME),setup $(BINARY)) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed
 	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
 	@$(if $(NAME)$(ARGS),,$(MAKE) --no-print-directory bench-signed)
 
-bench-signed: $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--seconds 10 --only unsigned signed"]: 1,000 signed messages a second, with history and beside native Rust nodes; the highest rate (6 minutes)
+bench-signed: setup $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--seconds 10 --only unsigned signed"]: 1,000 signed messages a second, with history and beside native Rust nodes; the highest rate (6 minutes)
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
 
-bench-sendme: $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
+bench-sendme: setup $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
 
-bench-files: $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs, over distance, and beside messages (root; 4 minutes)
+bench-files: setup $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs, over distance, and beside messages (root; 4 minutes)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/files.py $(ARGS)
 
-bench-requests: $(if $(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
+bench-requests: setup $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
 
-bench-groups: $(if $(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
+bench-groups: setup $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
 
-bench-presence: $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
+bench-presence: setup $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
 
-bench-check: $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (15 minutes; needs cargo)
+bench-check: setup $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (15 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)
 
-bench-released: $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the released commit
+bench-released: setup $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the released commit
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/beside_release.py $(ARGS)
 
-bench-growth: $(BINARY) ## [ARGS=--accept]: what twice as many messages, topics, peers and DHT nodes cost, four times in a row
+bench-growth: setup $(BINARY) ## [ARGS=--accept]: what twice as many messages, topics, peers and DHT nodes cost, four times in a row
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/growth.py $(ARGS)
 
-bench-load: $(BINARY) ## [ARGS="--seconds 10"]: hubs at 10,000 messages a second, and more than two sidecars can take
+bench-load: setup $(BINARY) ## [ARGS="--seconds 10"]: hubs at 10,000 messages a second, and more than two sidecars can take
 	$(PY) tests/bench/load.py $(ARGS)
 
-bench-idle: $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone and with 50 peers in 10 topics (root)
+bench-idle: setup $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone and with 50 peers in 10 topics (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py $(ARGS)
 
-bench-history: $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has 1,000 messages, and what that costs live ones (root)
+bench-history: setup $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has 1,000 messages, and what that costs live ones (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/late_joiner.py $(ARGS)
 
-bench-archive: $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer far"]: a history of a million messages: memory, pages, catching up beside Hypercore
+bench-archive: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer far"]: a history of a million messages: memory, pages, catching up beside Hypercore
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/archive.py $(ARGS)
 
-bench-state: $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--keys 10000 --only newcomer far"]: shared state of 10,000 and 100,000 keys: writes, reads, memory, a newcomer beside Hyperbee
+bench-state: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--keys 10000 --only newcomer far"]: shared state of 10,000 and 100,000 keys: writes, reads, memory, a newcomer beside Hyperbee
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/state.py $(ARGS)
 
 tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
 	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
 	@touch $@
 
-bench-many: $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
+bench-many: setup $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/many.py $(ARGS)
 
-soak: $(BINARY) ## [MINUTES=60] [RATE=1000] [ARGS="--talkers 2"]: memory of a sidecar with 50 peers, some of which keep talking (root)
+soak: setup $(BINARY) ## [MINUTES=60] [RATE=1000] [ARGS="--talkers 2"]: memory of a sidecar with 50 peers, some of which keep talking (root)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release
 	@KUKURI_RUST_PEER=$(CARGO_TARGET_DIR)/release/iroh-peer PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py --minutes $(or $(MINUTES),60) --rate $(or $(RATE),1000) $(ARGS)
@@ -297,20 +327,20 @@ soak: $(BINARY) ## [MINUTES=60] [RATE=1000] [ARGS="--talkers 2"]: memory of a si
 loss: setup ## [ARGS="--seeds 3"]: delivery times over lossy paths and shares of a full queue, beside Reno and Cubic
 	PYTHONPATH=sidecar:tests $(PY) -m sim.loss_report $(ARGS)
 
-bench-loss: $(BINARY) ## [ARGS="--turns 5"]: 1,000 messages a second over lines that lose packets, beside native Rust nodes (root)
+bench-loss: setup $(BINARY) ## [ARGS="--turns 5"]: 1,000 messages a second over lines that lose packets, beside native Rust nodes (root)
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/lossy.py $(ARGS)
 
-bench-dial: $(BINARY) ## [ARGS="--all --count 200"]: how long a connection takes, by delay, loss and stale addresses (root)
+bench-dial: setup $(BINARY) ## [ARGS="--all --count 200"]: how long a connection takes, by delay, loss and stale addresses (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/dial.py $(ARGS)
 
-bench-discovery: $(BINARY) ## [ARGS="--runs 30 --only dht all"]: from exec to the first peer, by each source and with some of them dead (root)
+bench-discovery: setup $(BINARY) ## [ARGS="--runs 30 --only dht all"]: from exec to the first peer, by each source and with some of them dead (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/discovery.py $(ARGS)
 
-bench-local: $(BINARY) ## [ARGS="--runs 30"]: how soon two machines on one network meet, and what being alone costs (root)
+bench-local: setup $(BINARY) ## [ARGS="--runs 30"]: how soon two machines on one network meet, and what being alone costs (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/local.py $(ARGS)
 
-meet: $(BINARY) ## strangers of the frozen binary, and of the Rust crate, meet by a topic's name among 500 DHT nodes
+meet: setup $(BINARY) ## strangers of the frozen binary, and of the Rust crate, meet by a topic's name among 500 DHT nodes
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
 	KUKURI_SIDECAR_BIN=$(CURDIR)/$(BINARY) $(PY) -m pytest -s -m "slow or not slow" -k "$(MEET)" \
@@ -344,7 +374,7 @@ faults: setup ## break one thing after the other in a lab: does `doctor` name it
 mistakes: setup ## make the usual mistakes with rooms: does the first finding name each?
 	$(PY) -m pytest -s -m "" tests/e2e/test_mistakes.py tests/compat/test_released_and_settings.py
 
-adversary: $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
+adversary: setup $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release
 	@KUKURI_RUST_PEER=$(CARGO_TARGET_DIR)/release/iroh-peer PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
@@ -356,7 +386,7 @@ fuzz: setup .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=10000000
 thin: setup ## more messages than a line carries, which becomes thin and wide again: what waits, what does not? (root)
 	$(PY) -m pytest -s -m slow tests/e2e/test_bandwidth.py
 
-orphans: $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ## [COUNT=1000] [PLATFORMS="linux-64 win-64"]: kill sidecars and their hosts in every way: how soon are they gone?
+orphans: setup $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ## [COUNT=1000] [PLATFORMS="linux-64 win-64"]: kill sidecars and their hosts in every way: how soon are they gone?
 	@$(if $(filter-out dist/win-64/%,$^),$(PY) tests/peers/orphans.py $(or $(COUNT),1000) $(filter-out dist/win-64/%,$^))
 	@$(if $(filter dist/win-64/%,$^),tests/windows/orphans.sh $(or $(COUNT),1000))
 

@@ -7,12 +7,36 @@ The output is for a pip that installs for another system than its own. pip would
 import re
 import sys
 from pathlib import Path
-
-from packaging.markers import Marker
+from typing import NamedTuple
 
 LOCK = Path(__file__).parents[1] / "requirements.lock"
 ROOTS = ("kukuri-sidecar (pyproject.toml)", "pyinstaller")
 PYTHON = {"python_version": "3.11", "python_full_version": "3.11.0"}
+
+
+class Entry(NamedTuple):
+    name: str
+    marker: str
+    text: str  # as pip reads it, with marker and hashes
+    parents: set[str]
+
+
+def entries(lock: str) -> list[Entry]:
+    found = []
+    for entry in re.findall(r"^\S.*\n(?:[ ].*\n?)*", lock, re.MULTILINE):
+        text, comment = entry.split("    # via", 1)
+        marker = text.partition("\n")[0].rstrip(" \\").partition(" ; ")[2]
+        parents = {line.strip(" #") for line in comment.splitlines()}
+        found.append(Entry(text.partition("==")[0], marker, text, parents))
+    return found
+
+
+def for_building(locked: list[Entry]) -> list[Entry]:
+    """Return what the program and PyInstaller need."""
+    found = {"pyinstaller"}
+    while more := {entry.name for entry in locked if entry.parents & {*found, *ROOTS}} - found:
+        found |= more
+    return [entry for entry in locked if entry.name in found]
 
 
 def needed(lock: str, platform: str) -> list[str]:
@@ -20,21 +44,11 @@ def needed(lock: str, platform: str) -> list[str]:
 
     `platform` is a value of sys.platform.
     """
+    from packaging.markers import Marker  # set_up.py imports this file before anything is installed
+
     environment = PYTHON | {"sys_platform": platform, "os_name": "nt" if platform == "win32" else "posix"}
-    entries: dict[str, str] = {}
-    parents: dict[str, set[str]] = {}
-    for entry in re.findall(r"^\S.*\n(?:[ ].*\n?)*", lock, re.MULTILINE):
-        requirement, comment = entry.split("    # via", 1)
-        head, hashes = requirement.split("\n", 1)
-        pin, _, marker = head.rstrip(" \\").partition(" ; ")
-        if not marker or Marker(marker).evaluate(environment):
-            name = pin.partition("==")[0]
-            entries[name] = f"{pin} \\\n{hashes}"
-            parents[name] = {line.strip(" #") for line in comment.splitlines()}
-    found = {"pyinstaller"}
-    while more := {name for name in entries if parents[name] & {*found, *ROOTS}} - found:
-        found |= more
-    return [text for name, text in entries.items() if name in found]
+    locked = [entry for entry in entries(lock) if not entry.marker or Marker(entry.marker).evaluate(environment)]
+    return [entry.text.replace(f" ; {entry.marker}", "") for entry in for_building(locked)]
 
 
 if __name__ == "__main__":

@@ -1,11 +1,21 @@
 #!/bin/sh
 # need.sh TOOL...: report tools that are missing or too old, and how to install them. Prints nothing when all are found.
-# Tools: python node cargo webkit chromium conda qemu wine
+# Tools: python freezer cryptography node npm cargo webkit chromium conda qemu wine
 set -u
-missing=0
+missing=0 debian= python=${PYTHON:-python3}
 say() { printf 'missing: %s\n  get it: %s\n' "$1" "$2" >&2; missing=1; }
 
 python_ok() { "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
+# Debian and conda link Python statically, and PyInstaller then looks for the library in these folders.
+libpython_ok() {
+  "$1" -c '
+import pathlib, sys, sysconfig
+lib, arch = (sysconfig.get_config_var(name) or "" for name in ("LIBDIR", "MULTIARCH"))
+folders = (pathlib.Path(lib), pathlib.Path(lib, arch), pathlib.Path(sys.base_prefix, "lib"))
+sys.exit(not any(file.exists() for folder in folders for file in folder.glob("libpython3.%d*.so*" % sys.version_info[1])))' 2>/dev/null
+}
+# say_debian WHAT HOW PACKAGES: also name the packages in one command at the end.
+say_debian() { say "$1" "$2"; debian="$debian $3"; }
 
 webkit_packages="libwebkit2gtk-4.1-dev librsvg2-dev pkg-config webkit2gtk-driver xvfb xdotool"
 webkit_ok() {
@@ -23,8 +33,21 @@ install() {
 for tool in "$@"; do
   case $tool in
     python)
-      python_ok "${PYTHON:-python3}" || say "Python 3.11 or newer with venv (${PYTHON:-python3} is not)" \
-        "https://www.python.org/downloads, or your package manager (Debian: apt install python3 python3-venv); or name one: make PYTHON=python3.12" ;;
+      python_ok "$python" || say_debian "Python 3.11 or newer with venv ($python is not)" \
+        "https://www.python.org/downloads, or your package manager; or name one: make PYTHON=python3.12" "python3 python3-venv" ;;
+    freezer)
+      [ "$(uname)" = Linux ] || continue
+      libpython_ok "$python" || say_debian "the shared library of $python, which goes into the program" \
+        "your package manager (conda: libpython), or a Python built with --enable-shared" libpython3-dev
+      { command -v objdump && command -v objcopy && command -v strip; } >/dev/null ||
+        say_debian "objdump, objcopy and strip, for PyInstaller" "binutils, from your package manager" binutils ;;
+    cryptography)
+      [ "$(uname -sm)" = "Darwin x86_64" ] || continue
+      { cargo --version && { [ -d "${OPENSSL_DIR:-/usr/local/opt/openssl@3}" ] || pkg-config --exists openssl; }; } >/dev/null 2>&1 ||
+        say "Rust and OpenSSL 3, to compile cryptography, which has no wheel for an Intel Mac" \
+          "brew install rust openssl@3; or https://rustup.rs, and name an OpenSSL with OPENSSL_DIR" ;;
+    npm)
+      command -v npm >/dev/null || say "npm" "it comes with the Node.js of https://nodejs.org; Debian's has it in the package npm" ;;
     node)
       major=$(node --version 2>/dev/null | sed 's/^v\([0-9]*\).*/\1/')
       [ "${major:-0}" -ge 20 ] || say "Node.js 20 or newer (found: ${major:-none})" "https://nodejs.org, or your package manager" ;;
@@ -50,4 +73,5 @@ for tool in "$@"; do
     *) say "$tool" "?" ;;
   esac
 done
+[ -z "$debian" ] || echo "On Debian and Ubuntu: sudo apt-get install$debian" >&2
 exit $missing

@@ -1,6 +1,6 @@
 """Make what app developers install out of frozen programs: `make packages`.
 
-    python build/packages.py OUT FROZEN_FOLDER... [--archive] [--one-file PROGRAM] [--registry]
+    python build/packages.py OUT FROZEN_FOLDER... [--archive] [--one-file PROGRAM] [--registry] [--only-npm]
 
 Writes the npm package and the one for pages in Tauri; for each program a platform package for npm, a wheel
 and with ``--archive`` a tar.xz or zip; with ``--one-file`` a copy named for Tauri's externalBin; at last
@@ -83,6 +83,7 @@ def main() -> None:
     parser.add_argument("--archive", action="store_true")
     parser.add_argument("--one-file", type=Path)
     parser.add_argument("--registry", action="store_true", help="the packages are going to be published")
+    parser.add_argument("--only-npm", action="store_true", help="no wheel, and no package for Tauri")
     arguments = parser.parse_args()
     version, out = VERSION, arguments.out.resolve()
     one_file = target_of(arguments.one_file.read_bytes()) if arguments.one_file else None
@@ -95,22 +96,21 @@ def main() -> None:
 
     client = out / f"kukuri-sidecar-{version}.tgz"
     write_tar(client, npm_sources(NODE, node_client(version, list(programs), arguments.registry)))
-    write_tar(out / f"tauri-plugin-kukuri-api-{version}.tgz", npm_sources(TAURI_PAGE, {"version": version}))
+    if not arguments.only_npm:
+        write_tar(out / f"tauri-plugin-kukuri-api-{version}.tgz", npm_sources(TAURI_PAGE, {"version": version}))
     advice = [f"\nThe packages and their SHA256SUMS are in {out}"]
     for target, program in programs.items():
         platform = out / f"{target.npm_name}-{version}.tgz"
         write_tar(platform, node_program(version, target, without_links(program)))
-        wheel = write_wheel(out, version, target, without_links(program))
+        ways = {"npm install": [client, platform], "yarn add": [client, platform]}
+        if not arguments.only_npm:
+            ways["pip install"] = [write_wheel(out, version, target, without_links(program))]
         if arguments.archive:
             write_archive(out, version, target, program)
         advice.append(f"In your project, on {target.triple}, type one of:")
         advice += [
             f"  {command} {shlex.join(file.as_posix() for file in files)}"
-            for command, *files in (
-                ("npm install", client, platform),
-                ("yarn add", client, platform),
-                ("pip install", wheel),
-            )
+            for command, files in ways.items()
         ]
     if one_file:
         shutil.copy(arguments.one_file, out / f"kukuri-sidecar-{one_file.triple}")

@@ -16,6 +16,9 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, windows-2025, macos-15]
+        versions: # the oldest and the newest
+          - { python: "3.11", node: "20.19" }
+          - { python: "3.15", node: "26" }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     env:
@@ -33,11 +36,33 @@ jobs:
         run: for host in {2..254}; do sudo ifconfig lo0 alias "127.0.0.$host"; done
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "${{ matrix.versions.python }}" }
       - uses: actions/setup-node@v5
-        with: { node-version: "20" }
+        with: { node-version: "${{ matrix.versions.node }}" }
       - run: make check
       - if: runner.os == 'Linux'
         run: make docs
       - if: ${{ !cancelled() }}
         run: make quick
+
+  frozen:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { python: "3.11", node: "20.19", goals: demo test, all-peers: "1" }
+          - { python: "3.14", node: "26", goals: demo test }
+          - { python: "3.15", node: "26", goals: demo }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    env:
+      PYTHON: python
+      KUKURI_TEST_ALL_PEERS: ${{ matrix.all-peers }}
+    steps:
+      - uses: actions/checkout@v5
+        with: { fetch-depth: 0 }
+      - uses: actions/setup-python@v6
+        with: { python-version: "${{ matrix.python }}" }
+      - uses: actions/setup-node@v5
+        with: { node-version: "${{ matrix.node }}" }
+      - run: make ${{ matrix.goals }}

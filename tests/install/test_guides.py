@@ -169,17 +169,18 @@ def test_the_chats_outlive_every_kind_of_payload(installed: Installed) -> None:
         ben.shows("heard: [None, 'こんにちは 👋']", "heard: ['Cy', 'last']")
 
 
-@pytest.mark.usefixtures("built")
 def test_the_tutorial_does_what_it_shows(workspace: Path) -> None:
     project = EmptyProject(workspace / "fridge")
     (project.folder / "package.json").unlink()
     # Offline, npx cannot download esbuild, but it also looks in the folders above the project.
     (workspace / "node_modules/.bin").mkdir(parents=True)
     (workspace / "node_modules/.bin/esbuild").symlink_to(TOOLS / ".bin/esbuild")
-    reader = Reader(project, done={commands(NODE)[0]})
+    reader = Reader(project)
     with project.dht() as env:
         project.env |= env
         reader.follow()
+    built = (workspace / "kukuri-sidecar/dist/npm-packages").iterdir()
+    assert sorted(path.suffix or path.name for path in built) == [".tgz", ".tgz", "SHA256SUMS"]
     photos = dict(re.findall(r"Ada shows (\S+) at (.*)", "\n".join(reader.seen["Ben"])))
     for name in ("cake.png", "cat.png"):
         assert Path(photos[name]).is_relative_to(project.folder / "profiles/Ben")

@@ -22,9 +22,8 @@ def family(pid: int) -> list[int]:
 
 
 class Reader:
-    def __init__(self, project: EmptyProject, done: set[str]) -> None:
-        """``done`` are shell commands that a fixture has run already."""
-        self._project, self._done = project, done
+    def __init__(self, project: EmptyProject) -> None:
+        self._project = project
         self._terminals: dict[str, tuple[Terminal, ExitStack]] = {}
         self._invitation = ""
         self.seen: dict[str, list[str]] = {}
@@ -40,8 +39,7 @@ class Reader:
 
     def _run(self, _sentence: str, code: str) -> None:
         for line in code.splitlines():
-            if line not in self._done:
-                self._project.run(line)
+            self._project.run(line)
 
     def _edit(self, sentence: str, code: str) -> None:
         order, quoted = re.fullmatch(r"(?:.* )?(Create|Add|Replace) [^`]*`(.+)`:", sentence).groups()

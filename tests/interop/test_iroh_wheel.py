@@ -22,12 +22,12 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from peers.sidecar import DEADLINE_S
+from peers.wheels import IROH_WHEELS, wheel_folder
 
 pytestmark = [pytest.mark.peers, pytest.mark.anyio]
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "tests/peers/iroh_wheel.py"
-WHEELS = ROOT / ".cache/iroh-wheels"
 VERSIONS = ["1.0.0", "1.1.0", "1.2.0"]
 NEWEST = VERSIONS[-1]
 ALPN = "kukuri-sidecar/interop/0"
@@ -37,14 +37,6 @@ BLOB_BYTES = 200_000
 @pytest.fixture(params=["asyncio"])
 def anyio_backend(request: pytest.FixtureRequest) -> str:
     return request.param
-
-
-def wheel_folder(version: str) -> Path:
-    """Return the folder of the wheel; a missing wheel fails the test instead of skipping it."""
-    folder = WHEELS / version
-    if not (folder / "iroh" / "__init__.py").is_file():
-        pytest.fail(f"the iroh {version} wheel is missing: run python tests/peers/fetch_iroh_wheels.py")
-    return folder
 
 
 class Peer:
@@ -90,7 +82,7 @@ async def iroh(version: str) -> AsyncIterator[Peer]:
         peer = Peer(process)
         try:
             await peer.start()
-            assert Path(peer.wheel).is_relative_to(WHEELS / version)
+            assert Path(peer.wheel).is_relative_to(IROH_WHEELS / version)
             yield peer
         finally:
             process.kill()

@@ -7,7 +7,7 @@ import sys
 import anyio
 import pytest
 
-from interop.test_iroh_wheel import wheel_folder
+from peers.wheels import wheel_folder
 from kukuri_sidecar.errors import RelayUnavailable
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.relay_url import canonical_relay_url

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -17,6 +16,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 LOCK = Path(__file__).with_name("iroh_wheels.lock")
 CACHE = ROOT / ".cache" / "iroh-wheels"
+
+sys.path.append(str(ROOT / "build"))
+from set_up import install  # noqa: E402 - build is not a package
 
 
 def pins() -> dict[str, str]:
@@ -36,16 +38,9 @@ def fetch(version: str, pin: str) -> None:
         return
     CACHE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
-        requirement = Path(scratch, "requirement.txt")
-        requirement.write_text(pin)
-        subprocess.run(
-            [
-                *(sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"),
-                *("--target", str(Path(scratch, "wheel"))),
-                *("--no-deps", "--require-hashes", "--only-binary", ":all:", "-r", str(requirement)),
-            ],
-            check=True,
-        )
+        if not install(Path(sys.executable), pin, "--target", str(Path(scratch, "wheel")), "--compile", is_peer=True):
+            (CACHE / f"{version}.no-wheel").touch()
+            return
         shutil.move(Path(scratch, "wheel"), target)
     print(f"{target}: fetched")
 

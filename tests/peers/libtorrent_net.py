@@ -10,6 +10,7 @@ from typing import Any
 
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, Target
+from peers.wheels import need
 
 ANSWER_S = 20.0
 SETTLE_S = 15.0
@@ -39,6 +40,7 @@ class LibtorrentNode:
     """One session. Its methods block for up to 20 s: call them in a thread."""
 
     def __init__(self, host: str, settings: dict[str, Any]) -> None:
+        need("libtorrent")
         import libtorrent
 
         self._lt = libtorrent
