@@ -47,7 +47,9 @@ def needed(lock: str, platform: str) -> list[str]:
     from packaging.markers import Marker  # set_up.py imports this file before anything is installed
 
     environment = PYTHON | {"sys_platform": platform, "os_name": "nt" if platform == "win32" else "posix"}
-    locked = [entry for entry in entries(lock) if not entry.marker or Marker(entry.marker).evaluate(environment)]
+    locked = [
+        entry for entry in entries(lock) if not entry.marker or Marker(entry.marker).evaluate(environment)
+    ]
     return [entry.text.replace(f" ; {entry.marker}", "") for entry in for_building(locked)]
 
 

@@ -97,7 +97,9 @@ def main() -> None:
     client = out / f"kukuri-sidecar-{version}.tgz"
     write_tar(client, npm_sources(NODE, node_client(version, list(programs), arguments.registry)))
     if not arguments.only_npm:
-        write_tar(out / f"tauri-plugin-kukuri-api-{version}.tgz", npm_sources(TAURI_PAGE, {"version": version}))
+        write_tar(
+            out / f"tauri-plugin-kukuri-api-{version}.tgz", npm_sources(TAURI_PAGE, {"version": version})
+        )
     advice = [f"\nThe packages and their SHA256SUMS are in {out}"]
     for target, program in programs.items():
         platform = out / f"{target.npm_name}-{version}.tgz"
@@ -109,8 +111,7 @@ def main() -> None:
             write_archive(out, version, target, program)
         advice.append(f"In your project, on {target.triple}, type one of:")
         advice += [
-            f"  {command} {shlex.join(file.as_posix() for file in files)}"
-            for command, files in ways.items()
+            f"  {command} {shlex.join(file.as_posix() for file in files)}" for command, files in ways.items()
         ]
     if one_file:
         shutil.copy(arguments.one_file, out / f"kukuri-sidecar-{one_file.triple}")

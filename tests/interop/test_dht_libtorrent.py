@@ -34,10 +34,16 @@ from peers.dht_node import (
     text,
 )
 from peers.libtorrent_net import QUIET, LibtorrentNode, libtorrent_net, wait_for
+from peers.wheels import need
 
 pytestmark = [pytest.mark.peers, pytest.mark.anyio]
 
 HOSTS = [f"127.{30 + i}.1.1" for i in range(12)]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def peer_is_installed() -> None:
+    need("libtorrent")
 
 
 @pytest.fixture(scope="module")

@@ -60,6 +60,7 @@ from kukuri_sidecar.wire.gossip_messages import (
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.peer_data import decode_peer_data, encode_peer_data
+from peers.wheels import wheel_folder
 
 pytestmark = [
     pytest.mark.peers,
@@ -68,7 +69,6 @@ pytestmark = [
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "tests/peers/gossip_0_wheel.py"
-WHEEL = ROOT / ".cache/iroh-wheels/0.35.0"
 CARRIERS = 3
 WITHIN_S = 30.0  # only failures wait so long
 QUIET_S = 0.3  # silence for this long means no further messages: the oracle's own timers are 80 ms
@@ -83,11 +83,9 @@ class Oracle:
     """The subprocess with one oracle at a time. Events that no call has taken yet are kept in order."""
 
     def __init__(self) -> None:
-        if not (WHEEL / "iroh" / "__init__.py").is_file():
-            pytest.fail("the iroh 0.35.0 wheel is missing: run python tests/peers/fetch_iroh_wheels.py")
         self._process = subprocess.Popen(
             [sys.executable, str(PROGRAM)],
-            env={**os.environ, "PYTHONPATH": str(WHEEL)},
+            env={**os.environ, "PYTHONPATH": str(wheel_folder("0.35.0"))},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,

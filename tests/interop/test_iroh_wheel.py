@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from peers.sidecar import DEADLINE_S
-from peers.wheels import IROH_WHEELS, wheel_folder
+from peers.wheels import IROH_WHEELS, need, wheel_folder
 
 pytestmark = [pytest.mark.peers, pytest.mark.anyio]
 
@@ -32,6 +32,11 @@ VERSIONS = ["1.0.0", "1.1.0", "1.2.0"]
 NEWEST = VERSIONS[-1]
 ALPN = "kukuri-sidecar/interop/0"
 BLOB_BYTES = 200_000
+
+
+@pytest.fixture(scope="module", autouse=True)
+def peer_is_installed() -> None:
+    need("iroh")
 
 
 @pytest.fixture(params=["asyncio"])

@@ -7,7 +7,6 @@ import sys
 import anyio
 import pytest
 
-from peers.wheels import wheel_folder
 from kukuri_sidecar.errors import RelayUnavailable
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
@@ -18,6 +17,7 @@ from peers.iroh_relay import iroh_relay
 from peers.peer import rust_peer
 from peers.serve import serving
 from peers.sidecar import DEADLINE_S, node
+from peers.wheels import wheel_folder
 from wire.test_relay_url import SPELLINGS
 
 pytestmark = [pytest.mark.interop, pytest.mark.anyio]

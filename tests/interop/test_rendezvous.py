@@ -27,6 +27,7 @@ from kukuri_sidecar.wire.krpc_encode import encode
 from kukuri_sidecar.wire.rendezvous_key import EPOCH_S, announce_key
 from peers.dht_server import RunningDht, dht_server, private_dht
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, Sidecar, node, sidecar
+from peers.wheels import need
 
 pytestmark = pytest.mark.anyio
 
@@ -325,6 +326,7 @@ async def test_switched_off_means_no_datagram_at_all() -> None:
 @pytest.mark.long
 async def test_false_candidates_are_harmless(rng: Random) -> None:
     """The false ports are closed, silent, or belong to peers that are not members of the topic."""
+    need("iroh")
     async with AsyncExitStack() as stack:
         tap = await stack.enter_async_context(tapped_dht(rng))
         a, b, stranger = await stack.enter_async_context(nodes(3, config=private_dht(tap.address)))

@@ -38,7 +38,9 @@ def fetch(version: str, pin: str) -> None:
         return
     CACHE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
-        if not install(Path(sys.executable), pin, "--target", str(Path(scratch, "wheel")), "--compile", is_peer=True):
+        if not install(
+            Path(sys.executable), pin, "--target", str(Path(scratch, "wheel")), "--compile", is_peer=True
+        ):
             (CACHE / f"{version}.no-wheel").touch()
             return
         shutil.move(Path(scratch, "wheel"), target)

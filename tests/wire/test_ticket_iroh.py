@@ -13,6 +13,7 @@ from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.base_n import encode_base32
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.ticket import decode_ticket, encode_ticket, parse_endpoint_id
+from peers.wheels import need
 from samples import wire_strategies as ws
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ real_addrs = st.builds(
 
 @pytest.fixture(scope="module")
 def iroh() -> ModuleType:
+    need("iroh")
     import iroh
 
     return iroh
