@@ -10,7 +10,7 @@ const ADVICE = `With a clone of the repository beside your project, run:
   make -C ../kukuri-sidecar packages
   npm install ../kukuri-sidecar/dist/packages/kukuri-sidecar-*.tgz
 To ship a bundle, copy node_modules/${PLATFORM_PACKAGE}/program to sidecar/ beside it.
-In Electron, add that folder to asarUnpack. Or set KUKURI_SIDECAR_BIN to the program.`;
+In Electron, add that folder to asarUnpack, or with Forge to extraResource. Or set KUKURI_SIDECAR_BIN to the program.`;
 
 function findSidecar(binary, env = process.env) {
   const tried = new Set();
@@ -46,8 +46,11 @@ function entryScript() {
 
 function inApplication(entry, tried) {
   const { dirname, join } = runtime.path;
-  for (const folder of [process.resourcesPath, dirname(process.execPath), entry && dirname(entry)].filter(Boolean)) {
-    const path = unpacked(join(folder, "sidecar", PROGRAM));
+  const folders = [process.resourcesPath, dirname(process.execPath), entry && dirname(entry)].filter(Boolean).map((parent) => join(parent, "sidecar"));
+  // Electron Forge cannot rename the platform package's folder when it copies it.
+  if (process.resourcesPath) folders.push(join(process.resourcesPath, "program"));
+  for (const folder of folders) {
+    const path = unpacked(join(folder, PROGRAM));
     if (isProgram(path)) return path;
     tried.add(`bundled with the app: no program at ${path}`);
   }
