@@ -8,24 +8,32 @@ import { openPort } from "./ports.mjs";
  * @property {boolean} [isClosed]
  */
 
-const HELLO_MS = 10_000;
 const MOST_CHARS = 2 << 20;
 /** What the sidecar answers to a call of over 1 MiB. A far larger one is not sent, as it would end a WebSocket. */
 const TOO_LARGE = { kind: "parse_error", details: { offset: 1 << 20 } };
 const CLOSED = "the host has closed or refused this page's port";
-const NO_HOST = "no host answers this page: add the plugin of kukuri-sidecar/vite, or in Electron pass the page's port to `serve`";
+/** @typedef {{ helloSeconds?: number, ifSilent?: string, ifClosed?: string }} Host how long it may take to answer at all, and the errors' texts */
+const WINDOW = {
+  helloSeconds: 10,
+  ifSilent: "no host answers this page: run Vite's development server with the plugin of kukuri-sidecar/vite, or in Electron pass the page's port to `serve`",
+};
+const VITE = {
+  helloSeconds: 25, // Vite answers nothing while it compiles.
+  ifSilent: "Vite's WebSocket does not answer this page: leave server.ws on, and allow its address in the Content-Security-Policy",
+  ifClosed: "Vite has ended or refused this page: open it on Vite's own computer, at localhost and Vite's port, without a proxy",
+};
 const page = /** @type {any} */ (globalThis);
 
 /**
  * @param {unknown} port
- * @param {number} [helloMs] how long the host may take to answer at all
+ * @param {Host} [host]
  * @returns {Link}
  */
-export function portLink(port, helloMs) {
+export function portLink(port, { helloSeconds = 0, ifSilent = CLOSED, ifClosed = CLOSED } = {}) {
   const name = `page ${crypto.getRandomValues(new Uint32Array(2)).join("-")}`;
   /** @type {Map<string, (answer: { value?: unknown, error?: unknown }) => void>} */
   const pending = new Map();
-  const closed = { kind: "closed", message: CLOSED };
+  const closed = { kind: "closed", message: ifClosed };
   let last = 0;
   /** @type {Link} */
   const link = {
@@ -53,20 +61,22 @@ export function portLink(port, helloMs) {
   const { send, close } = openPort(
     port,
     (answer) => {
-      clearTimeout(timer);
+      clearInterval(timer);
       pending.get(answer.id)?.(answer);
     },
     () => {
       link.isClosed = true;
-      clearTimeout(timer);
+      clearInterval(timer);
       for (const settle of pending.values()) settle({ error: closed });
     },
   );
-  const giveUp = () => {
-    closed.message = NO_HOST;
+  // Seconds are counted one by one, so that a page that was busy or paused still reads the answer that waits for it.
+  const countDown = () => {
+    if (--helloSeconds > 0) return;
+    closed.message = ifSilent;
     close();
   };
-  const timer = helloMs && setTimeout(giveUp, helloMs);
+  const timer = helloSeconds && setInterval(countDown, 1000);
   send({ hello: true });
   return link;
 }
@@ -89,25 +99,54 @@ export function tauriLink(invoke) {
   };
 }
 
-/** The link to the bridge that the page's HTML names, as the Vite plugin makes it do. A Tauri window has no use for it. */
+/** The link to the bridge that the page's HTML names, or else to the Vite plugin. A Tauri window has no use for either. */
 export function socketLink() {
-  const address = page.document?.querySelector('meta[name="kukuri-bridge"]')?.content;
-  if (!address || page.__TAURI_INTERNALS__) return null;
-  // The tab stays the same person when a router drops the parameter.
+  if (!page.document || page.__TAURI_INTERNALS__) return null;
+  const address = page.document.querySelector('meta[name="kukuri-bridge"]')?.content;
+  if (address) return portLink(new page.WebSocket(`${address}&profile=${encodeURIComponent(tabProfile())}`));
+  // Naming the hot context makes Vite load its client first, and makes a build drop `viteLink`.
+  return import.meta.hot && page.__KUKURI_VITE__ ? viteLink(page.__KUKURI_VITE__) : null;
+}
+
+/** The tab stays the same person when a router drops the parameter. */
+function tabProfile() {
   const profile = new URLSearchParams(page.location.search).get("profile") ?? page.sessionStorage.getItem("kukuri-profile") ?? "";
   page.sessionStorage.setItem("kukuri-profile", profile);
-  return portLink(new page.WebSocket(`${address}&profile=${encodeURIComponent(profile)}`));
+  return profile;
+}
+
+/**
+ * The other end is in vite_channel.mjs. `hot.on` hears nothing during a hot update, so a module that awaits a call would hang.
+ * @param {Promise<WebSocket>} opened
+ */
+function viteLink(opened) {
+  const link = crypto.getRandomValues(new Uint32Array(2)).join("-");
+  const send = async (/** @type {object} */ data) => (await opened).send(JSON.stringify({ type: "custom", event: "kukuri:link", data: { link, ...data } }));
+  const port = Object.assign(new EventTarget(), { postMessage: (/** @type {string} */ text) => send({ text }) });
+  const close = () => port.dispatchEvent(new Event("close"));
+  void opened.then((socket) => {
+    if (socket.readyState !== socket.OPEN) close();
+    socket.addEventListener("close", close);
+    socket.addEventListener("message", (message) => {
+      const { data } = JSON.parse(message.data);
+      if (data?.link !== link) return;
+      if (data.isRefused) close();
+      else port.dispatchEvent(new MessageEvent("message", { data: data.text }));
+    });
+  });
+  void send({ profile: tabProfile() });
+  return portLink(port, VITE);
 }
 
 /** The link to Tauri, to the Vite plugin, or else to whoever takes a port from the window, as Electron's preload script does. */
 export function findLink() {
   if (page.__TAURI_INTERNALS__) return tauriLink((command, args) => page.__TAURI_INTERNALS__.invoke(command, args));
-  if (!page.window) throw new TypeError("outside a window, connect needs a port");
+  if (!page.window) throw new TypeError("outside a window, connect needs a port: if the server renders this page, connect once it is mounted");
   return socketLink() ?? windowLink();
 }
 
 function windowLink() {
   const { port1, port2 } = new MessageChannel();
   page.window.postMessage("kukuri", "*", [port2]); // It goes only to this window, whose origin may be a file's.
-  return portLink(port1, HELLO_MS);
+  return portLink(port1, WINDOW);
 }

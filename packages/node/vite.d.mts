@@ -20,6 +20,7 @@ export interface KukuriPlugin {
   apply: "serve";
   /** For tests: the node of a profile, once the server exists. */
   api: { node(profile?: string): Promise<Kukuri> };
+  transform(code: string, id: string): { code: string; map: null } | null;
   configureServer(server: unknown): Promise<void>;
   buildEnd(): Promise<void>;
   transformIndexHtml(): Array<{ tag: string; attrs: Record<string, string>; injectTo: "head" }>;

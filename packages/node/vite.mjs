@@ -3,7 +3,9 @@ import { isAbsolute, relative, resolve, sep } from "node:path";
 
 import { listen } from "./bridge.mjs";
 import { Kukuri, TestNetwork } from "./client.mjs";
-import { failure } from "./permissions.mjs";
+import { failure, Permissions } from "./permissions.mjs";
+import { exposeSocket, serveChannel } from "./vite_channel.mjs";
+import { OwnPages } from "./vite_origins.mjs";
 
 export const MAX_PROFILES = 16; // Each is a process, and any link to the page can ask for one.
 const PROFILE = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,23}$/u;
@@ -14,23 +16,32 @@ export function kukuri(given) {
   const { permissions, allowPath, ...options } = given;
   /**
    * Newest first. When Vite restarts, it makes a new server before it closes the old one.
-   * @type {Array<{ bridge: Awaited<ReturnType<typeof listen>>, profiles: Profiles }>}
+   * @type {Array<{ bridge: { url?: string, close(): Promise<void> }, profiles: Profiles }>}
    */
   const servers = [];
   return {
     name: "kukuri",
     apply: "serve",
     api: { node: (profile = "default") => servers[0].profiles.open(profile) },
+    transform: exposeSocket,
     /** @param {any} server */
     async configureServer(server) {
       const profiles = new Profiles(options, [server.config.root, ...server.config.server.fs.allow]);
       profiles.folder("default"); // A wrong dataDir fails at the start.
+      const granted = { permissions, allowPath };
+      void new Permissions(granted); // So does a wrong permission.
       const open = (/** @type {string} */ profile) =>
         profiles.open(profile).catch((error) => {
           server.config.logger.error(`kukuri: ${error.message}`);
           throw error;
         });
-      const bridge = await listen(open, { permissions, allowPath, origins: () => originsOf(server) });
+      const ownPages = new OwnPages();
+      server.middlewares.use((/** @type {any} */ request, /** @type {unknown} */ _, /** @type {() => void} */ next) => {
+        ownPages.learn(request);
+        next();
+      });
+      const hasChannel = server.config.server.ws !== false && !server.config.experimental?.bundledDev; // That mode has another client.
+      const bridge = hasChannel ? serveChannel(server.ws, open, ownPages, granted) : await listen(open, { ...granted, origins: () => [...ownPages.origins] });
       servers.unshift({ bridge, profiles });
     },
     // Vite waits for this when it closes a server, so the profiles are unlocked before the next one opens them.
@@ -39,14 +50,11 @@ export function kukuri(given) {
       await oldest?.bridge.close();
       await oldest?.profiles.close();
     },
-    transformIndexHtml: () => [{ tag: "meta", attrs: { name: "kukuri-bridge", content: servers[0].bridge.url }, injectTo: "head" }],
+    transformIndexHtml() {
+      const { url } = servers[0].bridge;
+      return url ? [{ tag: "meta", attrs: { name: "kukuri-bridge", content: url }, injectTo: "head" }] : [];
+    },
   };
-}
-
-/** @param {{ resolvedUrls: { local: string[] } | null }} server */
-function originsOf({ resolvedUrls }) {
-  const names = ["localhost", "127.0.0.1", "[::1]"];
-  return (resolvedUrls?.local ?? []).flatMap((url) => names.map((hostname) => Object.assign(new URL(url), { hostname }).origin));
 }
 
 /** The nodes of one development server. Each starts when a page first asks for it. */

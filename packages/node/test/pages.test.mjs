@@ -1,42 +1,31 @@
 /** The guides to pages and Electron, in an empty project with the packed package, real Vite and Chromium. */
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readFile, realpath, rm, symlink, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, realpath, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { build, createServer, preview } from "vite";
 import WebSocket from "ws";
 
-import { serve } from "../bridge.mjs";
+import { listen, serve } from "../bridge.mjs";
 import { connect } from "../page.mjs";
 import { MAX_MESSAGE_BYTES } from "../socket_port.mjs";
 import { startBrowser } from "../testing/chromium.mjs";
 import { holds, portMain, until } from "../testing/ports.mjs";
-import { command, env, initialize, python } from "../testing/real_sidecar.mjs";
+import { guideFiles, makeProject, SIDECAR_SCRIPT, TOOLS } from "../testing/project.mjs";
+import { env, initialize } from "../testing/real_sidecar.mjs";
 import { kukuri, MAX_PROFILES } from "../vite.mjs";
 
 const LIMIT = { timeout: 240_000 };
-const REPOSITORY = fileURLToPath(new URL("../../..", import.meta.url));
-const TOOLS = join(REPOSITORY, "packages/node_modules");
-const PACK = "from npm_folder import *; unpack(npm_sources(NODE, {'version': VERSION}), Path(sys.argv[1]))";
 const folder = await realpath(await mkdtemp(join(tmpdir(), "pages-")));
 const root = join(folder, "garden");
-const files = {};
-for (const guide of ["pages", "electron"]) {
-  const text = await readFile(join(REPOSITORY, `docs/guides/${guide}.md`), "utf8");
-  for (const [, name, code] of text.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) files[name] = code;
-}
+const shown = Object.entries({ ...(await guideFiles("pages")), ...(await guideFiles("electron")) });
+const files = Object.fromEntries(shown.filter(([name]) => name.endsWith("js")));
 files["typed.js"] = 'import { defineConfig } from "vite"; import config from "./vite.config.js"; defineConfig(config);';
-await mkdir(root);
-for (const [name, code] of Object.entries(files)) await writeFile(join(root, name), code);
-await writeFile(join(root, "package.json"), '{"type": "module"}');
-await writeFile(join(root, "index.html"), '<!doctype html><head></head><script type="module" src="page.js"></script>');
-execFileSync(python, ["-c", PACK, join(root, "node_modules/kukuri-sidecar")], { cwd: join(REPOSITORY, "build") });
-for (const name of ["electron", "vite", "@types"]) await symlink(join(TOOLS, name), join(root, "node_modules", name));
-await writeFile(join(folder, "sidecar"), `#!/bin/sh\nexec ${command.map((word) => `'${word}'`).join(" ")} "$@"\n`, { mode: 0o755 });
+await makeProject(root, { ...files, "index.html": '<!doctype html><head></head><script type="module" src="page.js"></script>' }, ["electron", "vite", "@types"]);
+await writeFile(join(folder, "sidecar"), SIDECAR_SCRIPT, { mode: 0o755 });
 
 const browser = await startBrowser();
 Object.assign(process.env, env, { KUKURI_SIDECAR_BIN: join(folder, "sidecar"), HOME: folder, XDG_DATA_HOME: folder });
@@ -46,13 +35,14 @@ after(() => Promise.all([browser.close(), vite.close()]).then(() => rm(folder, {
 
 const { origin } = new URL(vite.resolvedUrls.local[0]);
 const nodeOf = (profile) => vite.config.plugins.find(({ name }) => name === "kukuri").api.node(profile);
-const bridgeUrl = async () => /ws:[^"]+/.exec(await (await fetch(origin)).text())[0];
+const bridge = await listen(nodeOf, { origins: [origin], permissions: ["default", "talk"] });
+after(() => bridge.close());
 const shows = (tab, count) => tab.waitForFunction((count) => document.querySelectorAll("p").length === count, count);
 
 test("the guides' code fits the types of Electron, Vite and the package", LIMIT, () => {
   const flags = "--noEmit --strict --allowJs --checkJs --skipLibCheck --module nodenext --target es2023 --types node".split(" ");
   const tsc = spawnSync(process.execPath, [join(TOOLS, "typescript/bin/tsc"), ...flags, ...Object.keys(files)], { cwd: root, encoding: "utf8" });
-  assert.deepEqual([tsc.stdout, tsc.status, Object.keys(files).length], ["", 0, 5]);
+  assert.deepEqual([tsc.stdout, tsc.status, Object.keys(files).length], ["", 0, 6]);
 });
 
 test("two tabs are two people, through a reload, a hot update and a restart of Vite", LIMIT, async () => {
@@ -87,7 +77,8 @@ test("two tabs are two people, through a reload, a hot update and a restart of V
 });
 
 test("the built page reaches a host through the guide's preload script", LIMIT, async (t) => {
-  await build(settings);
+  const { output } = await build(settings);
+  assert.doesNotMatch(output[0].code, /kukuri:link|KUKURI_VITE|vite:ws|Vite has ended/);
   assert.doesNotMatch(await readFile(join(root, "dist/index.html"), "utf8"), /kukuri/);
   const site = await preview({ ...settings, preview: { host: "127.0.0.1", port: 0 } });
   const tab = await browser.newPage();
@@ -104,7 +95,7 @@ test("the built page reaches a host through the guide's preload script", LIMIT, 
 });
 
 test("the bridge refuses other origins, and callers without its token", LIMIT, async () => {
-  const url = await bridgeUrl();
+  const { url } = bridge;
   assert.equal(new URL(url).hostname, "127.0.0.1");
   const refuses = (address, options) => assert.rejects(once(new WebSocket(address, options), "open"), /403/);
   for (const other of [undefined, "null", "http://localhost", `${origin}0`, "http://other.invalid"]) await refuses(url, { origin: other });
@@ -115,7 +106,7 @@ test("the bridge refuses other origins, and callers without its token", LIMIT, a
 });
 
 test("the socket carries every size up to its limit", LIMIT, async () => {
-  const socket = new WebSocket(`${await bridgeUrl()}&profile=ben`, { origin: origin.replace("127.0.0.1", "localhost") });
+  const socket = new WebSocket(`${bridge.url}&profile=ben`, { origin });
   const node = await connect(socket);
   const { state } = await node.join("sizes", { state: true });
   for (const size of [1, 1000, 60_000]) {
@@ -134,6 +125,7 @@ test("the socket carries every size up to its limit", LIMIT, async () => {
 test("profiles are limited, and never lie where Vite serves files", LIMIT, async (t) => {
   const start = (plugin) => createServer({ ...settings, configFile: false, plugins: [plugin], server: { watch: null, ws: false } });
   await assert.rejects(start(kukuri({ app: "garden", dataDir: join(root, "..profiles") })), /private keys/);
+  await assert.rejects(createServer({ ...settings, configFile: false, plugins: [kukuri({ app: "garden", permissions: ["tlak"] })], server: { watch: null } }), /no permission/);
   const plugin = kukuri({ app: "garden", config: initialize.config, command: [join(folder, "missing")] });
   const server = await start(plugin);
   t.after(() => server.close());
