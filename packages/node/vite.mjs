@@ -40,7 +40,7 @@ export function kukuri(given) {
         ownPages.learn(request);
         next();
       });
-      const hasChannel = server.config.server.ws !== false && !server.config.experimental?.bundledDev; // That mode has another client.
+      const hasChannel = server.config.server.ws !== false;
       const bridge = hasChannel ? serveChannel(server.ws, open, ownPages, granted) : await listen(open, { ...granted, origins: () => [...ownPages.origins] });
       servers.unshift({ bridge, profiles });
     },
