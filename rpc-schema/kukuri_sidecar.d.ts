@@ -2969,7 +2969,7 @@ export type EventOf<T extends string> = string extends T
 
 /** Methods by name: what they take, what they give. */
 export interface Methods {
-  /** Start the node. Most other methods fail until this call has succeeded. */
+  /** Start the node. Most other methods fail before this call, and wait while it runs. */
   "initialize": { params: InitializeParams; result: InitializeResult };
   /** Stop the node and end the process. */
   "shutdown": { params: ShutdownParams; result: ShutdownResult };

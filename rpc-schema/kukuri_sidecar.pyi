@@ -2682,7 +2682,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["initialize"], /, *, timeout_s: float = ..., **params: Unpack[InitializeParams]
     ) -> InitializeResult:
-        """Start the node. Most other methods fail until this call has succeeded."""
+        """Start the node. Most other methods fail before this call, and wait while it runs."""
     @overload
     def __call__(
         self, method: Literal["shutdown"], /, *, timeout_s: float = ..., **params: Unpack[ShutdownParams]
@@ -3049,7 +3049,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["initialize"], /, *, timeout_s: float = ..., **params: Unpack[InitializeParams]
     ) -> InitializeResult:
-        """Start the node. Most other methods fail until this call has succeeded."""
+        """Start the node. Most other methods fail before this call, and wait while it runs."""
     @overload
     async def __call__(
         self, method: Literal["shutdown"], /, *, timeout_s: float = ..., **params: Unpack[ShutdownParams]

@@ -63,6 +63,9 @@ class Topics:
         self.emit(TopicStateEvent(topic_id.hex(), "left", 0, None, None))
         return SimpleNamespace(state=TopicState.LEFT, is_handed_over=True)
 
+    def find(self, topic_id: TopicId) -> Any:
+        return SimpleNamespace(is_open=True) if topic_id in self.joined else None
+
     def pace_by(self, has_room: object) -> None:
         """Do nothing: this node holds no messages back."""
 

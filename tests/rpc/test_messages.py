@@ -96,7 +96,7 @@ def test_any_bytes_parse_or_are_a_parse_error(frame: bytes) -> None:
         ({"jsonrpc": "2.0", "method": "a", "id": True}, "invalid"),
         ({"jsonrpc": "2.0", "method": "a", "id": []}, "invalid"),
         ({"jsonrpc": "2.0", "method": "a", "params": 1}, "invalid"),
-        ({"jsonrpc": "2.0", "method": "a", "params": None}, "invalid"),
+        ({"jsonrpc": "2.0", "method": "a", "params": None}, "notification"),
         ({"jsonrpc": "1.0", "method": "a", "id": 1}, "invalid"),
         ({"jsonrpc": "2.0", "id": 1}, "invalid"),
         ({"method": "a", "id": 1}, "invalid"),

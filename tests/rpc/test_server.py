@@ -62,7 +62,7 @@ def test_initialize_once() -> None:
         answers = {answer["id"]: answer for answer in (host.read(), host.read(), host.read())}
         assert kind(answers[1]) == "ok"
         assert kind(answers[2]) == "already_initialized"
-        assert kind(answers[3]) == "not_initialized", "it has not succeeded yet"
+        assert kind(answers[3]) == "ok", "it waits for the first"
         assert kind(host.call("initialize", api_version=1)) == "already_initialized"
         result = answers[1]["result"]
         document = json.dumps(host.result("rpc.discover"), separators=(",", ":"), ensure_ascii=False)

@@ -1,7 +1,8 @@
 """JSON-RPC 2.0 dispatcher: splits batches, limits and cancels requests, and answers each exactly once.
 
-Requests start in the order in which they came, and none waits for another to end. ``rpc.library`` calls the
-methods, except those that run before it is imported: the first response does not wait for that import.
+Requests start in the order in which they came. They wait for a running ``initialize`` and for the join of
+their topic (``rpc.join_line``), but for no other request. ``rpc.library`` calls the methods, except those
+that run before it is imported: the first response does not wait for that import.
 """
 
 from __future__ import annotations
@@ -22,11 +23,13 @@ from kukuri_sidecar.errors import (
     InvalidRequest,
     LimitReached,
     MethodNotFound,
+    NotInitialized,
     ParseError,
     SidecarError,
 )
 from kukuri_sidecar.rpc.call import Call, Id
 from kukuri_sidecar.rpc.framing import Frame
+from kukuri_sidecar.rpc.join_line import JOIN, JoinLine
 from kukuri_sidecar.rpc.messages import (
     RpcRequest,
     answer,
@@ -36,6 +39,7 @@ from kukuri_sidecar.rpc.messages import (
     parse,
     parse_request,
     recover_ids,
+    why_invalid,
 )
 from kukuri_sidecar.rpc.registry import Handler, Params
 
@@ -71,6 +75,7 @@ class Dispatcher:
     - ``may_start`` returns whether another request may start now; ``pump`` reports a change.
     - ``refuse`` returns an error if a method is currently unavailable, otherwise None.
     - ``on_error`` receives the method name and the error of each failed request.
+    - ``is_open`` returns whether the topic with this id is joined.
     """
 
     def __init__(
@@ -83,6 +88,7 @@ class Dispatcher:
         may_start: Callable[[], bool] = lambda: True,
         refuse: Callable[[Handler], SidecarError | None] = lambda _handler: None,
         on_error: Callable[[str, SidecarError], None] = lambda _name, _error: None,
+        is_open: Callable[[str], bool] = lambda _topic_id: True,
     ) -> None:
         self._methods = methods
         self._make_call = make_call
@@ -97,6 +103,8 @@ class Dispatcher:
         self._waiting: set[_Request] = set()  # those that count towards MAX_WAITING
         self._fetching: set[_Request] = set()  # those that count towards MAX_FETCHING
         self._executing: set[_Request] = set()  # those that count towards MAX_EXECUTING
+        self._initializing: set[_Request] = set()
+        self._joins = JoinLine(is_open)
         self._by_id: dict[tuple[type, Id], _Request] = {}
         self._held_bytes = 0
         self._moved = asyncio.Event()
@@ -150,7 +158,7 @@ class Dispatcher:
 
     def pump(self) -> None:
         """Let the requests that have not begun check whether their turn has come."""
-        if self._not_begun:
+        if self._not_begun or self._joins.waiting:
             self._moved.set()
             self._moved.clear()
 
@@ -178,8 +186,10 @@ class Dispatcher:
             return reply(None, ())  # ignore responses, because the sidecar never sends requests
         if kind == "invalid" or not isinstance(message, dict):
             reason = "not a JSON-RPC 2.0 request"
-            return reply(self._failure(id_of(message), InvalidRequest(reason, reason=reason)), ())
-        request = RpcRequest("2.0", message["method"], message.get("params", {}), message.get("id", UNSET))
+            error = InvalidRequest(f"{reason}: {why_invalid(message)}", reason=reason)
+            return reply(self._failure(id_of(message), error), ())
+        params = {} if message.get("params") is None else message["params"]
+        request = RpcRequest("2.0", message["method"], params, message.get("id", UNSET))
         self._dispatch(request, reply, size)
 
     def _dispatch(self, message: RpcRequest, reply: _Reply, size: int) -> None:
@@ -193,37 +203,53 @@ class Dispatcher:
         request = _Request(message, self._make_call(request_id), reply)
         handler = self._methods.get(name)
         if handler is None:
-            return self._answer(request, MethodNotFound(f"no method {name[:64]!r}"))
+            return self._answer(
+                request, MethodNotFound(f"no method {name[:64]!r}: `rpc.discover` lists them")
+            )
         if request.key in self._by_id:
             reason = "a request with this id is in flight"
             return self._answer(request, InvalidRequest(reason, reason=reason))
         if error := self._refuse(handler):
+            if self._initializing and isinstance(error, NotInitialized):
+                request.is_ahead_of_node = True
+                return self._admit(request, handler)
             return self._answer(request, error)
         if (
             not handler.waits
             and len(self._requests) - len(self._waiting) - len(self._fetching) >= MAX_EXECUTING
         ):
             request.held_bytes = size
-        if not (handler.early or (handler.is_plain and not self._not_begun and self._may_start())):
+        joins = self._joins
+        if not handler.early and (
+            not (handler.is_plain and not self._not_begun and self._may_start())
+            or ((joins.running or joins.waiting) and joins.holds(message))
+        ):
             return self._admit(request, handler)
         outcome = self._call(request, handler)
         if not isinstance(outcome, Raw) and isawaitable(outcome):
+            if name == "initialize":
+                self._initializing.add(request)
             return self._track(request, outcome)
         self._answer(request, outcome)
 
     def _admit(self, request: _Request, handler: Handler) -> None:
+        if error := self._count(request, waits=handler.waits and not request.is_ahead_of_node):
+            return self._answer(request, error)
+        self._not_begun[request] = None
+        self._track(request, self._in_turn(request))
+
+    def _count(self, request: _Request, *, waits: bool) -> LimitReached | None:
         if request.message.method == _FETCH:
             group, limit, most = self._fetching, "requests_fetching", MAX_FETCHING
-        elif handler.waits:
+        elif waits:
             group, limit, most = self._waiting, "requests_waiting", MAX_WAITING
         else:
             group, limit, most = self._executing, "requests_executing", MAX_EXECUTING
         if len(group) >= most:
             text = f"{most} such calls are pending already: await or cancel some of them first"
-            return self._answer(request, LimitReached(text, limit=limit, max=most, retry_at_ms=None))
+            return LimitReached(text, limit=limit, max=most, retry_at_ms=None)
         group.add(request)
-        self._not_begun[request] = None
-        self._track(request, self._in_turn(request, handler))
+        return None
 
     # --- Running requests and sending their responses
 
@@ -236,15 +262,37 @@ class Dispatcher:
         except Exception as exc:  # whatever the handler raises must become an error response
             return exc
 
-    async def _in_turn(self, request: _Request, handler: Handler) -> object:
-        while next(iter(self._not_begun)) is not request or not self._may_start():
+    async def _in_turn(self, request: _Request) -> object:
+        while next(iter(self._not_begun)) is not request or self._initializing or not self._may_start():
             await self._moved.wait()
         del self._not_begun[request]
         self.pump()
+        message = request.message
+        handler = self._methods[message.method]  # Before `initialize`, the table may have had a placeholder.
+        if request.is_ahead_of_node and (error := self._admit_again(request, handler)):
+            return error
+        if self._joins.holds(message):
+            self._joins.waiting[request] = message
+            while not (self._joins.is_due(request) and self._may_start()):
+                await self._moved.wait()
+            self._joins.remove(request)
+            self.pump()
+        if message.method == JOIN:
+            self._joins.running.add(request)
         if handler.is_plain:
             self._executing.discard(request)
         outcome = self._call(request, handler)
         return await outcome if isawaitable(outcome) else outcome
+
+    def _admit_again(self, request: _Request, handler: Handler) -> SidecarError | None:
+        """Judge a request that has waited for ``initialize``, and move it to the bound of its method."""
+        error = self._refuse(handler)
+        if isinstance(error, NotInitialized):
+            return NotInitialized("initialize has failed: see its error, call it again and repeat this call")
+        if error is None and handler.waits and request in self._executing:
+            self._executing.remove(request)
+            return self._count(request, waits=True)
+        return error
 
     def _track(self, request: _Request, work: Awaitable[object]) -> None:
         """Run ``work`` in a task, and keep the request pending until that ends."""
@@ -264,6 +312,8 @@ class Dispatcher:
     def _finish(self, request: _Request, task: asyncio.Future[object]) -> None:
         del self._requests[request]
         self._not_begun.pop(request, None)
+        self._initializing.discard(request)
+        self._joins.remove(request)
         self._waiting.discard(request)
         self._fetching.discard(request)
         self._executing.discard(request)
@@ -313,6 +363,7 @@ class _Request:
     """A JSON-RPC request or notification, until it is answered."""
 
     held_bytes = 0
+    is_ahead_of_node = False  # It came while `initialize` was running.
 
     def __init__(self, message: RpcRequest, call: Call, reply: _Reply) -> None:
         self.message = message

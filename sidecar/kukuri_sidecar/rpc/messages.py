@@ -18,7 +18,7 @@ MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # accepted integers fit in
 
 # The valid types of a request id. Check with type(), because isinstance() would accept a bool as an int.
 _IDS = (int, str, float, type(None))
-_PARAMS = (dict, list)
+_PARAMS = (dict, list, type(None))
 _encoder = msgspec.json.Encoder()
 _OFFSET = re.compile(r"\(byte (\d+)\)")
 # These patterns find the request id in the first or last bytes of an oversized frame. To avoid matching a
@@ -86,6 +86,19 @@ def classify(message: object) -> Literal["request", "notification", "answer", "i
     if "id" not in message:
         return "notification"
     return "request" if type(message["id"]) in _IDS else "invalid"
+
+
+def why_invalid(message: object) -> str:
+    """Say how to correct a message that ``classify`` calls invalid."""
+    if not isinstance(message, dict):
+        return 'send an object such as {"jsonrpc":"2.0","id":1,"method":"ping"}'
+    if message.get("jsonrpc") != "2.0":
+        return 'it needs the member "jsonrpc":"2.0"'
+    if type(message.get("method")) is not str:
+        return 'it needs a string in "method"'
+    if type(message.get("params")) not in _PARAMS:
+        return '"params" must be an object'
+    return '"id" must be a string or a number'
 
 
 def id_of(message: object) -> Id:

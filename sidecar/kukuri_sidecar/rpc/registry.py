@@ -105,13 +105,26 @@ class Method:
             params = _renamed(params)
         try:
             return msgspec.convert(params, self.params)
+        except msgspec.ValidationError:
+            # Nulls are looked for only now, so that other requests pay nothing for them.
+            from kukuri_sidecar.rpc.nulls import without_nulls
+        try:
+            return msgspec.convert(without_nulls(params, self.params), self.params)
         except msgspec.ValidationError as exc:
             path, reason = locate(str(exc))
             if path.endswith("_b64") and (
                 ("`bytes`" in reason and "length" not in reason) or "base64" in reason
             ):
                 reason = _BASE64
-            raise InvalidParams(f"{path}: {reason}" if path else reason, path=path, reason=reason) from None
+            text = f"{path}: {reason}" if path else reason
+            raise InvalidParams(text + self._next_step(path, params), path=path, reason=reason) from None
+
+    def _next_step(self, path: str, params: Mapping[str, object]) -> str:
+        known = self.params.__struct_encode_fields__
+        is_unknown = path in params and path not in known
+        if "topic_id" in known and (path == "topic_id" or (path == "topic" and is_unknown)):
+            return "; pass the `topic_id` that `topic.join` returned"
+        return f"; {self.name} takes {', '.join(known) or 'no params'}" if is_unknown else ""
 
 
 def rpc(

@@ -159,7 +159,7 @@ class Publisher:
     def _enqueue(self, topic: Topic, message: Outgoing, now: float) -> Published:
         if not message.queue:
             raise NoNeighbors(
-                "no other member of this topic is connected",
+                "no other member of this topic is connected: wait for one, or pass `if_isolated` `queue`",
                 state=str(topic.join.state),
                 next_attempt_at_ms=self._instants.date_ms(topic.join.next_attempt, now),
             )

@@ -190,7 +190,7 @@ class PingResult(Result):
     ),
 )
 async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
-    """Start the node. Most other methods fail until this call has succeeded.
+    """Start the node. Most other methods fail before this call, and wait while it runs.
 
     The node opens its data directory, applies the configuration and binds its UDP sockets. The call returns
     without waiting for the network, and events report further progress. If the call fails, you can correct
@@ -266,7 +266,9 @@ def rpc_discover(call: Call) -> Raw:
 def _node_options(params: InitializeParams, bundle: ConfigFile | None) -> NodeOptions:
     from pathlib import Path
 
+    from kukuri_sidecar.node.config.fields import Config
     from kukuri_sidecar.node.startup import NodeOptions
+    from kukuri_sidecar.rpc.nulls import without_nulls
 
     seed = params.secret_key_hex
     return NodeOptions(
@@ -274,7 +276,7 @@ def _node_options(params: InitializeParams, bundle: ConfigFile | None) -> NodeOp
         client_name=params.client.name if params.client else "",
         ephemeral=params.ephemeral,
         secret_key_seed=None if seed is None else bytes.fromhex(seed),
-        config=params.config,
+        config=without_nulls(params.config, Config),
         bundle=bundle,
     )
 

@@ -82,7 +82,9 @@ def read_topic_id(text: str, path: str) -> TopicId:
     try:
         return TopicId.from_hex(clean_id(text))
     except DecodeError:
-        raise invalid(path, "64 hex digits expected: copy all of it") from None
+        raise invalid(
+            path, "64 hex digits expected: copy all of it from the result of `topic.join`"
+        ) from None
 
 
 def read_path(text: str, field: str = "path") -> Path:
