@@ -44,3 +44,11 @@ def test_nothing_is_missing_and_no_link_leads_nowhere() -> None:
 )
 def test_examples_fit_the_page(value: object, text: str) -> None:
     assert _pretty(value) == text
+
+
+def test_the_overview_has_every_method_under_its_subject() -> None:
+    rows = re.findall(r"^\| ([a-z ]+) \| (\[`.*) \|$", PAGE, re.MULTILINE)
+    subjects = {name: subject for subject, links in rows for name in re.findall(r"`(.+?)`", links)}
+    assert set(subjects) == {method["name"] for method in DOCUMENT["methods"]}
+    some = [subjects[name] for name in ("group.create", "state.set", "blob.add", "log.get")]
+    assert some == ["groups", "shared state", "files", "health and logs"]

@@ -76,7 +76,7 @@ def test_every_schema_is_a_schema() -> None:
 
 
 def test_the_shape_of_the_document() -> None:
-    """Checks the members that OpenRPC 1.3.2 requires; its meta-schema is only available online."""
+    """The real validator runs in tests/install/test_any_language.py."""
     assert DOCUMENT["openrpc"] == "1.3.2"
     assert set(DOCUMENT["info"]) >= {"title", "version"}
     names = [method["name"] for method in DOCUMENT["methods"]]
@@ -89,7 +89,7 @@ def test_the_shape_of_the_document() -> None:
         required = [param["required"] for param in method["params"]]
         assert required == sorted(required, reverse=True), "required params stand first"
     for error in DOCUMENT["components"]["errors"].values():
-        assert set(error) - {"x-details"} == {"code", "message", "data"}
+        assert set(error) == {"code", "message", "data", "x-details"}, "as released hosts know it"
 
 
 def test_every_field_has_a_doc_line_and_a_plain_name() -> None:

@@ -101,6 +101,16 @@ def openrpc() -> Json:
     }
 
 
+def standard(document: Json) -> Json:
+    """Return the document for strict OpenRPC tools, which allow no extension inside an error.
+
+    Released hosts may read ``x-details`` there, so only this copy moves it, to ``x-error-details``.
+    """
+    plain = {kind: dict(error) for kind, error in document["components"]["errors"].items()}
+    details = {kind: error.pop("x-details") for kind, error in plain.items()}
+    return document | {"components": document["components"] | {"errors": plain}, "x-error-details": details}
+
+
 @cache
 def openrpc_json() -> bytes:
     """Return the OpenRPC document as compact JSON. This is the result of `rpc.discover`."""

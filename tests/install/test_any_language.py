@@ -1,0 +1,130 @@
+"""Executes the bare JSON-RPC of the README, of "First steps" and of the guide "Any language"."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from kukuri_client import TestNetwork
+
+from install.guides import README, blocks, commands
+from install.projects import INSTALLERS, PATIENCE_S
+from rpc.process import REAL, ROOT, Host, Json
+
+GUIDE = ROOT / "docs/guides/any-language.md"
+SCHEMA = ROOT / "rpc-schema"
+
+
+@pytest.fixture
+def env(tmp_path: Path) -> Iterator[dict[str, str]]:
+    """Give variables that keep the pages' lines, unchanged, on loopback and in an empty home."""
+    with TestNetwork(list(REAL), env={**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}) as network:
+        found = {"HOME": str(tmp_path), "XDG_DATA_HOME": str(tmp_path)}
+        for name, value in network.config.items():
+            is_section = isinstance(value, dict)
+            fields = {f"{name}__{key}": one for key, one in value.items()} if is_section else {name: value}
+            found |= {f"KUKURI_SIDECAR_{key.upper()}": json.dumps(one) for key, one in fields.items()}
+        yield found
+
+
+def shown(text: str) -> Json:
+    return json.loads(re.sub(r"(, )?…}", "}", text))
+
+
+def fits(wanted: Json, got: Json) -> bool:
+    if isinstance(wanted, dict):
+        return all(key in got and fits(value, got[key]) for key, value in wanted.items())
+    if isinstance(wanted, list):
+        return len(wanted) == len(got) and all(map(fits, wanted, got))
+    return wanted in ("…", got)
+
+
+def expect(host: Host, wanted: Json, unread: list[Json]) -> None:
+    """Read until the message comes, and keep the events that overtake it."""
+    while not any(fits(wanted, got) for got in unread):
+        unread.append(got := host.read())
+        assert "id" not in got or fits(wanted, got), (wanted, got)
+
+
+def play(host: Host, lines: list[str], unread: list[Json] | None = None) -> None:
+    for line in lines:
+        if line.startswith("--> "):
+            host.send(f"{line[4:]}\n".encode())
+        elif unread is None:
+            assert fits(shown(line[4:]), got := host.read()), (line, got)
+        else:
+            expect(host, shown(line[4:]), unread)
+
+
+def test_the_lines_of_the_readme_pasted_into_two_sidecars(env: dict[str, str]) -> None:
+    (pasted,), (event,) = blocks(README, "json"), blocks(README, "text")
+    with Host(env=env) as first, Host(env=env) as second:
+        unread: dict[Host, list[Json]] = {first: [], second: []}
+        for host, got in unread.items():
+            host.send(pasted.encode())
+            while sum("result" in one for one in got) < len(pasted.splitlines()):
+                got.append(host.read())
+                assert "error" not in got[-1]
+        for host, got in unread.items():
+            expect(host, shown(event), got)
+
+
+@pytest.mark.long
+def test_first_steps_end_with_a_message(env: dict[str, str]) -> None:
+    *steps, last = blocks(SCHEMA / "README.md", "js")[0].splitlines()
+    assert "topic.message" in last
+    with Host(env=env) as first, Host(env=env) as second:
+        unread: list[Json] = []
+        play(first, steps, unread)
+        play(second, steps, [])
+        play(first, [last], unread)
+
+
+@pytest.mark.long
+def test_the_guide_with_a_kill_before_its_restart(env: dict[str, str]) -> None:
+    *before, after = blocks(GUIDE, "text")
+    for text in ("".join(before), after):
+        with Host(env=env) as host:
+            play(host, text.splitlines())
+
+
+def test_the_guides_header() -> None:
+    (frame,) = blocks(GUIDE, "http")
+    with Host() as host:
+        host.send(frame.strip().replace("\n", "\r\n").encode() * 2)
+        assert all("result" in host.read_framed() for _ in range(2))
+
+
+@pytest.mark.e2e
+def test_the_real_validator_accepts_the_standard_document() -> None:
+    script = """
+        const { validateOpenRPCDocument, parseOpenRPCDocument } = require("@open-rpc/schema-utils-js");
+        const documents = process.argv.slice(1).map((path) => require(path));
+        const valid = documents.map((one) => validateOpenRPCDocument(one) === true);
+        parseOpenRPCDocument(documents[0]).then((one) => console.log(`[${valid},${one.methods.length}]`));
+    """
+    paths = [SCHEMA / "openrpc.standard.json", SCHEMA / "openrpc.json"]
+    said = subprocess.check_output(["node", "-e", script, *paths], cwd=INSTALLERS, timeout=PATIENCE_S)
+    standard, released = (json.loads(path.read_bytes()) for path in paths)
+    assert json.loads(said) == [True, False, len(released["methods"])]
+    for kind, details in standard.pop("x-error-details").items():
+        standard["components"]["errors"][kind]["x-details"] = details
+    assert standard == released
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_the_guides_command_generates_types(tmp_path: Path) -> None:
+    """It installs 180 MB. Run it with `pytest -m slow tests/install/test_any_language.py`."""
+    folder = shutil.copytree(Path(__file__).with_name("quicktype"), tmp_path / "app")
+    (folder / "rpc-schema").symlink_to(SCHEMA)
+    for command in ("npm ci --prefer-offline --no-audit --ignore-scripts", *commands(GUIDE)):
+        subprocess.run(shlex.split(command), cwd=folder, check=True, timeout=PATIENCE_S)
+    shutil.rmtree(folder / "node_modules")
+    types = re.findall(r"^type (\w+) struct", (folder / "api.go").read_text("utf-8"), re.MULTILINE)
+    assert {"TopicJoinParams", "TopicPublishResult", "LaggedEvent", "ErrorData"} <= set(types)
