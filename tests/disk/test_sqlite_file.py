@@ -5,6 +5,7 @@ import shutil
 import sqlite3
 from contextlib import closing
 from functools import partial
+from pathlib import PurePosixPath, PureWindowsPath
 from random import Random
 
 import pytest
@@ -161,3 +162,26 @@ def test_shrinking_moves_no_page_past_the_scrubber(writer, tmp_path, monkeypatch
         file, path = made(writer, seed), tmp_path / f"{seed}.sqlite"
         assert left_after_deleting(file, path, seed, scrubs=True, spare_bytes=1 << 20) == (0, 0)
     check_files(tmp_path)
+
+
+def test_a_database_in_memory_lasts_as_long_as_its_owner():
+    add(file := made(Writer(None)))
+    file.close(for_good=True)
+    assert count(file) == 1
+    sql = file.reader()
+    del file
+    with pytest.raises(sqlite3.ProgrammingError, match="closed"):
+        sql.execute("SELECT 1")
+
+
+@pytest.mark.parametrize(
+    ("path", "uri"),
+    [
+        (PurePosixPath("/a b/é?#%41\\"), "file:///a%20b/%C3%A9%3F%23%2541%5C"),
+        (PurePosixPath("//a/b"), "file:////a/b"),
+        (PureWindowsPath(r"C:\a b\c"), "file:///C:/a%20b/c"),
+        (PureWindowsPath(r"\\server\share\c"), "file:////server/share/c"),
+    ],
+)
+def test_any_path_has_a_uri(path, uri):
+    assert sqlite_file.uri_of(path, "ro") == f"{uri}?mode=ro"

@@ -18,6 +18,7 @@ from kukuri_sidecar.node.history.ledger import Totals
 from kukuri_sidecar.node.storage.database import ERRORS
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_damage import check_pages, is_damage, readable_rows
+from kukuri_sidecar.node.storage.sqlite_file import uri_of
 from kukuri_sidecar.proto.history.limits import (
     DEFAULT_LIMITS,
     LONGEST_HOURS,
@@ -98,7 +99,7 @@ def limits_to_hold(path: Path, wall_ms: int) -> HistoryLimits | None:
     """Guess the limits of a file of either version, rather too high than too low; None if unreadable."""
     columns = "count(*), sum(length(envelope)), min(position), max(position)"
     try:
-        with closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True, timeout=LOCK_WAIT_S)) as database:
+        with closing(sqlite3.connect(uri_of(path, "rw"), uri=True, timeout=LOCK_WAIT_S)) as database:
             is_new = database.execute("PRAGMA user_version").fetchone()[0]
             if is_new and (size := _forever_bytes(database)):
                 return HistoryLimits.forever(size)

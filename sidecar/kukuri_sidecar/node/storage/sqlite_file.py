@@ -6,11 +6,13 @@ import os
 import sqlite3
 import stat
 import sys
+import weakref
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
-from pathlib import Path
+from pathlib import Path, PurePath
 from threading import RLock
 from typing import TypeVar
+from urllib.parse import quote
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.durable import sync
@@ -185,6 +187,8 @@ class SqliteFile:
         except BaseException:
             sql.close()
             raise
+        if self._profile is None:  # It must outlast ``close``, as a node with a new key inherits it.
+            weakref.finalize(self, sql.close)
         self._is_shared, self._inodes, self._writing = is_shared, self._read_inodes(), sql
         return sql
 
@@ -264,9 +268,14 @@ def connect_to(path: Path, mode: str, pragmas: str) -> sqlite3.Connection:
 def _uri(path: Path, mode: str) -> str:
     if not stat.S_ISREG(path.lstat().st_mode):
         raise sqlite3.DatabaseError("not a regular file")
-    # SQLite takes the server of a UNC path only as a part of the path.
-    uri = path.as_uri()
-    return f"{uri if uri.startswith('file:///') else uri.replace('//', '////', 1)}?mode={mode}"
+    return uri_of(path, mode)
+
+
+def uri_of(path: PurePath, mode: str) -> str:
+    """Return SQLite's URI for an absolute path. The server of a UNC path stays a part of the path."""
+    # Since Python 3.14, Path.as_uri imports an HTTP client, which the frozen program lacks.
+    quoted = quote(os.fsencode(path.as_posix()), safe="/:")
+    return f"file:///{quoted.removeprefix('/')}?mode={mode}"
 
 
 def _connect(uri: str, pragmas: str) -> sqlite3.Connection:
