@@ -22,6 +22,7 @@ analysis = Analysis(
         "_cffi_backend",
         *(f"kukuri_sidecar.terminal.{name}" for name in "backup chat completion doctor receive resolve restore rooms send watch".split()),
     ],
+    # tests/e2e/test_frozen_imports.py fails when a newer standard library needs one of these.
     excludes=[
         # left_out.py replaces these
         "OpenSSL", "attr", "attrs", "cryptography.x509", "http.server", "jsonschema", "referencing", "service_identity",

@@ -4,7 +4,7 @@ import json
 import subprocess
 import sys
 
-TIMEOUT_S = 20
+TIMEOUT_S = 120  # a hang, not a busy or emulated machine
 
 
 def main(binary: str) -> str | None:

@@ -101,11 +101,15 @@ class Host:
         result: Json = answer["result"]
         return result
 
-    def _gone(self, method: str) -> SidecarGone:
+    def last_log_lines(self) -> list[str]:
+        """Wait for the sidecar to exit, and return the end of its stderr."""
         with suppress(subprocess.TimeoutExpired):
             self._process.wait(EXIT_TIMEOUT_S)
             self._stderr_reader.join(EXIT_TIMEOUT_S)
-        lines = [line.decode(errors="replace").rstrip() for line in self._stderr.copy()]
+        return [line.decode(errors="replace").rstrip() for line in self._stderr.copy()]
+
+    def _gone(self, method: str) -> SidecarGone:
+        lines = self.last_log_lines()
         return SidecarGone(method, self._process.returncode, lines)
 
     def _read(self) -> None:
