@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random
@@ -60,7 +61,10 @@ class HttpMachine:
 
 
 def _pkarr_relay() -> HttpMachine:
-    return HttpMachine(PkarrRelay(_store(), puts_per_s=0).answer, MAX_PAYLOAD_BYTES)
+    store = _store()
+    machine = HttpMachine(PkarrRelay(store, puts_per_s=0).answer, MAX_PAYLOAD_BYTES)
+    weakref.finalize(machine, store.close)  # A fuzz target is a plain callable, which nobody closes.
+    return machine
 
 
 def _store() -> PacketStore:
@@ -78,6 +82,7 @@ class DnsMachine:
 
     def __init__(self) -> None:
         self._store = _store()
+        weakref.finalize(self, self._store.close)
         self._zone = Zone(self._store, ("a.example", "b.example"))
         self._serial = 0
 

@@ -122,7 +122,9 @@ def test_lines_that_nobody_came_for_share_one_sentence() -> None:
 
 def run(*arguments: str | bytes, data: bytes = b"", **env: str) -> tuple[int, str, list[str]]:
     """Return the exit code, stdout, and the lines of stderr."""
-    line, env = [*command(frozen=True), *arguments], {**ENV, "LC_ALL": "C.UTF-8", **env}
+    # With Python 3.14, PyInstaller's loader refuses an argument that is not UTF-8 before our code runs.
+    frozen = sys.version_info < (3, 14) or all(isinstance(one, str) for one in arguments)
+    line, env = [*command(frozen=frozen), *arguments], {**ENV, "LC_ALL": "C.UTF-8", **env}
     done = subprocess.run(line, input=data, capture_output=True, timeout=2 * PATIENCE_S, env=env)
     return done.returncode, done.stdout.decode(), done.stderr.decode().splitlines()
 

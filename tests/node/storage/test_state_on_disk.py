@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import json
 import os
+import subprocess
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -48,7 +49,7 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 from kukuri_sidecar.wire.keys import SecretKey
 from node.services import service
-from peers.sidecar import LOOPBACK
+from peers.sidecar import LOOPBACK, ROOT
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="fork, and the steps of a POSIX write")
 
@@ -137,6 +138,12 @@ def test_these_are_all_files_and_each_has_a_version(folder: Path) -> None:
 
 
 def test_a_kill_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder: Path) -> None:
+    # Only a process without threads can fork safely, and pytest has some.
+    environment = os.environ | {"PYTHONPATH": f"{ROOT / 'sidecar'}:{ROOT / 'tests'}"}
+    subprocess.run([sys.executable, "-W", "error", __file__, tmp_path, folder], check=True, env=environment)
+
+
+def kill_at_each_step(tmp_path: Path, folder: Path) -> None:
     """The killed process is a fork, so no cleanup code runs in it."""
     total = steps(tmp_path / "counted")
     assert total > 5 * len(FILES)
@@ -245,3 +252,7 @@ async def test_damaged_caches_are_moved_aside_and_reported(folder: Path, damage:
     finally:
         assert node.profile is not None
         node.profile.close()
+
+
+if __name__ == "__main__":
+    kill_at_each_step(*map(Path, sys.argv[1:]))

@@ -103,4 +103,5 @@ def test_a_search_for_garbage_does_not_look_at_payloads() -> None:
     cache, shelf = PayloadCache(keep_s=KEEP_S, max_bytes=1 << 20), TopicPayloads()
     cache.put(shelf, payload(1), now=0.0)
     gc.collect()
-    assert not gc.is_tracked(shelf._starts)
+    # Since Python 3.14 the dict itself is always tracked.
+    assert not any(map(gc.is_tracked, [*shelf._starts, *shelf._starts.values(), *shelf._pieces]))

@@ -1,6 +1,7 @@
 """The form of the DNS server's responses."""
 
 import struct
+from contextlib import closing
 
 import anyio
 import dns.edns
@@ -26,9 +27,9 @@ NAME = f"{INNER}.{ORIGIN}"
 
 
 def answer(query, *records, by_udp=True):
-    store = PacketStore(None, wall_ms)
-    store.put(sign_packet(SECRET, encode_answer([TxtRecord(INNER, 30, one) for one in records]), 1))
-    return anyio.run(Zone(store, [ORIGIN]).answer, query, "192.0.2.1", by_udp)
+    with closing(PacketStore(None, wall_ms)) as store:
+        store.put(sign_packet(SECRET, encode_answer([TxtRecord(INNER, 30, one) for one in records]), 1))
+        return anyio.run(Zone(store, [ORIGIN]).answer, query, "192.0.2.1", by_udp)
 
 
 def test_the_question_comes_back_as_it_was_written_and_records_keep_their_order():

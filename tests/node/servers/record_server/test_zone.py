@@ -5,7 +5,6 @@ import pytest
 from dns.rcode import Rcode
 
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.node.servers.record_server.zone import ANSWERS_PER_S, Zone
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.dns_message import (
@@ -32,9 +31,9 @@ async def flags(zone: Zone, host: str, *, by_udp: bool = True) -> int:
     return decode_message(answer).flags
 
 
-async def test_forged_askers_get_little_and_true_ones_come_by_tcp() -> None:
+async def test_forged_askers_get_little_and_true_ones_come_by_tcp(open_store) -> None:
     """Responses are larger than queries, so a forged source address must not turn us into an amplifier."""
-    zone = Zone(PacketStore(None, wall_ms), ["a.example"])
+    zone = Zone(open_store(None, wall_ms), ["a.example"])
     for _ in range(int(ANSWERS_PER_S)):
         assert await flags(zone, "192.0.2.1") & 0xF == Rcode.REFUSED
     assert await flags(zone, "192.0.2.1") & FLAG_TRUNCATED
@@ -44,8 +43,8 @@ async def test_forged_askers_get_little_and_true_ones_come_by_tcp() -> None:
     assert not await flags(zone, "192.0.2.1") & FLAG_TRUNCATED
 
 
-async def test_what_is_no_question_has_no_answer() -> None:
-    zone = Zone(PacketStore(None, wall_ms), ["a.example"])
+async def test_what_is_no_question_has_no_answer(open_store) -> None:
+    zone = Zone(open_store(None, wall_ms), ["a.example"])
     assert await zone.answer(b"hello", "192.0.2.1", True) is None
 
 
@@ -59,10 +58,10 @@ async def test_what_is_no_question_has_no_answer() -> None:
         (b"." * 63, b"\1a", Rcode.NXDOMAIN),
     ],
 )
-async def test_strange_records_of_strangers(label: bytes, text: bytes, rcode: Rcode) -> None:
+async def test_strange_records_of_strangers(open_store, label: bytes, text: bytes, rcode: Rcode) -> None:
     name = bytes([len(label)]) + label + b"\x34" + encode_zbase32(SECRET.endpoint_id).encode()
     record = name + b"\0" + RECORD.pack(TYPE_TXT, 1, 30, len(text)) + text
-    store = PacketStore(None, wall_ms)
+    store = open_store(None, wall_ms)
     store.put(sign_packet(SECRET, HEADER.pack(0, FLAG_RESPONSE, 0, 1, 0, 0) + record, 1))
     question = HEADER.pack(7, 0, 1, 0, 0, 0) + name + b"\1a\7example\0" + b"\0\x10\0\1"
     answer = await Zone(store, ["a.example"]).answer(question, "192.0.2.1", True)
