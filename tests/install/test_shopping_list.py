@@ -16,6 +16,7 @@ from kukuri_client import Kukuri, TestNetwork
 
 from install.guides import STATE, commands, files
 from install.projects import EmptyProject, Terminal
+from kits.pidfd import pidfd_open
 from kukuri_sidecar.wire.keys import SecretKey
 from life.hosts import Clock, Product
 from peers.sidecar import DEADLINE_S, ROOT
@@ -55,7 +56,7 @@ class Family:
         with self.project.start(f"exec {program} {name} '{PASSWORD}'") as terminal:
             yield terminal
             tasks = Path(f"/proc/{terminal.process.pid}/task").glob("*/children")
-            (sidecar,) = (os.pidfd_open(int(pid)) for task in tasks for pid in task.read_text().split())
+            (sidecar,) = (pidfd_open(int(pid)) for task in tasks for pid in task.read_text().split())
         assert select.select([sidecar], [], [], DEADLINE_S)[0]
         os.close(sidecar)
 

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from install.projects import PATIENCE_S, EmptyProject, Terminal
+from kits.pidfd import pidfd_open
 from peers.sidecar import ROOT
 
 TUTORIAL = ROOT / "docs/tutorial.md"
@@ -74,7 +75,7 @@ class Reader:
         terminal, stack = self._terminals.pop(who)
         with stack:
             # Whoever has quit must be gone, or the step with the keeper would prove nothing.
-            processes = [os.pidfd_open(pid) for pid in family(terminal.process.pid)]
+            processes = [pidfd_open(pid) for pid in family(terminal.process.pid)]
             os.killpg(terminal.process.pid, signal.SIGINT)
             for process in processes:
                 stack.callback(os.close, process)

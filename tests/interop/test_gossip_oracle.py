@@ -100,9 +100,9 @@ class Oracle:
 
     def start(self) -> None:
         """Start over, with nodes that have never been connected."""
-        self.events.clear()
         self.do("start", carriers=CARRIERS)
         started = self.wait(event="started")
+        self.events.clear()  # Frames of the earlier nodes can arrive until now.
         self.id = EndpointId.from_hex(started["oracle"])
         self.carriers = [Carrier(self, n, carrier) for n, carrier in enumerate(started["carriers"])]
 
