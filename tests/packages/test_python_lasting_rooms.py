@@ -149,6 +149,7 @@ def test_the_async_client_keeps_a_room_too(options, caplog):
     anyio.run(main)
 
 
+@pytest.mark.long
 def test_rooms_work_with_the_released_sidecar(open_node):
     node = open_node(command=released.command(commit=released.THIRD))
     room = node.join("staff", key=KEY, history={"hours": 48}, me={"name": "Ada"})

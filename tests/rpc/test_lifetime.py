@@ -10,6 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kits.pidfd import pidfd_open
 from kukuri_sidecar.rpc import lifetime_posix
 from rpc import xnu_kqueue
 
@@ -23,6 +24,8 @@ Wait = Callable[[int, int], bool]
 @pytest.fixture(params=["poll", "kqueue"])
 def wait(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Wait:
     if request.param == "poll":
+        if sys.platform == "linux" and not hasattr(os, "pidfd_open"):
+            monkeypatch.setattr(os, "pidfd_open", pidfd_open, raising=False)
         return lifetime_posix._wait_by_poll
     for name, value in xnu_kqueue.NAMES.items():
         monkeypatch.setattr(select, name, value, raising=False)
