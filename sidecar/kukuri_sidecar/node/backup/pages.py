@@ -6,6 +6,7 @@ The formats are in https://www.sqlite.org/fileformat2.html, sections 1.4 and 4.
 
 from __future__ import annotations
 
+import atexit
 import io
 import os
 import struct
@@ -50,6 +51,12 @@ def _pages(file: BinaryIO, size: int, log: _Log) -> Iterator[bytes]:
             file.seek(at)
             page = file.read(length)
         yield page.ljust(length, b"\0")
+
+
+@atexit.register
+def _close_kept() -> None:
+    for file in _kept_open:
+        file.close()
 
 
 @contextmanager
