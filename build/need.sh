@@ -38,7 +38,7 @@ for tool in "$@"; do
     freezer)
       [ "$(uname)" = Linux ] || continue
       libpython_ok "$python" || say_debian "the shared library of $python, which goes into the program" \
-        "your package manager (conda: libpython), or a Python built with --enable-shared" libpython3-dev
+        "your package manager, or a Python built with --enable-shared" libpython3-dev
       { command -v objdump && command -v objcopy && command -v strip; } >/dev/null ||
         say_debian "objdump, objcopy and strip, for PyInstaller" "binutils, from your package manager" binutils ;;
     cryptography)
