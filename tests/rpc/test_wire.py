@@ -267,7 +267,7 @@ def test_a_host_that_does_not_read_costs_bounded_memory_and_stalls_nobody(env: d
         print(f"{taken} bytes taken, lag {lag_ms} ms, RSS {before_kib} -> {peak_kib} KiB")
         assert books.received + books.missed + end["missed"] == end["last_seq"] == 200_000
         assert books.missed > 100_000
-        assert peak_kib - before_kib < 40_000
+        assert peak_kib - before_kib < 50_000, "33 MB on Python 3.11, up to 41 on 3.15"
         assert lag_ms < 500, "who waits for the host waits for a second"
 
 
