@@ -20,6 +20,7 @@ analysis = Analysis(
     # Imported by name, or from inside extension modules, where PyInstaller cannot see it.
     hiddenimports=[
         "_cffi_backend",
+        *(f"kukuri_sidecar.rpc.methods.{file.stem}" for file in sorted(Path(SPECPATH, "../sidecar/kukuri_sidecar/rpc/methods").glob("[a-z]*.py"))),
         *(f"kukuri_sidecar.terminal.{name}" for name in "backup chat completion doctor receive resolve restore rooms send watch".split()),
     ],
     # tests/e2e/test_frozen_imports.py fails when a newer standard library needs one of these.
