@@ -167,6 +167,7 @@ check: setup check-js ##* format, lint, types, import rules, schema drift, dead 
 	PYTHONPATH=sidecar:packages/python $(BIN)/lint-imports --no-logo
 	$(PY) -m kukuri_sidecar schema --check
 	$(PY) build/page_permissions.py --check
+	$(PY) build/blocking_client.py --check
 	$(PY) build/check_docs.py
 
 DOCS := .cache/docs
@@ -243,9 +244,10 @@ reproduce: $(BINARY) ## freeze again from nothing: is every byte the same?
 freeze-with: ## [VERSION=3.14]: freeze a copy of the clone with another Python, and run its self-test (needs conda)
 	build/freeze_with.sh $(or $(VERSION),3.14)
 
-schema: setup ## write rpc-schema/ from the code
+schema: setup ## write rpc-schema/ and Python's blocking Room and State from the code
 	$(PY) -m kukuri_sidecar schema
 	$(PY) build/page_permissions.py
+	$(PY) build/blocking_client.py
 
 format: setup ##* let ruff format and mend
 	$(BIN)/ruff format .

@@ -1,3 +1,4 @@
+# Generated from aio/state.py by `make schema`. Do not edit.
 """A room's shared state for the blocking client. docs/guides/shared-state.md describes it."""
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ class _Node(Protocol):
 
 
 class AsyncState(Generic[V]):
-    """As ``kukuri_client.State``."""
+    """A map that all members write, also offline. ``items: State[Item] = room.state`` types its values."""
 
     def __init__(self, shared: SharedMap, node: _Node) -> None:
         self._map, self._node = shared, node
