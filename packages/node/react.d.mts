@@ -8,7 +8,7 @@ import type { FileProgress, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomIn
 export type { RoomInfo, Snapshot, Status, SyncInfo } from "./stores.d.mts";
 
 /** The remembered rooms, in the order of joining. A node has one such list, so pass the same options everywhere. */
-export declare function useRooms(node: NodeSource, options?: RoomsOptions): Snapshot<readonly Room[], RoomsActions>;
+export declare function useRooms<Data = any, Value = any, DataIn = any, ValueIn = any>(node: NodeSource, options?: RoomsOptions<Data, Value, DataIn, ValueIn>): Snapshot<readonly Room<Data, Value, DataIn, ValueIn>[], RoomsActions<Data, Value, DataIn, ValueIn>>;
 /** Whether the node is switched offline. */
 export declare function useOffline(node: NodeSource): Snapshot<boolean, OfflineSwitch>;
 /** The room's name, and this device's place in it. */

@@ -250,12 +250,12 @@ export class Room {
   }
 
   async share(source, options = {}) {
-    checkOptions("share", options, ["name", "fields", "copy", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
+    checkOptions("share", options, ["name", "fields", "copy", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
     const { name, fields, copy, onProgress, signal } = options;
     const file = await this.add(source, isBlob(source) ? { name, onProgress, signal } : { name, copy });
     const { copied: _, ...sent } = file;
-    await this.send({ ...fields, file: sent });
-    return file;
+    const { id } = await this.send({ ...fields, file: sent });
+    return options.withId ? { file, id } : file;
   }
 
   async add(source, options = {}) {

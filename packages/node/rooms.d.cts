@@ -11,17 +11,21 @@ declare global {
 export type MemberState = Record<string, any>;
 
 /** A schema of Zod, Valibot or another library that implements Standard Schema. */
-export interface StandardSchema<Output = any> {
+export interface StandardSchema<Output = any, Input = any> {
   readonly "~standard": {
     readonly validate: (value: unknown) => object | Promise<object>;
-    readonly types?: { readonly output: Output } | undefined;
+    // The second form keeps a schema valid that names no input, or another one.
+    readonly types?: { readonly output: Output; readonly input: Input } | { readonly output: Output } | undefined;
   };
 }
 
-export interface RoomSchema<Data = any, Value = any> {
-  messages?: StandardSchema<Data>;
+/** What a write takes: the input of the schema, or where that is not known, the type that is read. */
+export type Written<Output, Input> = 0 extends 1 & Input ? Output : Input;
+
+export interface RoomSchema<Data = any, Value = any, DataIn = any, ValueIn = any> {
+  messages?: StandardSchema<Data, DataIn>;
   /** One schema, or one for each prefix of keys. The longest prefix counts, and `~/` stands for anybody's `state.mine`. */
-  state?: StandardSchema<Value> | Record<string, StandardSchema>;
+  state?: StandardSchema<Value, ValueIn> | Record<string, StandardSchema>;
 }
 
 /** What this node has set for a room. The other members have their own. */
@@ -34,11 +38,13 @@ export interface RoomSettings {
   maxMessageBytes: number;
 }
 
-export interface JoinOptions<Data = any, Value = any> {
+export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Leaves out the values of others that do not fit, and refuses our own. Pass it in every run. */
-  schema?: RoomSchema<Data, Value>;
+  schema?: RoomSchema<Data, Value, DataIn, ValueIn>;
   /** Turns on `setName`, `rename` and the `name` of `people`. Pass it in every run. */
   names?: boolean;
+  /** `true` refuses all but an invitation, link or recovery key: use it for pasted text. `false` takes any name without a warning. */
+  invitationOnly?: boolean;
   /** Makes the room private. A different password leads to a different room. Use six random words. */
   password?: string;
   /** Makes the room private with 32 random bytes, as 64 hex digits. */
@@ -69,7 +75,8 @@ export interface RoomMember {
   person?: string;
 }
 
-export type CreateOptions<Data = any, Value = any> = Pick<JoinOptions<Data, Value>, "schema" | "names" | "history" | "state" | "mirror" | "freeFiles" | "me" | "peers" | "params">;
+export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember">;
+export type RememberedOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<CreateOptions<Data, Value, DataIn, ValueIn>, "peers">;
 
 /** `waiting`: no member has let this node in yet. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. */
 export type RoomStanding = "waiting" | "active" | "removed" | "expired" | "used" | "withdrawn" | "full" | "in_doubt";
@@ -261,15 +268,15 @@ export interface ListOptions {
  * A map that all members write, also offline. The latest write of a key wins. Keys are ordered by their UTF-8.
  * @group Rooms
  */
-export interface SharedState<Value = any> {
+export interface SharedState<Value = any, ValueIn = any> {
   /** `~<your id>/`. Only this member can write the keys that begin with it. In a group it is `~<your person>/`, once `admitted`. */
   readonly mine: string;
   /** This member cannot hold everything that its neighbours have. */
   readonly full: boolean;
   /** Writes text, a JSON value or bytes, and resolves once the write is saved. Writes keep the order of the calls. */
-  set(key: string, value: Value): Promise<void>;
+  set(key: string, value: Written<Value, ValueIn>): Promise<void>;
   /** Writes up to 256 keys, which members see together or not at all. `undefined` deletes. */
-  setMany(changes: Record<string, Value | undefined> | Iterable<readonly [string, Value | undefined]>): Promise<void>;
+  setMany(changes: Record<string, Written<Value, ValueIn> | undefined> | Iterable<readonly [string, Written<Value, ValueIn> | undefined]>): Promise<void>;
   /** Deletes a key for all members. */
   delete(key: string): Promise<void>;
   /** Any member may have written the value: check it before you use it. */
@@ -321,9 +328,10 @@ export interface RoomEvents<Value = any> {
 
 /**
  * What `create`, `join` and `remembered` return. `Data` is the type of messages, and `Value` that of the values of `state`.
+ * Writes take `DataIn` and `ValueIn`, if a schema gives them.
  * @group Rooms
  */
-export interface Room<Data = any, Value = any> {
+export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** The topic id, for `call`. */
   readonly id: string;
   readonly name: string | null;
@@ -357,7 +365,7 @@ export interface Room<Data = any, Value = any> {
   /** If this device leaves, nobody can invite. */
   readonly isLastAdmin: boolean;
   /** It needs the option `state`, or an invitation to a room with it. */
-  readonly state: SharedState<Value>;
+  readonly state: SharedState<Value, ValueIn>;
   /** Returns a function that removes the listener. */
   on<Name extends keyof RoomEvents>(name: Name, listener: (value: RoomEvents<Value>[Name]) => void): () => void;
   /** Changes what the others see of this node. */
@@ -369,10 +377,10 @@ export interface Room<Data = any, Value = any> {
   /** Changes a group's `name` for all members; null restores the first one. Any member can. It needs the option `names`. */
   rename(name: string | null): Promise<void>;
   /** Sends to one member alone, and resolves once its program has the message. Nobody stores it. */
-  send(data: Data, options: { to: string }): Promise<{ id: string; state: "delivered" }>;
+  send(data: Written<Data, DataIn>, options: { to: string }): Promise<{ id: string; state: "delivered" }>;
   /** Sends text, a JSON value or bytes, and waits for its turn. With `keep: false`, only the members who are online get it. */
   send(
-    data: Data,
+    data: Written<Data, DataIn>,
     options?: { keep?: boolean },
   ): Promise<{ id: string; state: "accepted" | "queued" } | { id: null; state: "alone" }>;
   /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
@@ -389,6 +397,9 @@ export interface Room<Data = any, Value = any> {
   diagnose(options?: { timeoutMs?: number }): Promise<TopicDiagnoseResult>;
   /** Deletes a stored message of yours from every member's history. In a group, your other devices and admins can delete it too. */
   retract(id: string): Promise<void>;
+  /** With `withId`, it also returns the id of the message, for `retract` and the event `delivery`. */
+  share(source: Blob, options: BlobOptions & { fields?: object; withId: true }): Promise<{ file: SharedFile; id: string }>;
+  share(source: string | Uint8Array, options: { name?: string; fields?: object; copy?: boolean | "required"; withId: true }): Promise<{ file: SharedFile; id: string }>;
   /** Copies a `File` or `Blob` into the store piece by piece, and sends `{ ...fields, file }`. */
   share(source: Blob, options?: BlobOptions & { fields?: object }): Promise<SharedFile>;
   /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. A file that fits the store is copied there, unless `copy` is false. With `"required"`, one that does not fit is an error. */
@@ -446,11 +457,11 @@ export interface Rooms {
   /** The listener is called at once, and whenever `offline` changes. Returns a function that removes it. */
   on(name: "offline", listener: (offline: boolean) => void): () => void;
   /** Makes a group, which this node owns. It is remembered, keeps its history for ever and has `state`. */
-  create<Data = any, Value = any>(name: string, options?: CreateOptions<Data, Value>): Promise<Room<Data, Value>>;
+  create<Data = any, Value = any, DataIn = any, ValueIn = any>(name: string, options?: CreateOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>>;
   /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */
-  join<Data = any, Value = any>(which: string | { invitation: string }, options?: JoinOptions<Data, Value>): Promise<Room<Data, Value>>;
+  join<Data = any, Value = any, DataIn = any, ValueIn = any>(which: string | { invitation: string }, options?: JoinOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>>;
   /** Returns the groups, and the rooms that were joined with `remember`, in this run or an earlier one, ordered by id. */
-  remembered<Data = any, Value = any>(options?: Pick<JoinOptions<Data, Value>, "schema" | "names" | "history" | "state" | "mirror" | "freeFiles" | "me" | "params">): Promise<Room<Data, Value>[]>;
+  remembered<Data = any, Value = any, DataIn = any, ValueIn = any>(options?: RememberedOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>[]>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
   backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; damaged: boolean; kept_as: string | null }>;
   /** Ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */

@@ -1,21 +1,18 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
-import { schemasOf } from "./checks.mjs";
-import { clearFiles, isUnknown, mirrorParams } from "./files.mjs";
+import { clearFiles, isUnknown } from "./files.mjs";
 import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
-import { warnOfLosses } from "./payload.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
+import { isLikelyMistake, joinParams, localOptions, paramsOf, warnIfPublic } from "./room_options.mjs";
 import { settingsOf } from "./settings.mjs";
-import { explainJoin, stateParams } from "./state.mjs";
-import { checkOptions, warn } from "./warnings.mjs";
+import { explainJoin } from "./state.mjs";
+import { warn } from "./warnings.mjs";
 
 const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"];
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
-const OPTIONS = ["password", "key", "history", "state", "mirror", "freeFiles", "me", "remember", "peers", "params", "schema", "names"];
-const CREATE_OPTIONS = ["history", "state", "mirror", "freeFiles", "me", "peers", "params", "schema", "names"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 /** Returns the events that rooms need of this sidecar. An older one has no cursors. */
@@ -56,15 +53,15 @@ export class Rooms {
   async join(which, options = {}) {
     const params = joinParams(which, options, this.#host.tidyName);
     const local = localOptions(options);
-    return await this.#inTurn(() => this.#enter(params, local));
+    const room = await this.#inTurn(() => this.#enter(params, local));
+    const rooms = Array.from(this.#joined.values(), (entry) => entry.room);
+    if (params.topic && isLikelyMistake(params.topic, rooms)) warnIfPublic(room, which, options);
+    return room;
   }
 
   async create(name, options = {}) {
-    // Whoever passes `password` must not believe that it protects the group.
-    const unknown = Object.keys(options).find((one) => !CREATE_OPTIONS.includes(one));
-    if (unknown) throw new TypeError(`create has no option "${unknown}": use ${CREATE_OPTIONS.join(", ")}`);
     if (typeof name !== "string") throw new TypeError("create needs the group's name");
-    const params = { ...settings(options), ...(options.peers && { bootstrap: options.peers }), ...options.params, access: "private" };
+    const params = { ...paramsOf("create", options), access: "private" };
     const local = localOptions(options);
     return await this.#inTurn(async () => {
       this.#requireOpen();
@@ -78,8 +75,7 @@ export class Rooms {
   }
 
   async remembered(options = {}) {
-    checkOptions("remembered", options, ["history", "state", "mirror", "freeFiles", "me", "params", "schema", "names"]);
-    const { params, ...wanted } = options;
+    const params = paramsOf("remembered", options);
     const local = localOptions(options);
     return await this.#inTurn(async () => {
       this.#requireOpen();
@@ -89,7 +85,7 @@ export class Rooms {
         const known = this.#joined.get(topic_id);
         known?.inside.use(local);
         await known?.inside.names.refresh();
-        rooms.push(known?.room ?? (await this.#enter({ topic_id, ...settings(wanted), ...params, access }, local)));
+        rooms.push(known?.room ?? (await this.#enter({ topic_id, ...params, access }, local)));
       }
       return rooms;
     });
@@ -440,35 +436,4 @@ export class Rooms {
     for (const { inside } of this.#joined.values()) inside.end(error);
     this.#joined.clear();
   }
-}
-
-function joinParams(which, options, tidyName) {
-  // A misspelt or missing password would otherwise join a public room.
-  const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
-  if (unknown) throw new TypeError(`join has no option "${unknown}": use ${OPTIONS.join(", ")}`);
-  for (const name of ["password", "key"]) {
-    if (name in options && !options[name]) throw new TypeError(`${name} is empty: leave it out to join a public room`);
-  }
-  const { password, key, remember, peers, params } = options;
-  if (typeof (which?.invitation ?? which) !== "string") throw new TypeError("join needs a room's name or an invitation");
-  const invitation = which.invitation ?? (isInvitation(which) ? which : undefined);
-  const topic = invitation === undefined ? tidyName(which).name : undefined;
-  const all = { topic, invitation, password, key_hex: key, remember, bootstrap: peers, ...settings(options), ...params };
-  return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined));
-}
-
-/** The options that the sidecar does not hear of. */
-const localOptions = ({ schema, names }) => ({ schemas: schemasOf(schema), names });
-
-function settings({ history, state, mirror, freeFiles, me }) {
-  warnOfLosses(me, "me");
-  const limits = history === "forever" ? { forever: true } : history === true ? {} : history;
-  const kept = { ...(limits && { history: limits }), ...(state && { state: stateParams(state) }), ...mirrorParams(mirror) };
-  return { mode: "signed", presence: me === undefined ? {} : { state: me }, ...kept, ...(freeFiles != null && { free_files: freeFiles }) };
-}
-
-/** True for a damaged invitation too, whose key must not become the name of a public room. */
-function isInvitation(text) {
-  const plain = text.normalize("NFKC").toLowerCase();
-  return plain.includes("kukuritopic") || plain.replace(/[^a-z]/g, "").includes("kukuritopictq");
 }

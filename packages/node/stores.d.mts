@@ -3,7 +3,7 @@
  * Equal arguments give the same store. A store of a room that is null stays `loading`.
  * @module
  */
-import type { Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
+import type { JoinOptions, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
 
 /** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
@@ -21,7 +21,7 @@ export interface Store<Value> {
 export type MaybeRoom<Data = any, Value = any> = Room<Data, Value> | null | undefined;
 /** A node, or the promise that `connect()` returns. */
 export type NodeSource = Rooms | Promise<Rooms>;
-export type RoomsOptions = Parameters<Rooms["remembered"]>[0];
+export type RoomsOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = (RememberedOptions<Data, Value, DataIn, ValueIn> & Pick<JoinOptions, "invitationOnly">) | undefined;
 
 export interface Paging {
   hasOlder: boolean;
@@ -30,11 +30,11 @@ export interface Paging {
   loadOlder: () => Promise<void>;
 }
 
-export interface RoomsActions {
+export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Creates a group with the store's options, and lists it. */
-  create: (name: string) => Promise<Room>;
-  /** Joins and remembers a room with the store's options, and lists it. */
-  join: Rooms["join"];
+  create: (name: string) => Promise<Room<Data, Value, DataIn, ValueIn>>;
+  /** Joins and remembers a room with the store's options, and lists it. A public room's name causes a warning, unless `invitationOnly` is set. */
+  join: <D = Data, V = Value, DIn = DataIn, VIn = ValueIn>(which: string | { invitation: string }, options?: JoinOptions<D, V, DIn, VIn>) => Promise<Room<D, V, DIn, VIn>>;
 }
 
 /** `mine` is that of the room's `state`. */
@@ -44,7 +44,7 @@ export type FileProgress = { progress: { bytes: number; size: number } | null };
 export type OfflineSwitch = { setOffline: (offline: boolean) => Promise<void> };
 
 /** The remembered rooms, in the order of joining. A node has one such store, so pass the same options everywhere. */
-export declare function roomsStore(node: NodeSource, options?: RoomsOptions): Store<Snapshot<readonly Room[], RoomsActions>>;
+export declare function roomsStore<Data = any, Value = any, DataIn = any, ValueIn = any>(node: NodeSource, options?: RoomsOptions<Data, Value, DataIn, ValueIn>): Store<Snapshot<readonly Room<Data, Value, DataIn, ValueIn>[], RoomsActions<Data, Value, DataIn, ValueIn>>>;
 /** Whether the node is switched offline. */
 export declare function offlineStore(node: NodeSource): Store<Snapshot<boolean, OfflineSwitch>>;
 /** The room's name, and this device's place in it. */

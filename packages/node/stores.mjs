@@ -1,10 +1,11 @@
 /** What a room holds, as values that any UI framework can subscribe to. Types are in stores.d.mts. */
+import { warnIfPublic } from "./room_options.mjs";
 import { createStore, patiently, pause, reuse, reuseItems, shared, storeOf } from "./store_core.mjs";
 import { Keys } from "./store_keys.mjs";
 import { MessageWindow } from "./store_messages.mjs";
 import { checkOptions } from "./warnings.mjs";
 
-/** @import { Room, RoomEntry } from "./rooms.d.cts" */
+/** @import { JoinOptions, Room, RoomEntry } from "./rooms.d.cts" */
 /** @import * as Api from "./stores.d.mts" */
 
 const SYNC_POLL_MS = 1000; // No event says that a room has stopped being in sync.
@@ -12,13 +13,19 @@ const SYNC_POLL_MS = 1000; // No event says that a room has stopped being in syn
 const NO_ITEMS = { data: Object.freeze([]) };
 
 /** @type {typeof Api.roomsStore} */
-export function roomsStore(node, options = {}) {
+export function roomsStore(node, { invitationOnly, ...options } = {}) {
   return shared(node, "rooms", () => {
     let add = (/** @type {Room} */ room) => room;
     /** @type {Api.RoomsActions} */
     const actions = {
       create: async (name) => (await node).create(name, options).then((room) => add(room)),
-      join: async (which, more) => (await node).join(which, { ...options, remember: true, ...more }).then((room) => add(room)),
+      join: async (which, more) => {
+        /** @type {JoinOptions} */
+        const all = { ...options, remember: true, ...more, invitationOnly: more?.invitationOnly ?? invitationOnly };
+        const room = await (await node).join(which, all);
+        warnIfPublic(room, which, all); // Here the text is a user's, and a newcomer cannot tell a group's name from any other.
+        return add(room);
+      },
     };
     return createStore({ ...NO_ITEMS, ...actions }, async ({ set, defer, signal }) => {
       /** @type {Map<Room, () => void>} */

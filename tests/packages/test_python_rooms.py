@@ -107,7 +107,8 @@ def test_files_are_shared_and_fetched(pair, tmp_path):
     content, progress = random.Random(1).randbytes(3_000_000), threading.Event()
     (tmp_path / "rose.jpg").write_bytes(content)
     ada.share(tmp_path / "rose.jpg", fields={"text": "look"})
-    ada.share(b"123", name="small")
+    file, message_id = ada.share(b"123", name="small", with_id=True)
+    assert next(one.id for one in ada.messages() if one.data == {"file": file}) == message_id
     large, small = take(ben.messages(), 2)
     assert (large["text"], large["file"]["name"]) == ("look", "rose.jpg")
     fetched = ben.fetch(large["file"], path=tmp_path / "copy.jpg", on_progress=lambda _: progress.set())

@@ -27,7 +27,7 @@ export function App({ node }: { node: Promise<Kukuri> }) {
   }
 
   async function join(invitation: string) {
-    choose((await boards.join({ invitation })).id);
+    choose((await boards.join(invitation, { invitationOnly: true })).id);
   }
 
   if (boards.status === "failed") return <Notice title="Your boards could not be opened"><p role="alert">{boards.error.message}</p></Notice>;

@@ -111,7 +111,11 @@ test("files are shared and fetched, as paths and as bytes", LIMIT, async (t) => 
   const content = randomBytes(3_000_000);
   await writeFile(join(folder, "rose.jpg"), content);
   await ada.share(join(folder, "rose.jpg"), { fields: { text: "look" } });
-  await ada.share(new Uint8Array([1, 2, 3]), { name: "small" });
+  const own = ada.messages();
+  const { file, id } = await ada.share(new Uint8Array([1, 2, 3]), { name: "small", withId: true });
+  await own.next();
+  const { value: message } = await own.next();
+  assert.deepEqual([message.id, message.data], [id, { file }]);
   const [large, small] = await take(ben.messages(), 2);
   assert.deepEqual([large.text, large.file.name, large.file.size], ["look", "rose.jpg", content.length]);
   await assert.rejects(ben.fetch({ ...large.file, size: 10 }), (error) => error.is("blob_too_large"));

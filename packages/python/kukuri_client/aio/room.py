@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
-from typing import Any, Literal, Protocol, TypeVar
+from typing import Any, Literal, Protocol, TypeVar, overload
 
 from kukuri_client.aio.state import AsyncState
 from kukuri_client.rooms.base import RoomBase
@@ -110,6 +110,7 @@ class AsyncRoom(RoomBase):
         """
         await self._node._run(self._state.retract(message_id))
 
+    @overload
     async def share(
         self,
         source: FilePath | bytes,
@@ -117,13 +118,37 @@ class AsyncRoom(RoomBase):
         name: str | None = None,
         fields: Mapping[str, Any] | None = None,
         copy: bool | Literal["required"] = True,
-    ) -> Json:
+        with_id: Literal[False] = False,
+    ) -> Json: ...
+
+    @overload
+    async def share(
+        self,
+        source: FilePath | bytes,
+        *,
+        name: str | None = None,
+        fields: Mapping[str, Any] | None = None,
+        copy: bool | Literal["required"] = True,
+        with_id: Literal[True],
+    ) -> tuple[Json, str]: ...
+
+    async def share(
+        self,
+        source: FilePath | bytes,
+        *,
+        name: str | None = None,
+        fields: Mapping[str, Any] | None = None,
+        copy: bool | Literal["required"] = True,
+        with_id: bool = False,
+    ) -> Json | tuple[Json, str]:
         """Offer a file, or up to 750 KiB of bytes, and send ``{**fields, "file": file}``. Return ``file``.
 
         A file that fits the sidecar's store is copied there, unless ``copy`` is false. One that does not
         fit has ``"copied": False``, or with ``"required"`` is an error.
+        With ``with_id``, return ``file`` and the id of the message, which ``retract`` takes.
         """
-        return await self._node._run(self._state.share(source, name, fields or {}, copy))
+        file, message_id = await self._node._run(self._state.share(source, name, fields or {}, copy))
+        return (file, message_id) if with_id else file
 
     async def add(
         self, source: FilePath | bytes, *, name: str | None = None, copy: bool | Literal["required"] = True

@@ -12,7 +12,15 @@ from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.names import tidy_name
 from kukuri_client.rooms.group import GROUP_TYPES, create_group
 from kukuri_client.rooms.loops import Cursor, Loop
-from kukuri_client.rooms.options import CreateOptions, JoinOptions, create_params, join_params, settings
+from kukuri_client.rooms.options import (
+    CreateOptions,
+    JoinOptions,
+    RememberedOptions,
+    create_params,
+    is_likely_mistake,
+    join_params,
+    settings,
+)
 from kukuri_client.rooms.requests import REQUEST_TYPES
 from kukuri_client.rooms.room import Listener, RoomState
 from kukuri_client.rooms.settings import settings_of
@@ -30,6 +38,10 @@ SETTLE_S = 0.5
 NO_CURSOR = 2**31 - 1
 CLOSED = "this sidecar was closed"
 OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it"
+PUBLIC = (  # The name is left out, as it may be a part of a secret.
+    "join was given no invitation, so it has entered a public room of that name: "
+    "pass invitation_only=True to refuse such text, or False if you mean it"
+)
 DROPPED_LOOP_S = 0.5  # Nothing wakes a waiter when a loop is garbage-collected, so it looks this often.
 
 LOG = logging.getLogger("kukuri")
@@ -103,7 +115,13 @@ class NodeState:
 
     def join(self, which: str, options: JoinOptions) -> Steps[RoomState]:
         """Join a room by its name or an invitation."""
-        return (yield from self._turn.take(self._enter(join_params(which, options), options)))
+        params = join_params(which, options)
+        room = yield from self._turn.take(self._enter(params, options))
+        if room.access == "public" and params.get("topic") and options.get("invitation_only") is not False:
+            groups = [one.name or "" for one in self._rooms.values() if one.group.view.standing]
+            if is_likely_mistake(params["topic"], groups):
+                LOG.warning(PUBLIC)
+        return room
 
     def create(self, name: str, options: CreateOptions) -> Steps[RoomState]:
         """Make a group."""
@@ -121,10 +139,9 @@ class NodeState:
 
     def remembered(self, options: JoinOptions) -> Steps[list[RoomState]]:
         """Return the rooms that were joined with ``remember``."""
-        for name in sorted(
-            options.keys() - {"history", "state", "mirror", "free_files", "me", "params", "schema", "names"}
-        ):
-            LOG.warning("remembered has no option %r, and ignores it: use history, state, me, params", name)
+        names = RememberedOptions.__annotations__
+        for name in sorted(options.keys() - names.keys()):
+            LOG.warning("remembered has no option %r, and ignores it: use %s", name, ", ".join(names))
         rooms = []
         for topic in (yield from _all("topic.list", {}, "topics")):
             if topic["remember"] and topic["mode"] == "signed" and topic["state"] != "paused":

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from kukuri_client.schema import HistoryParams, TopicJoinParams
 
 KEY_BYTES = 32
+MIN_PIECE_LENGTH = 20  # Ours: few words of a name are as long, and mail wraps at about 70.
 
 
 class Network(Protocol):
@@ -33,8 +34,8 @@ class StateOptions(TypedDict, total=False):
     max_bytes: int
 
 
-class CreateOptions(TypedDict, total=False):
-    """The keyword arguments of ``create``, which ``join`` takes too."""
+class RememberedOptions(TypedDict, total=False):
+    """The keyword arguments of ``remembered``, which ``create`` and ``join`` take too."""
 
     history: bool | Literal["forever"] | HistoryParams
     """Keep messages for members who were away. ``True`` keeps a day, ``"forever"`` 1 GiB of any age."""
@@ -50,15 +51,22 @@ class CreateOptions(TypedDict, total=False):
     """Leaves out the values of others that do not fit, and refuses our own. Pass it in every run."""
     names: bool
     """Turns on ``set_name``, ``rename`` and the ``name`` of ``people``. Pass it in every run."""
-    peers: Sequence[str]
-    """Tickets or addresses of members to dial."""
     params: TopicJoinParams
     """Further params of ``topic.join``."""
+
+
+class CreateOptions(RememberedOptions, total=False):
+    """The keyword arguments of ``create``, which ``join`` takes too."""
+
+    peers: Sequence[str]
+    """Tickets or addresses of members to dial."""
 
 
 class JoinOptions(CreateOptions, total=False):
     """The keyword arguments of ``join``."""
 
+    invitation_only: bool
+    """``True`` refuses all but an invitation, link or recovery key. ``False`` takes any name silently."""
     password: str
     """Makes the room private. A different password leads to a different room. Use six random words."""
     key: str
@@ -95,7 +103,8 @@ def join_params(which: str, options: JoinOptions) -> Json:
             raise ValueError(f"{name} is empty: leave it out to join a public room")
     names = {"password": "password", "key": "key_hex", "remember": "remember", "peers": "bootstrap"}
     params = {names[name]: value for name, value in given.items() if name in names}
-    params.update({"invitation": which} if _is_invitation(which) else {"topic": tidy_name(which)[0]})
+    is_invitation = options.get("invitation_only") or _is_invitation(which)
+    params.update({"invitation": which} if is_invitation else {"topic": tidy_name(which)[0]})
     return {**params, **settings(options)}
 
 
@@ -132,9 +141,22 @@ def settings(options: CreateOptions) -> Json:
     return {**params, **options.get("params", {})}
 
 
+def is_likely_mistake(name: str, groups: Sequence[str]) -> bool:
+    """Whether a name is that of one of our groups, or looks like the later lines of a wrapped invitation."""
+    if _plain(name) in map(_plain, groups):
+        return True
+    words = re.split(r"""[\s<>"'`().,]+""", _plain(name))
+    is_base32 = all(re.fullmatch("[a-z2-7]*", word) for word in words)
+    return is_base32 and any(len(word) >= MIN_PIECE_LENGTH and re.search(r"\d[a-z]", word) for word in words)
+
+
+def _plain(text: str) -> str:
+    return unicodedata.normalize("NFKC", text).lower()
+
+
 def _is_invitation(text: str) -> bool:
     """Accept a damaged invitation too, whose key must not become the name of a public room."""
-    plain = unicodedata.normalize("NFKC", text).lower()
+    plain = _plain(text)
     return "kukuritopic" in plain or "kukuritopictq" in re.sub("[^a-z]", "", plain)
 
 

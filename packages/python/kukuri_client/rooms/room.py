@@ -195,12 +195,13 @@ class RoomState:
 
     def share(
         self, source: FilePath | bytes, name: str | None, fields: Mapping[str, Any], copy: bool | str
-    ) -> Steps[Json]:
-        """Offer a file and announce it."""
+    ) -> Steps[tuple[Json, str]]:
+        """Offer a file and announce it. Return it with the id of the message."""
         file = yield from self.add(source, name, copy)
         sent = {field: value for field, value in file.items() if field != "copied"}
-        yield from self.send({**fields, "file": sent}, keep=True)
-        return file
+        message = yield from self.send({**fields, "file": sent}, keep=True)
+        assert message.id  # Only a message that is not kept can lack one.
+        return file, message.id
 
     def kept(self, file: Mapping[str, Any], timeout_s: float) -> Steps[str]:
         """Wait until a keeper holds a file, and return the best that one says."""

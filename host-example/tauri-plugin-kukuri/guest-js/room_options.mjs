@@ -1,0 +1,1 @@
+../../../packages/node/room_options.mjs

@@ -1,0 +1,59 @@
+/** What must compile, and what must not. It is never run. */
+/* oxlint-disable react-hooks/rules-of-hooks */
+import { z } from "zod";
+
+import { useEntries, useMessages, useRooms } from "../react.mjs";
+import type { JoinOptions, Room, Rooms, SharedFile, SharedState, StandardSchema } from "../rooms.d.cts";
+import { roomsStore } from "../stores.mjs";
+
+declare const node: Rooms;
+const date = z.string().transform((text) => new Date(text));
+const schema = { messages: z.object({ at: date }), state: date };
+const hook = useRooms(node, { schema, invitationOnly: true });
+const rooms = {
+  joined: await node.join("a", { schema }),
+  created: await node.create("a", { schema }),
+  remembered: (await node.remembered({ schema }))[0],
+  listed: hook.data[0],
+  hookJoined: await hook.join("a", { invitationOnly: true }),
+  hookCreated: await hook.create("a"),
+  stored: roomsStore(node, { schema }).getSnapshot().data[0],
+};
+type Each = (typeof rooms)[keyof typeof rooms];
+// @ts-expect-error One untyped room would make this `any`.
+export const wrong: Parameters<Each["send"]>[0] = { at: new Date() };
+
+const room = rooms.listed;
+await room.send({ at: "2020" });
+await room.send({ at: "2020" }, { to: "ben" });
+await room.state.set("a", "2020");
+await room.state.setMany({ a: "2020", b: undefined });
+// @ts-expect-error A write takes the input.
+await room.state.set("a", new Date());
+// @ts-expect-error A write takes the input.
+await room.state.setMany([["a", new Date()]]);
+useMessages(room).data[0].data.at.getTime();
+useEntries(room).data[0].value.getTime();
+// @ts-expect-error There is no such field.
+void useMessages(room).data[0].data.txet;
+await room.retract((await room.share("a", { withId: true })).id);
+
+// What programs for 0.3.0 have written.
+export const named: Room<{ at: Date }, Date> = room;
+export const untyped: Room = room;
+export const wider: Room<unknown, unknown> = named;
+export const state: SharedState<Date> = room.state;
+export const options: JoinOptions<{ at: Date }> = { schema };
+export const join: Rooms["join"] = hook.join;
+export const file: SharedFile = await room.share("a");
+export const generic = <T,>(one: Room<T, T>, value: T) => [one.send(value), one.state.set("a", value)];
+export const opens = async <T,>(messages: z.ZodType<T>, value: T) => (await node.join("a", { schema: { messages } })).send(value);
+export const passes = async <T,>(messages: z.ZodType<T, T>, value: T) => (await node.join("a", { schema: { messages } })).send(value);
+await useRooms(node).data[0].send(1);
+const explicit = await node.join<{ n: number }>("a", { schema: { messages: z.object({ n: z.number().default(0) }) } });
+await explicit.send({ n: 1 });
+// @ts-expect-error Without an input type, a write takes what is read.
+await explicit.send({ n: "1" });
+declare const own: StandardSchema<number>;
+// @ts-expect-error Without an input type, a write takes what is read.
+await (await node.join("a", { schema: { messages: own } })).send("1");
