@@ -128,7 +128,7 @@ $(JS_TOOLS): packages/package-lock.json
 YJS := host-example/yjs/node_modules/.package-lock.json
 NODE_TESTS := $(wildcard packages/node/test/*.test.mjs host-example/*/test/*.test.mjs)
 LONG_NODE_TESTS := host-example/% %/bridge.test.mjs %/pages.test.mjs %/groups.test.mjs %/lasting_rooms.test.mjs %/loops.test.mjs %/slow_reader.test.mjs %/values.test.mjs
-LONG_NODE_TESTS += %/page_files.test.mjs %/hooks.test.mjs
+LONG_NODE_TESTS += %/page_files.test.mjs %/hooks.test.mjs %/pasted.test.mjs %/types.test.mjs
 LONG_NODE_TESTS += %/templates.test.mjs %/vite_channel.test.mjs
 test: NODE_TESTS := $(filter-out $(LONG_NODE_TESTS),$(NODE_TESTS))
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
@@ -167,6 +167,7 @@ check: setup check-js ##* format, lint, types, import rules, schema drift, dead 
 	PYTHONPATH=sidecar:packages/python $(BIN)/lint-imports --no-logo
 	$(PY) -m kukuri_sidecar schema --check
 	$(PY) build/page_permissions.py --check
+	$(PY) build/blocking_client.py --check
 	$(PY) build/check_docs.py
 
 DOCS := .cache/docs
@@ -243,9 +244,10 @@ reproduce: $(BINARY) ## freeze again from nothing: is every byte the same?
 freeze-with: ## [VERSION=3.14]: freeze a copy of the clone with another Python, and run its self-test (needs conda)
 	build/freeze_with.sh $(or $(VERSION),3.14)
 
-schema: setup ## write rpc-schema/ from the code
+schema: setup ## write rpc-schema/ and Python's blocking Room and State from the code
 	$(PY) -m kukuri_sidecar schema
 	$(PY) build/page_permissions.py
+	$(PY) build/blocking_client.py
 
 format: setup ##* let ruff format and mend
 	$(BIN)/ruff format .
