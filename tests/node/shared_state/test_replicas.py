@@ -18,6 +18,7 @@ from kukuri_sidecar.node.shared_state import replica
 from kukuri_sidecar.node.shared_state.files import STATE_STREAM
 from kukuri_sidecar.node.shared_state.host_calls import AHEAD_MS
 from kukuri_sidecar.node.shared_state.merge import Batch, Opened
+from kukuri_sidecar.proto.history import state_exchange
 from kukuri_sidecar.proto.history.limits import MEMORY_STATE_BYTES
 from kukuri_sidecar.proto.history.state_exchange import MAX_PUSH_BYTES
 from kukuri_sidecar.proto.score import Fault
@@ -81,6 +82,20 @@ async def test_writes_pass_along_a_chain_and_then_all_fall_silent(village):
     await anyio.sleep(700)
     assert [len(member.state_frames) for member in members] == frames
     assert [one.served for one in chain] == [1, 1, 1, 0]
+
+
+async def test_writes_that_have_gathered_for_a_commit_do_not_wait_again(village, tmp_path, monkeypatch):
+    ada = await device(village, folder=tmp_path)
+    await device(village, ada)
+    monkeypatch.setattr(state_exchange, "BEAT_S", 60)  # only for pushes
+    for key in "ab":
+        await ada.set({key: b""})
+        await anyio.sleep(0.1)
+    assert ada.served == 1
+    for call in [ada.replica.write({key: b""}) for key in (b"c", b"d", b"e")]:
+        await call.wait()
+    await anyio.sleep(0.1)
+    assert ada.served == 5
 
 
 async def test_a_neighbour_that_is_far_behind_fetches_instead(village):

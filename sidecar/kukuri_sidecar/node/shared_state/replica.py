@@ -29,7 +29,7 @@ from kukuri_sidecar.node.shared_state.store import ENTRY_BYTES, Entry, Replaced,
 from kukuri_sidecar.node.shared_state.unlocking import Unlocking
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import HistoryMessage, Synced
-from kukuri_sidecar.proto.history.state_exchange import StateExchange, is_push
+from kukuri_sidecar.proto.history.state_exchange import BEAT_S, StateExchange, is_push
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -38,8 +38,6 @@ from kukuri_sidecar.wire.reconcile import encode_reconcile
 # Others' writes may fill this much of the limit, as members that are apart each write up to the limit.
 SLACK = 9 / 8
 GROUP_WRITES = 64  # One transaction takes at most this many of our writes.
-# While writes overlap, commits begin this far apart, as a commit costs as much as several writes.
-COMMIT_S = 0.006
 EVENT_BYTES = 128 << 10  # An event ends with the write that reaches this size.
 EXPIRY_S, RETRY_S = 3_600.0, 1.0  # Kept values are looked at this often, as the clock can jump.
 
@@ -230,7 +228,9 @@ class Replica(LocalCopy):
         self.store.is_merging = any(not page.is_push for page in self._pages)
         self._has_written = bool(own)
         if 1 < len(self._calls) < GROUP_WRITES and self.saver:
-            self._commit_at = self._began_at + COMMIT_S
+            self._commit_at = self._began_at + BEAT_S
+        if len(own) > 1 and self.saver:
+            self.exchange.beat()
         if has_tidied:
             self._book_next_tidying(has_failed=results is None)
         if results is None:
@@ -295,7 +295,8 @@ class Replica(LocalCopy):
             self._pages.append(_Page(peer, is_push(message), writes))
             self._pages_bytes += sum(len(one.content) for one in news)
             self.store.is_merging |= not is_push(message)
-            self._commit()
+            if now >= self._commit_at or not is_push(message):
+                self._commit()
 
     def _took(self, page: _Page, results: list[Merged], gone: Gone) -> None:
         now, exchange, peer = anyio.current_time(), self.exchange, page.peer

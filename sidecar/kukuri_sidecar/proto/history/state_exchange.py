@@ -21,7 +21,8 @@ from kukuri_sidecar.wire.reconcile import MAX_ENTRIES, Entries
 from kukuri_sidecar.wire.state import MAX_WRITE_BYTES, is_authentic, last_stamp, parse_write, read_envelope
 
 WRITE = 0  # the one kind of entries
-PUSH_S = 0.006  # Pushes to one neighbour are at least this far apart, so that busy writers fill their frames.
+# A busy writer commits and pushes this often, as a commit or a frame costs as much as several writes.
+BEAT_S = 0.006
 MAX_PUSH_BYTES = 1 << 20  # A neighbour that is further behind gets an offer, and fetches at its own pace.
 SUCCESSORS = 16  # We follow a write's cut values through this many look-ups, and then assume the worst.
 
@@ -103,6 +104,11 @@ class StateExchange(HistoryExchange):
                     del self.outboxes[peer]
                     partner.offer_at = min(partner.offer_at, max(now, partner.offered_at + REPEAT_S))
 
+    def beat(self) -> None:
+        """Let the next pushes go at once, as their writes have already gathered for a commit."""
+        for outbox in self.outboxes.values():
+            outbox.sent_at = -inf
+
     def retry(self, peer: EndpointId, now: float) -> None:
         """Fetch from the peer again, as we could not take one of its writes yet. Repeats come ever later."""
         if peer in self.partners:
@@ -137,7 +143,7 @@ class StateExchange(HistoryExchange):
 
     def deadline(self, now: float) -> float:
         """Also return when the next push or retry is due."""
-        pushes = (one.sent_at + PUSH_S for one in self.outboxes.values() if one.contents)
+        pushes = (one.sent_at + BEAT_S for one in self.outboxes.values() if one.contents)
         return min([super().deadline(now), self.retry_at, *pushes])
 
     def poll(
@@ -147,7 +153,7 @@ class StateExchange(HistoryExchange):
         for peer, outbox in self.outboxes.items():
             if (
                 outbox.contents
-                and now >= outbox.sent_at + PUSH_S
+                and now >= outbox.sent_at + BEAT_S
                 and self.lines.may_send(peer, is_asked=True)
             ):
                 outbox.sent_at = now
