@@ -6,7 +6,9 @@ The signature covers the digest of each value, so a replaced value can be cut ou
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from array import array
+from bisect import bisect_left
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
@@ -16,7 +18,7 @@ from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.history import TIME_BYTES
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes, read_exact, read_tag
+from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes, read_varint
 from kukuri_sidecar.wire.reconcile import POSITION_BYTES
 
 MAX_KEY_BYTES = 1_024
@@ -28,6 +30,8 @@ HAS_VALUE, IS_OWNED = 1, 2
 
 _CONTEXT = b"kukuri-sidecar/state/1/"
 _CONTROL = re.compile(rb"[\0-\x1f]")
+_NAME_BYTES = 1 + TAG_BYTES  # The flags and the tag, with which an item begins.
+_HEAD_BYTES = _NAME_BYTES + DIGEST_BYTES
 _LAST_CLOCK_MS = 1 << 46  # in the year 4199
 
 
@@ -51,6 +55,13 @@ class Write(NamedTuple):
     envelope: Envelope
     position: bytes
     items: tuple[Item, ...]
+
+
+class Layout(NamedTuple):
+    """Where the items of a write begin, in the order of their flags and tags."""
+
+    envelope: Envelope
+    offsets: Sequence[int]
 
 
 def last_stamp(wall_ms: int) -> int:
@@ -134,21 +145,33 @@ def read_envelope(content: bytes) -> tuple[Envelope, bytes]:
 def parse_write(content: bytes) -> Write:
     """Parse a write. Raises DecodeError("state")."""
     sealed, envelope, position, offset = _read_head(content)
-    items: dict[bytes, Item] = {}
-    try:
-        while offset < len(content):
-            flags, _ = read_tag(content, offset, 4)
-            head, offset = read_exact(content, offset, 1 + TAG_BYTES + (flags & HAS_VALUE) * DIGEST_BYTES)
-            body, offset = read_bytes(content, offset) if flags & HAS_VALUE else (b"", offset)
-            slot = _slot(bool(flags & IS_OWNED), head[1 : 1 + TAG_BYTES], envelope.person or envelope.author)
-            if slot in items or len(items) == MAX_ITEMS:
-                raise DecodeError("state", offset, "a key twice, or too many")
-            items[slot] = Item(head, slot, body)
-    except DecodeError as error:
-        raise error.named("state") from None
-    if not items:
-        raise DecodeError("state", offset, "a write without keys")
+    owner, items = envelope.person or envelope.author, dict[bytes, Item]()
+    for at, head_end, body_at, end in _spans(content, offset):
+        slot = _slot(content[at] >= IS_OWNED, content[at + 1 : at + _NAME_BYTES], owner)
+        if slot in items:
+            raise DecodeError("state", end, "a key twice")
+        items[slot] = Item(content[at:head_end], slot, content[body_at:end])
     return Write(sealed, envelope, position, tuple(items.values()))
+
+
+def layout_of(content: bytes) -> Layout:
+    """Scan a write for ``find_item``. Raises DecodeError("state")."""
+    _, envelope, _, offset = _read_head(content)
+    offsets = [span[0] for span in _spans(content, offset)]
+    return Layout(envelope, array("I", sorted(offsets, key=lambda at: content[at : at + _NAME_BYTES])))
+
+
+def find_item(content: bytes, layout: Layout, slot: bytes) -> Item:
+    """Return the item with a slot's value. Raises DecodeError if that is missing, cut out or damaged."""
+    name = bytes([HAS_VALUE | IS_OWNED if len(slot) > TAG_BYTES else HAS_VALUE]) + slot[:TAG_BYTES]
+    offsets = layout.offsets
+    at = offsets[
+        bisect_left(offsets, name, 0, len(offsets) - 1, key=lambda at: content[at : at + _NAME_BYTES])
+    ]
+    head, (body, _) = content[at : at + _HEAD_BYTES], read_bytes(content, at + _HEAD_BYTES)
+    if head != name + _digest(body):
+        raise DecodeError("state", at, "no such value")
+    return Item(head, slot, body)
 
 
 def is_authentic(access: TopicAccess, write: Write) -> bool:
@@ -173,6 +196,12 @@ def open_item(access: TopicAccess, envelope: Envelope, item: Item) -> tuple[byte
     return (key, plain[offset:]) if plain and is_sound else None
 
 
+def value_of(access: TopicAccess, envelope: Envelope, item: Item, key: bytes) -> bytes | None:
+    """Return the value of an item whose key ``open_item`` has checked before; None if it has another key."""
+    plain, prefix = access.reveal(envelope, item.body), encode_bytes(key)
+    return plain[len(prefix) :] if plain and plain.startswith(prefix) else None
+
+
 def _read_head(content: bytes) -> tuple[bytes, Envelope, bytes, int]:
     try:
         sealed, offset = read_bytes(content, 0)
@@ -184,6 +213,21 @@ def _read_head(content: bytes) -> tuple[bytes, Envelope, bytes, int]:
     # The hash also orders two writes that one author has given the same stamp.
     position = (envelope.ts_ms.to_bytes(TIME_BYTES) + content_hash(sealed)).ljust(POSITION_BYTES, b"\0")
     return sealed, envelope, position, offset
+
+
+def _spans(content: bytes, at: int) -> list[tuple[int, int, int, int]]:
+    """Return where the head and the body of each item begin and end."""
+    spans, size = list[tuple[int, int, int, int]](), len(content)
+    try:
+        while at < size and len(spans) < MAX_ITEMS and (flags := content[at]) <= HAS_VALUE | IS_OWNED:
+            head_end = at + (_HEAD_BYTES if flags & HAS_VALUE else _NAME_BYTES)
+            body_bytes, body_at = read_varint(content, head_end) if flags & HAS_VALUE else (0, head_end)
+            spans.append((at, head_end, body_at, at := body_at + body_bytes))
+    except DecodeError as error:
+        raise error.named("state") from None
+    if at != size or not spans:
+        raise DecodeError("state", min(at, size), f"1 to {MAX_ITEMS} whole items with known flags expected")
+    return spans
 
 
 def _slot(is_owned: bool, tag: bytes, owner: bytes) -> bytes:

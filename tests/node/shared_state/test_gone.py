@@ -6,6 +6,7 @@ import pytest
 
 from kits.group_kit import NOW_MS, admitted, founded
 from kukuri_sidecar.node.shared_state.gone import ROW_BYTES, Gone
+from kukuri_sidecar.node.shared_state.layouts import Layouts
 from kukuri_sidecar.node.shared_state.merge import SCHEMA, Batch, Opened
 from kukuri_sidecar.node.shared_state.store import StateStore
 from kukuri_sidecar.node.storage.database import Database
@@ -23,7 +24,7 @@ class Scene:
         self.ada = founded()
         self.eve, self.stamps = admitted(self.ada), count(NOW_MS)
         self.store = StateStore(
-            Database(Writer(None), "state", SCHEMA), GroupAccess(self.ada), lambda: NOW_MS
+            Database(Writer(None), "state", SCHEMA), GroupAccess(self.ada), lambda: NOW_MS, Layouts()
         )
         self.store.load()
         self.eve.keyring.update()

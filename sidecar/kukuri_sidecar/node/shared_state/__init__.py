@@ -3,6 +3,7 @@
 - ``service.py`` is the service.
 - ``replica.py`` connects one topic's store to the host, to its neighbours and to timers.
 - ``store.py`` reads the writes and the entries, and ``merge.py`` decides what a new write replaces.
+- ``layouts.py`` finds single values in large writes.
 - ``gone.py`` accounts for the devices that have gone from a group, and keeps what they replace.
 - ``host_calls.py`` checks and signs the host's writes.
 

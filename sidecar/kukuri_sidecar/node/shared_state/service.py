@@ -24,6 +24,7 @@ from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.replication.saver import Saver
+    from kukuri_sidecar.node.shared_state.layouts import Layouts
     from kukuri_sidecar.node.shared_state.replica import Replica
     from kukuri_sidecar.node.shared_state.store import StateStore
 
@@ -39,6 +40,7 @@ class SharedStates(Replication["Replica", "StateStore"]):
         super().__init__(context, peers, topics, disk, sender)
         self.has_room: Callable[[str], bool] = lambda _topic_id: True
         self.backlogged: set[TopicId] = set()  # Where the host writes faster than the disk.
+        self._layouts: Layouts | None = None
 
     @property
     def is_nearly_full(self) -> bool:
@@ -77,13 +79,15 @@ class SharedStates(Replication["Replica", "StateStore"]):
             return None
         await anyio.to_thread.run_sync(_import_modules)
         from kukuri_sidecar.node.replication.saver import Saver
+        from kukuri_sidecar.node.shared_state.layouts import Layouts
         from kukuri_sidecar.node.shared_state.merge import SCHEMA
         from kukuri_sidecar.node.shared_state.store import StateStore
         from kukuri_sidecar.node.storage.database import Database
 
         profile, access = self.disk.profile, topic.access
         database = Database(self.disk.writer, file_name(topic.topic_id, access.name), SCHEMA)
-        store = StateStore(database, access, self._context.wall_ms)
+        self._layouts = self._layouts or Layouts()
+        store = StateStore(database, access, self._context.wall_ms, self._layouts)
         kept = [file_name(topic.topic_id, "keeper")] if access.name == "private" else []
         return store, Saver(profile, store, *kept) if profile else None
 

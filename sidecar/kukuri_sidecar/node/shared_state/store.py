@@ -14,6 +14,7 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES, WORK_PER_QUERY, SqlStore
 from kukuri_sidecar.node.shared_state.gone import NOBODY, Gone
+from kukuri_sidecar.node.shared_state.layouts import Layouts, Picked
 from kukuri_sidecar.node.shared_state.merge import (
     WRITE_OF,
     Batch,
@@ -30,15 +31,17 @@ from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.history import SeqRange, time_of
-from kukuri_sidecar.wire.state import MAX_VALUES_BYTES, Item, Write, last_stamp, open_item, parse_write
+from kukuri_sidecar.wire.state import MAX_VALUES_BYTES, Write, last_stamp, open_item, parse_write, value_of
 
 PAGE_BYTES = 384 << 10  # A page of entries ends once its keys and values have this size.
-PARSED_BYTES = 2 << 20  # It also ends after reading this much of the writes that hold them.
+# It also ends after scanning or loading this much of the writes that hold them, to free the event loop.
+SCANNED_BYTES, LOADED_BYTES = 4 << 20, 48 << 20
 ENTRY_BYTES = 150  # What an entry takes in JSON besides its key and value.
 SAMPLED_ENTRIES = 1_000
 INDEX_SLOTS, INDEX_KEYS = 4_096, 64  # One step of ``index_keys`` looks at so many slots, and opens so many.
 
 _POSITIONS = "SELECT slot, position FROM slots JOIN entries USING (arrival) WHERE slot IN ({})"
+_INDEXED = "SELECT key, arrival, slot, size FROM slots WHERE key >= ? AND key < ? ORDER BY key {} LIMIT ?"
 _STORED = "SELECT position FROM entries WHERE kind = 0 AND position IN ({})"
 _IN_RANGE = "FROM entries WHERE kind = ? AND position >= ? AND position < ? ORDER BY position DESC LIMIT ?"
 
@@ -62,6 +65,11 @@ class Replaced(NamedTuple):
     is_superseded: bool
 
 
+def _entry_bytes(key: bytes, body_bytes: int) -> int:
+    """The key counts twice, as JSON may escape it, and the body has it once."""
+    return len(key) + body_bytes + ENTRY_BYTES
+
+
 class StateStore(SqlStore):
     """Implements ``proto.history.store.Store``."""
 
@@ -72,13 +80,14 @@ class StateStore(SqlStore):
     limits = HistoryLimits.forever()  # The exchange is to look at every write, as any may replace a value.
     has_evicted = False
 
-    def __init__(self, database: Database, access: TopicAccess, wall_ms: WallMs) -> None:
+    def __init__(self, database: Database, access: TopicAccess, wall_ms: WallMs, layouts: Layouts) -> None:
         super().__init__(database)
         self.totals = Totals()
         self.version = 0  # Counts the events that have told the host of changes.
         self.is_merging = False
         self.on_locked: Callable[[], None] = lambda: None  # A read has left out what we lack the secret of.
         self._access = access
+        self._layouts = layouts
         self._wall_ms = wall_ms
 
     def load(self) -> None:
@@ -98,45 +107,61 @@ class StateStore(SqlStore):
     def entries(self, low: bytes, high: bytes, limit: int, *, reverse: bool) -> tuple[list[Entry], bool]:
         """Return the first entries with keys in a range that excludes ``high``, and whether more follow."""
         entries, locked = list[Entry](), set[int]()
-        writes: dict[int, tuple[Envelope, dict[bytes, Item]]] = {}
-        size = parsed = 0
+        size = scanned = loaded = 0
         try:
-            for key, arrival, slot in self._indexed(low, high, limit + 1, reverse=reverse):
-                if len(entries) == limit:
-                    return entries, True
-                if arrival in locked:
-                    continue
-                if arrival not in writes:
-                    rows = self.database.query(WRITE_OF, (arrival,))
-                    write = stored_write(rows[0] if rows else None)
-                    if self._access.is_locked(write.envelope):
-                        self.on_locked()
-                        locked.add(arrival)
-                        if self._access.secret_count:
-                            continue
-                        break
-                    writes[arrival] = write.envelope, {item.slot: item for item in write.items}
-                    parsed += len(rows[0][2])
-                envelope, items = writes[arrival]
-                opened = open_item(self._access, envelope, items[slot]) if slot in items else None
-                if opened is None or opened[0] != key:
-                    raise sqlite3.DatabaseError("a key without its value")
-                size += 2 * len(key) + len(opened[1]) + ENTRY_BYTES
-                if entries and (size > PAGE_BYTES or parsed > PARSED_BYTES):
-                    return entries, True
-                entries.append(Entry(*opened, envelope))
+            for rows, slots in self._indexed(low, high, limit + 1, reverse=reverse):
+                writes: dict[int, Picked] = {}
+                for key, arrival, slot, body_bytes in rows:
+                    if len(entries) == limit:
+                        return entries, True
+                    if arrival in locked:
+                        continue
+                    is_spent = arrival not in writes and (scanned > SCANNED_BYTES or loaded > LOADED_BYTES)
+                    if entries and (is_spent or size + _entry_bytes(key, body_bytes) > PAGE_BYTES):
+                        return entries, True
+                    if (write := writes.get(arrival)) is None:
+                        found = self.database.query(WRITE_OF, (arrival,))
+                        write = writes[arrival] = self._layouts.pick(
+                            found[0] if found else None, slots[arrival]
+                        )
+                        scanned, loaded = scanned + write.scanned_bytes, loaded + len(found[0][2])
+                        if self._access.is_locked(write.envelope):
+                            self.on_locked()
+                            locked.add(arrival)
+                            if self._access.secret_count:
+                                continue
+                            return entries, False
+                    value = value_of(self._access, write.envelope, write.items[slot], key)
+                    if value is None:
+                        raise sqlite3.DatabaseError("a key without its value")
+                    size += _entry_bytes(key, body_bytes)
+                    entries.append(Entry(key, value, write.envelope))
         except ERRORS as exc:
             self._fail(exc)
         return entries, False
 
-    def _indexed(self, low: bytes, high: bytes, step: int, *, reverse: bool) -> Iterator[Values]:
-        order = "DESC" if reverse else "ASC"
-        read = f"SELECT key, arrival, slot FROM slots WHERE key >= ? AND key < ? ORDER BY key {order} LIMIT ?"  # noqa: S608
-        while True:
-            yield from (found := self._query(read, (low, high, step)))
-            if len(found) < step:
+    def _indexed(
+        self, low: bytes, high: bytes, step: int, *, reverse: bool
+    ) -> Iterator[tuple[list[Values], dict[int, list[bytes]]]]:
+        """Yield the index a page at a time, with the slots that the page needs of each write."""
+        read = _INDEXED.format("DESC" if reverse else "ASC")
+        while self.is_readable:
+            rows, slots, size = list[Values](), dict[int, list[bytes]](), 0
+            with self.database.cursor(read, (low, high, step)) as found:
+                for row in found:
+                    key, arrival, slot, body_bytes = row
+                    if not (
+                        isinstance(key, bytes) and isinstance(slot, bytes) and isinstance(body_bytes, int)
+                    ):
+                        raise sqlite3.DatabaseError("a value of another type")
+                    rows.append(row)
+                    slots.setdefault(arrival, []).append(slot)
+                    if (size := size + _entry_bytes(key, body_bytes)) > PAGE_BYTES:
+                        break
+            yield rows, slots
+            if len(rows) < step and size <= PAGE_BYTES:
                 return
-            low, high = (low, found[-1][0]) if reverse else (found[-1][0] + b"\0", high)
+            low, high = (low, rows[-1][0]) if reverse else (rows[-1][0] + b"\0", high)
 
     def index_keys(self, after: bytes, done: Callable[[bool | None], None]) -> bytes | None:
         """Index the next values that were locked when they were stored; return where to go on, if anywhere.
@@ -154,11 +179,12 @@ class StateStore(SqlStore):
         try:
             found = self.database.query(read, (after, INDEX_SLOTS, INDEX_KEYS))
             for slot, arrival in found:
-                write = stored_write(next(iter(self.database.query(WRITE_OF, (arrival,))), None))
+                write = self._layouts.pick(
+                    next(iter(self.database.query(WRITE_OF, (arrival,))), None), [slot]
+                )
                 if self._access.is_locked(write.envelope):
                     self.on_locked()
-                item = next((one for one in write.items if one.slot == slot), None)
-                if item and (opened := open_item(self._access, write.envelope, item)):
+                if opened := open_item(self._access, write.envelope, write.items[slot]):
                     keys.append((opened[0], slot))
             found = found or self.database.query(f"SELECT max(slot) FROM {step}", (after, INDEX_SLOTS))  # noqa: S608
         except ERRORS as exc:
