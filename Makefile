@@ -313,6 +313,9 @@ bench-archive: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node
 bench-state: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--keys 10000 --only newcomer far"]: shared state of 10,000 and 100,000 keys: writes, reads, memory, a newcomer beside Hyperbee
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/state.py $(ARGS)
 
+bench-import: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--room group --only view"]: imported keys through the Node client: the first view beside 0.3.0, a newcomer beside Hyperbee
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/state_import.py $(ARGS)
+
 tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
 	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
 	@touch $@

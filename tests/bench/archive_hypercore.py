@@ -38,9 +38,13 @@ def time_row(name: str, ours: Fetch, theirs: Fetch, share: float = 1) -> Row:
     )
 
 
-def fetch(count: int, scratch: Path, round_trip_ms: int = 0, *, is_map: bool = False) -> Fetch:
+def fetch(
+    count: int, scratch: Path, round_trip_ms: int = 0, *, is_map: bool = False, is_imported: bool = False
+) -> Fetch:
     """Fetch ``count`` entries into ``scratch``, or the log of a Hyperbee with so many keys."""
     name, role, length = ("hyperbee", "put", count + 1) if is_map else ("hypercore", "fill", count)
+    if is_imported:
+        name, role = "hyperbee-imported", "import"
     log = CACHE / f"{name}-{count}"  # It is used in place, as Hypercore refuses a copied folder.
     subprocess.run([*PEER, role, log, str(count), str(PAYLOAD_BYTES)], check=True)
     with (

@@ -2,6 +2,7 @@
 //
 //   node peer.mjs fill FOLDER COUNT BYTES
 //   node peer.mjs put FOLDER COUNT BYTES     fills a Hyperbee, one key at a time
+//   node peer.mjs import FOLDER COUNT BYTES  fills it in batches of 256 keys
 //   node peer.mjs provide FOLDER HOST
 //   node peer.mjs fetch FOLDER KEY PORT HOST   begins when a line arrives on stdin
 import { randomBytes } from "node:crypto";
@@ -26,11 +27,16 @@ if (role === "fill") {
   while (core.length < count) {
     await core.append(Array.from({ length: Math.min(BATCH, count - core.length) }, () => randomBytes(bytes)));
   }
-} else if (role === "put") {
+} else if (role === "put" || role === "import") {
   const [count, bytes] = rest.map(Number);
   const bee = new (await import("hyperbee")).default(core, { keyEncoding: "utf-8" });
   // The first entry of its log is a header.
-  while (core.length <= count) await bee.put(`item/${randomBytes(8).toString("hex")}`, randomBytes(bytes));
+  while (core.length <= count) {
+    const batch = bee.batch();
+    const keys = Math.min(role === "put" ? 1 : 256, count + 1 - Math.max(1, core.length));
+    for (let at = 0; at < keys; at++) await batch.put(`item/${randomBytes(8).toString("hex")}`, randomBytes(bytes));
+    await batch.flush();
+  }
 } else {
   const ended = once(process.stdin, "end");
   if (role === "provide") {
