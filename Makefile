@@ -129,7 +129,7 @@ YJS := host-example/yjs/node_modules/.package-lock.json
 NODE_TESTS := $(wildcard packages/node/test/*.test.mjs host-example/*/test/*.test.mjs)
 LONG_NODE_TESTS := host-example/% %/bridge.test.mjs %/pages.test.mjs %/groups.test.mjs %/lasting_rooms.test.mjs %/loops.test.mjs %/slow_reader.test.mjs %/values.test.mjs
 LONG_NODE_TESTS += %/page_files.test.mjs %/hooks.test.mjs
-LONG_NODE_TESTS += %/templates.test.mjs %/vite_channel.test.mjs
+LONG_NODE_TESTS += %/writes.test.mjs %/templates.test.mjs %/vite_channel.test.mjs
 test: NODE_TESTS := $(filter-out $(LONG_NODE_TESTS),$(NODE_TESTS))
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
 test: ##* the tests that need no Rust, without the long ones
@@ -312,6 +312,9 @@ bench-archive: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node
 
 bench-state: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--keys 10000 --only newcomer far"]: shared state of 10,000 and 100,000 keys: writes, reads, memory, a newcomer beside Hyperbee
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/state.py $(ARGS)
+
+bench-client-state: setup $(BINARY) ## [ARGS="--seconds 5"]: state writes and watches through the Node client, beside 0.3.0
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/client_state.py $(ARGS)
 
 tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
 	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error

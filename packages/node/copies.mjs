@@ -19,6 +19,16 @@ export function copyOf(value, depth = DEPTH) {
 }
 
 /**
+ * Freezes what `copyOf` has copied, except for bytes, which cannot be frozen.
+ * @param {any} copy
+ */
+export function freeze(copy, depth = DEPTH) {
+  if (typeof copy !== "object" || copy === null || depth === 0 || !isPlain(copy)) return copy;
+  for (const one of Object.values(copy)) freeze(one, depth - 1);
+  return Object.freeze(copy);
+}
+
+/**
  * Whether a result of `copyOf(value)` has not been edited.
  * @param {any} value
  * @param {any} copy

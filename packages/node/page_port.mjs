@@ -1,5 +1,6 @@
 /** How a page reaches its host: with the Tauri plugin's commands, through Tauri itself or over a port. */
 import { openPort } from "./ports.mjs";
+import { isWrite, orderedWrites } from "./tauri_writes.mjs";
 
 /**
  * @typedef {object} Link
@@ -86,11 +87,12 @@ export function portLink(port, { helloSeconds = 0, ifSilent = CLOSED, ifClosed =
  * @returns {Link}
  */
 export function tauriLink(invoke) {
+  const write = orderedWrites((args) => invoke("plugin:kukuri|call", args));
   return {
     // The label is read as `getCurrentWebview` does, whose module would add the whole window API to a page.
     name: `page ${page.__TAURI_INTERNALS__?.metadata?.currentWebview?.label ?? ""}`,
     invoke(command, args, signal) {
-      if (!signal) return invoke(`plugin:kukuri|${command}`, args ?? {});
+      if (!signal) return isWrite(command, args) ? write(args) : invoke(`plugin:kukuri|${command}`, args ?? {});
       const id = Math.floor(Math.random() * Number.MAX_SAFE_INTEGER); // A counter would repeat after a reload.
       const cancel = () => void invoke("plugin:kukuri|cancel", { id }).catch(() => {}); // An older plugin lets the call run.
       signal.addEventListener("abort", cancel);

@@ -279,7 +279,12 @@ export interface SharedState<Value = any> {
   /** Returns entries in key order. */
   list(options?: ListOptions): Promise<RoomEntry<Value>[]>;
   /** The entries in key order, now and after each change; a slow reader gets the latest. It ends with the room or `signal`. */
-  watch(options?: { prefix?: string; signal?: AbortSignal }): AsyncIterableIterator<RoomEntry<Value>[]>;
+  watch(options?: {
+    prefix?: string;
+    signal?: AbortSignal;
+    /** Gives entries that cannot be edited, which makes a change among thousands of keys much cheaper. */
+    frozen?: boolean;
+  }): AsyncIterableIterator<RoomEntry<Value>[]>;
 }
 
 /**

@@ -364,6 +364,7 @@ export class Rooms {
             return await this.call(method, { topic_id, ...params }, options);
           }
         },
+        openTopic: () => (entry.isLost || this.#isClosed || this.#joined.get(topic_id) !== entry ? null : topic_id),
         onProgress: (listener) => {
           this.#progress.add(listener);
           return () => this.#progress.delete(listener);

@@ -20,7 +20,7 @@ class Sidecar {
   #continuing = new Set(); // holds the unanswered requests that continue a subscription
   #lastId = 0;
   #stderr = "";
-  #waitingForRoom = []; // resolvers of sends that wait until stdin drains
+  #unsent = []; // the lines that wait until stdin drains
   #closing = null;
   #failure = null; // SidecarExit, once the process is gone
 
@@ -63,7 +63,7 @@ class Sidecar {
     });
     this.#child.stdin.on("error", () => {}); // a broken pipe is reported by the exit
     for (const event of ["drain", "close"]) {
-      this.#child.stdin.on(event, () => this.#waitingForRoom.splice(0).forEach((go) => go()));
+      this.#child.stdin.on(event, () => this.#flush());
     }
   }
 
@@ -189,10 +189,17 @@ class Sidecar {
   }
 
   /** Write one line, in order, not before the pipe has room; skipped when nobody wants it any more. */
-  async #send(message, wanted = () => true) {
+  #send(message, wanted = () => true) {
+    this.#unsent.push({ message, wanted });
+    this.#flush();
+  }
+
+  #flush() {
     const { stdin } = this.#child;
-    while (stdin.writableNeedDrain) await new Promise((go) => this.#waitingForRoom.push(go));
-    if (stdin.writable && wanted()) stdin.write(message);
+    while (this.#unsent.length > 0 && !stdin.writableNeedDrain) {
+      const { message, wanted } = this.#unsent.shift();
+      if (stdin.writable && wanted()) stdin.write(message);
+    }
   }
 
   #receive(line, onProtocolError) {

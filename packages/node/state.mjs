@@ -6,6 +6,7 @@ import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 import { Watch } from "./watch.mjs";
+import { Writes } from "./writes.mjs";
 
 const PAGE_ENTRIES = 1000; // as many as `state.list` gives
 const DELETED = Symbol("deleted");
@@ -29,7 +30,7 @@ export class State {
   #node;
   #room;
   #watches = new Set();
-  #writing = Promise.resolve();
+  #writes;
   #isFull = false;
   #end = null;
 
@@ -37,11 +38,12 @@ export class State {
   constructor(node, room) {
     this.#node = node;
     this.#room = room;
+    this.#writes = new Writes(node);
     room.attach({
       hear: (event, run) => this.#hear(event, run),
       get: (key) => this.#get(key),
       write: (entries) => this.#write("state.set", { entries }),
-      written: () => this.#writing,
+      written: () => this.#writes.ended,
       reload: () => this.#watches.forEach((watch) => watch.reload()),
       end: (error) => {
         this.#end ??= { error };
@@ -100,9 +102,9 @@ export class State {
   }
 
   watch(options = {}) {
-    checkOptions("watch", options, ["prefix", "signal"]);
-    const { prefix = "", signal } = options;
-    const watch = new Watch(this.#node, checked(prefix), (after) => this.#page({ prefix, after }));
+    checkOptions("watch", options, ["prefix", "signal", "frozen"]);
+    const { prefix = "", signal, frozen = false } = options;
+    const watch = new Watch(this.#node, checked(prefix), (after) => this.#page({ prefix, after }), frozen);
     const close = () => {
       signal?.removeEventListener("abort", close);
       this.#watches.delete(watch);
@@ -116,7 +118,7 @@ export class State {
   }
 
   async #get(key) {
-    await this.#writing;
+    await this.#writes.ended;
     return await this.#call("state.get", { key: checked(key) });
   }
 
@@ -132,23 +134,24 @@ export class State {
     }
   }
 
-  /** One at a time keeps the order through a restart, and through Tauri, which runs commands side by side. */
   #write(method, params, check) {
-    const written = this.#writing.then(check).then(() => this.#call(method, params));
-    this.#writing = written.catch(() => {});
-    return written;
+    return this.#explained(params, this.#writes.add(method, params, check));
   }
 
   async #page(params) {
-    await this.#writing;
+    await this.#writes.ended;
     const page = await this.#call("state.list", params);
     this.#setFull(page.full);
     return { ...page, entries: (await this.#entries(page.entries)).filter(({ value }) => value !== undefined) };
   }
 
-  async #call(method, params) {
+  #call(method, params) {
+    return this.#explained(params, this.#node.inTopic(method, params));
+  }
+
+  async #explained(params, answer) {
     try {
-      return await this.#node.inTopic(method, params);
+      return await answer;
     } catch (error) {
       if (error.kind === "method_not_found") error.message += `; ${OLDER}`;
       if (error.kind === "mode_mismatch" && !this.#room.isKeeper) error.message += "; join the room with { state: true }";

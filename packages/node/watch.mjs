@@ -1,5 +1,5 @@
 /** One loop over a part of a room's shared state. It keeps the latest view only, so a slow reader holds nothing up. */
-import { copyOf, isUnedited } from "./copies.mjs";
+import { copyOf, freeze, isUnedited } from "./copies.mjs";
 
 const RETRY_MS = 100;
 const REPAIR_TRIES = 600; // A damaged file cannot be read while it is repaired; a minute of that is an error.
@@ -8,6 +8,7 @@ export class Watch {
   #node;
   #prefix;
   #page;
+  #isFrozen;
   #view = null; // null until the reader asks, and after changes were lost
   #isLoading = false;
   #failures = 0;
@@ -15,10 +16,11 @@ export class Watch {
   #waiting = [];
 
   /** `page(after)` returns a page of `state.list`, with decoded entries. */
-  constructor(node, prefix, page) {
+  constructor(node, prefix, page, isFrozen) {
     this.#node = node;
     this.#prefix = prefix;
     this.#page = page;
+    this.#isFrozen = isFrozen;
   }
 
   /** Takes a `state.changed` of the process `run`. */
@@ -67,7 +69,7 @@ export class Watch {
     try {
       const run = await this.#node.run();
       if (this.#end) return;
-      const view = (this.#view = new View(run));
+      const view = (this.#view = new View(run, this.#isFrozen));
       const pages = [];
       do pages.push(await this.#page(pages.at(-1)?.next ?? null));
       while (pages.at(-1).next !== null && this.#view === view);
@@ -94,15 +96,18 @@ export class Watch {
 /** One listing and the changes since it began. Its pages are read at different versions, and overtake events. */
 export class View {
   isBroken = false; // an event is missing, or the versions have begun anew
-  #entries = null; // in key order
+  #isFrozen;
+  #entries = []; // in key order
+  #changes = new Map(); // key → its latest entry, until the reader asks; putting each in its place at once is quadratic
   #early = new Map(); // key → its latest { version, entry }, until the pages are here
   #listed = null; // the versions of the first and the last page
   #heard = null; // and those of the first and the last event
   #hasNews = true;
-  #copies = []; // what the reader has got of each of the entries, or null
+  #copies = []; // what the reader has got of each of the entries
 
-  constructor(run) {
+  constructor(run, isFrozen = false) {
     this.run = run;
+    this.#isFrozen = isFrozen;
   }
 
   hear(version, entries) {
@@ -117,7 +122,7 @@ export class View {
 
   fill(pages) {
     this.#entries = pages.flatMap(({ entries }) => entries);
-    this.#copies = this.#entries.map(() => null);
+    this.#copies = this.#entries.map((entry) => this.#copy(entry));
     this.#listed = { first: pages[0].version, last: pages.at(-1).version };
     for (const { version, entry } of this.#early.values()) if (version > this.#listed.first) this.#apply(entry);
     this.#early = null;
@@ -130,16 +135,31 @@ export class View {
     if (!this.#listed || !this.#hasNews || this.isBroken) return null;
     if (Math.max(this.#listed.first, this.#heard?.last ?? 0) < this.#listed.last) return null;
     this.#hasNews = false;
-    this.#copies = this.#entries.map((entry, at) => (this.#isCurrent(at) ? this.#copies[at] : { ...entry, value: copyOf(entry.value) }));
+    this.#merge();
+    this.#renewEdited();
     return this.#copies.slice();
   }
 
   undoEdits() {
-    this.#hasNews ||= this.#entries.some((_, at) => !this.#isCurrent(at));
+    this.#hasNews ||= this.#renewEdited();
   }
 
-  #isCurrent(at) {
-    return this.#copies[at] !== null && isUnedited(this.#entries[at].value, this.#copies[at].value);
+  #copy(entry) {
+    const copy = { ...entry, value: copyOf(entry.value) };
+    return this.#isFrozen ? freeze(copy) : copy;
+  }
+
+  /** Returns whether the reader had edited a value. */
+  #renewEdited() {
+    if (this.#isFrozen) return false;
+    const [entries, copies] = [this.#entries, this.#copies];
+    let wasEdited = false;
+    for (let at = 0; at < entries.length; at++) {
+      if (isUnedited(entries[at].value, copies[at].value)) continue;
+      copies[at] = this.#copy(entries[at]);
+      wasEdited = true;
+    }
+    return wasEdited;
   }
 
   #checkStart() {
@@ -147,19 +167,43 @@ export class View {
   }
 
   #apply(entry) {
-    const entries = this.#entries;
+    const { key, value } = entry;
+    if (value !== undefined) this.#changes.set(key, entry);
+    else if (this.#entries[this.#placeOf(key)]?.key === key) this.#changes.set(key, entry);
+    else if (!this.#changes.delete(key)) return;
+    this.#hasNews = true;
+  }
+
+  #merge() {
+    const changes = [...this.#changes.values()].sort((one, other) => (isBefore(one.key, other.key) ? -1 : 1));
+    const [entries, copies] = [[], []];
+    let from = 0;
+    const keepUntil = (end) => {
+      for (; from < end; from++) {
+        entries.push(this.#entries[from]);
+        copies.push(this.#copies[from]);
+      }
+    };
+    for (const entry of changes) {
+      keepUntil(this.#placeOf(entry.key));
+      if (this.#entries[from]?.key === entry.key) from++;
+      if (entry.value === undefined) continue;
+      entries.push(entry);
+      copies.push(this.#copy(entry));
+    }
+    keepUntil(this.#entries.length);
+    [this.#entries, this.#copies] = [entries, copies];
+    this.#changes.clear();
+  }
+
+  #placeOf(key) {
     let at = 0;
-    for (let end = entries.length; at < end; ) {
+    for (let end = this.#entries.length; at < end; ) {
       const middle = (at + end) >>> 1;
-      if (isBefore(entries[middle].key, entry.key)) at = middle + 1;
+      if (isBefore(this.#entries[middle].key, key)) at = middle + 1;
       else end = middle;
     }
-    const count = entries[at]?.key === entry.key ? 1 : 0;
-    if (entry.value !== undefined) entries.splice(at, count, entry);
-    else if (count) entries.splice(at, 1);
-    else return;
-    this.#copies.splice(at, count, ...(entry.value === undefined ? [] : [null]));
-    this.#hasNews = true;
+    return at;
   }
 }
 

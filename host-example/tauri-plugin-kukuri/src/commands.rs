@@ -15,8 +15,13 @@ use crate::scope::Scope;
 const INVITE: &str = "topic.invite";
 /// What scopes call `topic.invite` in a group, where it writes to the group's log and can link a device.
 const GROUP_INVITE: &str = "group.invite";
+/// The methods that take `more`. Their permission does not depend on their params.
+const WRITES: [&str; 2] = ["state.set", "state.delete"];
+const MAX_MORE: usize = 63;
 
+/// With `more`, the params of further calls that must keep their order, the result is a list of `Ok` and `Err`.
 #[command]
+#[allow(clippy::too_many_arguments)] // Released pages pass them side by side.
 pub(crate) async fn call<R: Runtime>(
     kukuri: Managed<'_, Kukuri>,
     webview: Webview<R>,
@@ -25,8 +30,19 @@ pub(crate) async fn call<R: Runtime>(
     params: Value,
     timeout_ms: Option<u64>,
     id: Option<u64>,
+    more: Option<Vec<Value>>,
 ) -> Result<Box<RawValue>> {
     let limit = timeout_ms.map_or(timeout_of(&method), Duration::from_millis);
+    let invalid = |error: serde_json::Error| Error::new("invalid_result", format!("{method}: {error}"));
+    if let Some(mut more) = more {
+        if !WRITES.contains(&method.as_str()) || more.len() > MAX_MORE {
+            return Err(Error::new("invalid_params", format!("`more` takes up to {MAX_MORE} state writes")));
+        }
+        require(&scope, &method)?;
+        more.insert(0, params);
+        let answers = kukuri.call_in_order(limit, &method, &more).await?;
+        return serde_json::value::to_raw_value(&answers).map_err(invalid);
+    }
     if method == INVITE {
         return invite(&kukuri, &scope, limit, params).await;
     }
@@ -46,7 +62,6 @@ pub(crate) async fn call<R: Runtime>(
     }
     let granted = scope.require_path(&webview, &method, &params["path"])?;
     let answer = ask.await?;
-    let invalid = |error: serde_json::Error| Error::new("invalid_result", format!("{method}: {error}"));
     let mut result: Value = serde_json::from_str(answer.get()).map_err(invalid)?;
     granted.hide(&mut result);
     serde_json::value::to_raw_value(&result).map_err(invalid)

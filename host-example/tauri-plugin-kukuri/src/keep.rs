@@ -135,6 +135,27 @@ impl Kukuri {
         })
     }
 
+    /// Send all calls to one process before waiting for an answer. An error of the whole means that none was sent.
+    pub(crate) async fn call_in_order(
+        &self,
+        limit: Duration,
+        method: &str,
+        all: &[Value],
+    ) -> Result<Vec<Result<Box<RawValue>>>> {
+        let begin = tokio::time::Instant::now();
+        let left = || limit.saturating_sub(begin.elapsed());
+        let late = |_| Error::new("timeout", format!("{method}: no answer within {} ms", limit.as_millis()));
+        let process = timeout(limit, self.process()).await.map_err(late)??;
+        let (mut sent, mut answers) = (vec![], vec![]);
+        for params in all {
+            sent.push(timeout(left(), process.begin_call(method, params, None)).await.map_err(late));
+        }
+        for call in sent {
+            answers.push(async { timeout(left(), call??).await.map_err(late)? }.await);
+        }
+        Ok(answers)
+    }
+
     /// Set `offline` for later processes, or leave it out if null. Returns what it was.
     fn start_offline(&self, wanted: Value) -> Value {
         let mut initialize = self.0.initialize.lock().unwrap();

@@ -122,6 +122,16 @@ impl Process {
 
     /// Dropping the future cancels the request.
     pub async fn call(&self, method: &str, params: impl Serialize, on_result: Option<OnResult>) -> Answer {
+        self.begin_call(method, params, on_result).await?.await
+    }
+
+    /// Send a request, and return the wait for its answer.
+    pub async fn begin_call(
+        &self,
+        method: &str,
+        params: impl Serialize,
+        on_result: Option<OnResult>,
+    ) -> Result<impl Future<Output = Answer>> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
         let (answer, answered) = oneshot::channel();
         let mut call = Call { process: self, id, sent: false };
@@ -131,7 +141,10 @@ impl Process {
         room.send(line(Some(id), method, params)?);
         call.sent = true;
         drop(lines); // a call under way must not hold stdin open
-        answered.await.unwrap_or_else(|_| Err(self.why()))
+        Ok(async move {
+            let _call = call; // Dropping it cancels the request.
+            answered.await.unwrap_or_else(|_| Err(self.why()))
+        })
     }
 
     /// Events of `subscription` go there from now on. With flow control, the feed grants credit for them.

@@ -5,11 +5,11 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Any, Protocol
 
 from kukuri_client.restarts import OnDown, Restarts
-from kukuri_client.session import TIMEOUT_S, Session, timeout_of
+from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
 from kukuri_client.subscription import Subscription
 from kukuri_client.waiting import Waiters
 
@@ -83,6 +83,18 @@ class KeptSidecar:
             return process._request(method, params, max(0.0, deadline - time.monotonic()))
         cause = "" if self._restarts.latest else ", because it was not started: use `with` or start()"
         raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s{cause}")
+
+    def _call_all(self, requests: list[Request]) -> list[Request]:
+        if not (process := self._waiters.until(self._restarts.ready, TIMEOUT_S)):
+            raise TimeoutError(f"{requests[0].method}: no sidecar runs, within {TIMEOUT_S} s")
+        waiters = Waiters()
+        with ExitStack() as calls:
+            for request in requests:
+                request.wake = waiters.wake
+                calls.enter_context(process._session.calling(request))
+            if not waiters.until(lambda: all(request.is_done for request in requests), TIMEOUT_S):
+                raise TimeoutError(f"{requests[0].method}: no answer within {TIMEOUT_S} s")
+        return requests
 
     def subscribe(self, **params: Unpack[EventsSubscribeParams]) -> Subscription:
         """Subscribe to events of this process and every later one. Subscribe before the start to miss none.

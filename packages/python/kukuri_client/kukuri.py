@@ -18,7 +18,7 @@ from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, ful
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler, Signal
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
-from kukuri_client.rooms.steps import Call, NextEvent, Start, Step, Steps, Until
+from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
 from kukuri_client.session import Json
 from kukuri_client.state import State
@@ -192,6 +192,8 @@ class Kukuri:
         try:
             if isinstance(step, Call):
                 return self.sidecar._call(step.method, **step.params)
+            if isinstance(step, Calls):
+                return self.sidecar._call_all(step.requests)
             if isinstance(step, NextEvent):
                 return self._next_event()
             if isinstance(step, Start):

@@ -35,3 +35,21 @@ fn the_offline_switch_outlasts_the_process() {
         assert_eq!(info["working_offline"], offline);
     }
 }
+
+#[test]
+fn writes_in_one_command_keep_their_order_and_need_their_permission() {
+    let allow = vec![json!({ "methods": ["ping", "state.set"] })];
+    let options = Options { ephemeral: true, ..Options::default() };
+    let page = Page::open(options, Rules { allow, ..Rules::default() });
+    let call = |method, params: Value| -> Value { block_on(page.app.kukuri().call(method, params)).unwrap() };
+    let joined = call("topic.join", json!({ "topic": "writes", "mode": "signed", "state": {} }));
+    let id = &joined["topic_id"];
+    let write = |at| json!({ "topic_id": id, "key": "a", "value_b64": format!("{at:04}") });
+    let send = |method, count| {
+        let more: Vec<Value> = (1..=count).map(write).collect();
+        page.invoke("call", json!({ "method": method, "params": {}, "more": more }))
+    };
+    assert_eq!([62, 63, 64].map(|count| send("state.set", count)), ["ok", "ok", "invalid_params"]);
+    assert_eq!([send("state.delete", 1), send("ping", 1)], ["not_allowed", "invalid_params"]);
+    assert_eq!(call("state.get", json!({ "topic_id": id, "key": "a" }))["value_b64"], "0063");
+}

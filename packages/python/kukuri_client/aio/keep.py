@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from typing import TYPE_CHECKING, Any, Protocol
 
 import anyio
@@ -12,7 +12,7 @@ from anyio.abc import TaskGroup
 from kukuri_client.aio.subscription import AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.restarts import OnDown, Restarts
-from kukuri_client.session import TIMEOUT_S, Session, timeout_of
+from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -77,6 +77,18 @@ class AsyncKeptSidecar:
             return await process._request(method, params, max(0.0, deadline - anyio.current_time()))
         cause = "" if self._restarts.latest else ", because it was not started: use `async with`"
         raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s{cause}")
+
+    async def _call_all(self, requests: list[Request]) -> list[Request]:
+        if not (process := await self._waiters.until(self._restarts.ready, TIMEOUT_S)):
+            raise TimeoutError(f"{requests[0].method}: no sidecar runs, within {TIMEOUT_S} s")
+        waiters = AsyncWaiters()
+        with ExitStack() as calls:
+            for request in requests:
+                request.wake = waiters.wake
+                calls.enter_context(process._session.calling(request))
+            if not await waiters.until(lambda: all(request.is_done for request in requests), TIMEOUT_S):
+                raise TimeoutError(f"{requests[0].method}: no answer within {TIMEOUT_S} s")
+        return requests
 
     async def subscribe(self, **params: Unpack[EventsSubscribeParams]) -> AsyncSubscription:
         """As ``kukuri_client.KeptSidecar.subscribe``. Subscribe before ``async with`` to miss no event."""

@@ -24,7 +24,7 @@ from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, ful
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
-from kukuri_client.rooms.steps import Call, NextEvent, Start, Step, Steps, Until
+from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
 from kukuri_client.session import Json
 
@@ -179,6 +179,8 @@ class AsyncKukuri:
             return await self._waiters.until(step.poll, step.timeout_s)
         if isinstance(step, Call):
             return await self.sidecar._call(step.method, **step.params)
+        if isinstance(step, Calls):
+            return await self.sidecar._call_all(step.requests)
         if isinstance(step, NextEvent):
             return await self._next_event()
         if isinstance(step, Start):

@@ -13,9 +13,10 @@ from weakref import WeakSet
 from kukuri_client.errors import RpcError
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.group import Group
-from kukuri_client.rooms.steps import Steps, Turn
+from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.values import Entry, decode, encode
 from kukuri_client.rooms.watch import Watcher
+from kukuri_client.rooms.writes import Writes
 from kukuri_client.session import Json
 
 PAGE_ENTRIES = 1000  # as many as `state.list` gives
@@ -39,6 +40,9 @@ class Node(Protocol):
 class Room(Protocol):
     """What the map needs of its room."""
 
+    id: str
+    is_lost: bool
+    why_over: str | None
     access: str
     group: Group
     checks: Checks
@@ -55,7 +59,7 @@ class SharedMap:
 
     def __init__(self, node: Node, room: Room, max_payload_bytes: int) -> None:
         self.is_full = False
-        self.writing = Turn()  # One write at a time keeps their order through a restart.
+        self.writing = Writes(node, room)
         self._node, self._room, self._max_payload_bytes = node, room, max_payload_bytes
         self._watchers: WeakSet[Watcher] = WeakSet()
         self._has_ended = False
@@ -73,7 +77,7 @@ class SharedMap:
 
     def write(self, **params: object) -> Steps[None]:
         """Call ``state.set``."""
-        written = yield from self.writing.take(self._call("state.set", **params))
+        written = yield from self._call("state.set", **params)
         if "note" in written:
             LOG.warning("%s", written["note"])
 
@@ -91,7 +95,7 @@ class SharedMap:
 
     def delete(self, key: str) -> Steps[None]:
         """Delete one key."""
-        yield from self.writing.take(self._call("state.delete", key=_checked(key)))
+        yield from self._call("state.delete", key=_checked(key))
 
     def entry(self, key: str) -> Steps[Entry[Any] | None]:
         """Read one key."""
@@ -156,8 +160,9 @@ class SharedMap:
         return {**page, "entries": [one for one in self._entries(page["entries"]) if not one.deleted]}
 
     def _call(self, method: str, **params: Any) -> Steps[Any]:
+        call = self.writing.call if method in ("state.set", "state.delete") else self._room.call
         try:
-            return (yield from self._room.call(method, **params))
+            return (yield from call(method, **params))
         except RpcError as error:
             if error.kind == "method_not_found":
                 error.args = (f"{error}; {OLDER}",)

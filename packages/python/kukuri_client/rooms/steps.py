@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import Any, TypeVar, Union
 
-from kukuri_client.session import Json
+from kukuri_client.session import Json, Request
 
 T = TypeVar("T")
 
@@ -17,6 +17,13 @@ class Call:
 
     method: str
     params: Json
+
+
+@dataclass
+class Calls:
+    """Send requests to one process in their order, and wait until each is done."""
+
+    requests: list[Request]
 
 
 @dataclass
@@ -48,7 +55,7 @@ class Start:
     is_over: Callable[[], bool]
 
 
-Step = Union[Call, Until, NextEvent, Tell, Start]  # noqa: UP007 - Python 3.9 evaluates this line
+Step = Union[Call, Calls, Until, NextEvent, Tell, Start]  # noqa: UP007 - Python 3.9 evaluates this line
 Steps = Generator[Step, Any, T]
 
 

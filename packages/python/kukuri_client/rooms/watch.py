@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 import time
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 from kukuri_client.errors import RpcError, SidecarExit
@@ -13,6 +15,7 @@ from kukuri_client.rooms.steps import Steps, Until
 from kukuri_client.rooms.values import Entry
 from kukuri_client.session import Json
 
+FEW_CHANGES = 256  # as many as one write has
 RETRY_S = 0.1
 REPAIR_TRIES = 600  # A damaged file cannot be read while it is repaired; a minute of that is an error.
 
@@ -23,8 +26,12 @@ class View:
     def __init__(self, run: int) -> None:
         self.run = run
         self.is_broken = False  # An event is missing, or the versions have begun anew.
-        self._entries: dict[str, Entry[Any]] = {}
-        self._copies: dict[str, Entry[Any]] = {}  # what the reader has got of each entry
+        self._keys: list[str] = []  # in order: that of code points is that of UTF-8
+        self._copies: list[Entry[Any]] = []  # what the reader has got for each key
+        # The stored values and those of the copies are two lists, as one `==` is far faster than a loop.
+        self._values: list[Any] = []
+        self._copied: list[Any] = []
+        self._changes: dict[str, Entry[Any]] = {}  # each key's latest entry, until `take`
         self._early: dict[str, tuple[int, Entry[Any]]] = {}  # each key's latest change, until `fill`
         self._listed: tuple[int, int] | None = None  # the versions of the first and the last page
         self._heard: tuple[int, int] | None = None  # and those of the first and the last event
@@ -51,7 +58,7 @@ class View:
 
     def fill(self, pages: Sequence[Json]) -> None:
         """Take the pages of ``state.list``, with decoded entries."""
-        self._entries = {entry.key: entry for page in pages for entry in page["entries"]}
+        self._changes = {entry.key: entry for page in pages for entry in page["entries"]}
         self._listed = first, last = pages[0]["version"], pages[-1]["version"]
         for version, entry in self._early.values():
             if version > first:
@@ -61,32 +68,60 @@ class View:
         self._check_start()
 
     def take(self) -> list[Entry[Any]]:
-        """Return the entries in key order: that of code points is that of UTF-8."""
+        """Return the entries in key order."""
         self._has_news = False
-        self._copies.update({key: copy_of(self._entries[key]) for key in self._outdated()})
-        return [self._copies[key] for key in sorted(self._entries)]
+        self._merge()
+        self._renew_edited()
+        return self._copies.copy()
 
     def undo_edits(self) -> None:
         """Be ready again if the reader has edited a value in place."""
-        self._has_news = self._has_news or bool(self._outdated())
+        self._has_news = self._has_news or self._renew_edited()
 
-    def _outdated(self) -> list[str]:
-        copies = self._copies
-        return [
-            key for key, one in self._entries.items() if key not in copies or copies[key].value != one.value
-        ]
+    def _renew_edited(self) -> bool:
+        if self._values == self._copied:
+            return False
+        for at, value in enumerate(self._values):
+            if value != self._copied[at]:
+                self._copied[at] = copy_of(value)
+                self._copies[at] = replace(self._copies[at], value=self._copied[at])
+        return True
+
+    def _merge(self) -> None:
+        """Insert a few changes in place, and make the lists anew for more, which would be quadratic."""
+        changes, self._changes = self._changes, {}
+        rows = {key: _row(entry) for key, entry in changes.items() if not entry.deleted}
+        columns: list[list[Any]] = [self._keys, self._copies, self._values, self._copied]
+        if len(changes) > FEW_CHANGES:
+            rows.update((row[0], row) for row in zip(*columns) if row[0] not in changes)  # noqa: B905 - Python 3.9
+            ordered = [rows[key] for key in sorted(rows)]
+            for index, column in enumerate(columns):
+                column[:] = [row[index] for row in ordered]
+            return
+        for key in changes:
+            place = self._place_of(key)
+            for index, column in enumerate(columns):
+                column[place] = [rows[key][index]] if key in rows else []
+
+    def _place_of(self, key: str) -> slice:
+        at = bisect_left(self._keys, key)
+        return slice(at, at + (key in self._keys[at : at + 1]))
 
     def _check_start(self) -> None:
         if self._listed and self._heard and self._heard[0] > self._listed[0] + 1:
             self.is_broken = True
 
     def _apply(self, entry: Entry[Any]) -> None:
-        self._copies.pop(entry.key, None)
-        if not entry.deleted:
-            self._entries[entry.key] = entry
-        elif self._entries.pop(entry.key, None) is None:
+        if not entry.deleted or self._keys[self._place_of(entry.key)]:
+            self._changes[entry.key] = entry
+        elif self._changes.pop(entry.key, None) is None:
             return
         self._has_news = True
+
+
+def _row(entry: Entry[Any]) -> tuple[Any, ...]:
+    copy = copy_of(entry)
+    return entry.key, copy, entry.value, copy.value
 
 
 class Watcher:

@@ -1,0 +1,1 @@
+../../../packages/node/tauri_writes.mjs
