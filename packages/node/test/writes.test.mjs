@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { serve } from "../bridge.mjs";
 import { Kukuri, TestNetwork } from "../client.mjs";
+import { connect } from "../page.mjs";
 import { tauriLink } from "../page_port.mjs";
 import { MAX_MORE } from "../tauri_writes.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
@@ -62,6 +64,16 @@ test("the rooms of a node share a bound on open writes, and large writes go alon
   const value_b64 = "A".repeat(MAX_ROUND_CHARS / 2 - 100);
   const spare = MAX_ROUND_CHARS / 2 - JSON.stringify({ key: "", value_b64 }).length;
   for (const over of [-1, 0, 1]) assert.equal(await mostOpen(1, 2, { key: "k".repeat(spare + over), value_b64 }), over > 0 ? 1 : 2);
+});
+
+test("a page's sets and deletions keep their order through the bridge", LIMIT, async (t) => {
+  const { port1, port2 } = new MessageChannel();
+  t.after(() => port2.close());
+  serve(node, port1, { permissions: ["default", "talk"] });
+  const room = await (await connect(port2)).join("page", { state: true });
+  const [heard, values] = [heardUntil(room, 199), range(200).map((at) => (at % 3 === 2 ? undefined : at))];
+  await Promise.all(values.map((value) => (value === undefined ? room.state.delete("count") : room.state.set("count", value))));
+  assert.deepEqual(await heard, values);
 });
 
 for (const isOlder of [false, true]) {
