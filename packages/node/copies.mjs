@@ -37,14 +37,22 @@ export function freeze(copy, depth = DEPTH) {
 export function isUnedited(value, copy) {
   if (Object.is(value, copy)) return true;
   if (typeof value !== "object" || value === null || typeof copy !== "object" || copy === null) return false;
-  if (Object.getPrototypeOf(value) !== Object.getPrototypeOf(copy)) return false;
-  if (value instanceof Uint8Array) return value.length === copy.length && value.every((byte, at) => byte === copy[at]);
-  if (Array.isArray(value)) return value.length === copy.length && value.every((one, at) => isUnedited(one, copy[at]));
+  if (Array.isArray(value)) {
+    if (value.constructor !== copy.constructor || value.length !== copy.length) return false;
+    for (let at = 0; at < value.length; at++) if (!isUnedited(value[at], copy[at])) return false;
+    return true;
+  }
+  // Asking for prototypes is slow, so ordinary objects skip it.
+  if (value.constructor !== Object || copy.constructor !== Object) {
+    if (Object.getPrototypeOf(value) !== Object.getPrototypeOf(copy)) return false;
+    if (value instanceof Uint8Array) return value.length === copy.length && value.every((byte, at) => byte === copy[at]);
+    if (!isPlain(value)) return false;
+  }
   let missing = 0; // A watch compares all its values at each change, so this allocates nothing.
   for (const key in value) {
     if (value[key] !== copy[key] && !isUnedited(value[key], copy[key])) return false;
     missing++;
   }
   for (const _ in copy) missing--;
-  return missing === 0 && isPlain(value);
+  return missing === 0;
 }

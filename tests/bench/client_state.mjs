@@ -14,16 +14,16 @@ const card = (/** @type {string} */ key) => ({ key, value: { title: key, done: f
 
 /** The client's own time for a watch. @param {number} count @param {boolean} isFrozen */
 function viewTimes(count, isFrozen) {
-  const entries = Array.from({ length: count }, newKey).map(card);
+  const entries = Array.from({ length: count }, newKey).sort().map(card);
   const view = new View(0, isFrozen);
-  view.fill([{ version: 0, entries: [] }]);
-  const timed = (/** @type {number} */ version, /** @type {object[]} */ changes) => {
+  const timed = (/** @type {() => void} */ change) => {
     const start = performance.now();
-    view.hear(version, changes);
+    change();
     view.take();
     return performance.now() - start;
   };
-  return { first: timed(1, entries), changes: entries.slice(0, 1e6 / count).map((entry, at) => timed(at + 2, [entry])) };
+  const first = timed(() => view.fill([{ version: 0, entries }]));
+  return { first, changes: entries.slice(0, 1e6 / count).map((entry, at) => timed(() => view.hear(at + 1, [entry]))) };
 }
 
 /** @param {import("../../packages/node/client.mjs").Kukuri[]} nodes */

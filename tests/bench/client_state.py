@@ -40,8 +40,8 @@ def measure(root: Path, program: Sequence[str], seconds: float) -> list[Row]:
         "1,000 sets at once: each": median(run["bursts"]),
         "One change among 10,000 watched keys": median(run["plain"]["changes"]),
         "The same with `frozen`": median(run["frozen"]["changes"]),
-        "A view of 10,000 keys that arrive unsorted": run["plain"]["first"],
-        "A view of 100,000 keys that arrive unsorted": run["large"]["first"],
+        "The first view of 10,000 keys": run["plain"]["first"],
+        "The first view of 100,000 keys": run["large"]["first"],
     }
     return [
         goal_row("1,000 writes a second: missing after 5 s", run["lost"], 0, "writes", 0),
