@@ -14,7 +14,7 @@ from kukuri_client.room import Messages, Room
 from kukuri_client.rooms.node import LOG, NodeState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
-from kukuri_client.rooms.steps import Call, NextEvent, Start, Step, Steps, Until
+from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.session import Json
 from kukuri_client.subscription import Subscription
 from kukuri_client.waiting import bounded
@@ -188,6 +188,8 @@ class Kukuri:
         try:
             if isinstance(step, Call):
                 return self.sidecar._call(step.method, **step.params)
+            if isinstance(step, Calls):
+                return self.sidecar._call_all(step.requests)
             if isinstance(step, NextEvent):
                 return self._next_event()
             if isinstance(step, Start):

@@ -19,7 +19,7 @@ from kukuri_client.logs import Log
 from kukuri_client.rooms.node import LOG, NodeState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
-from kukuri_client.rooms.steps import Call, NextEvent, Start, Step, Steps, Until
+from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
@@ -174,6 +174,8 @@ class AsyncKukuri:
             return await self._waiters.until(step.poll, step.timeout_s)
         if isinstance(step, Call):
             return await self.sidecar._call(step.method, **step.params)
+        if isinstance(step, Calls):
+            return await self.sidecar._call_all(step.requests)
         if isinstance(step, NextEvent):
             return await self._next_event()
         if isinstance(step, Start):
