@@ -34,6 +34,7 @@ from kukuri_sidecar.wire.reconcile import Kind, encode_reconcile
 
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
+FETCHED_SAVE_S = 0.2  # While more pages are to come, rows that made no event wait this long for that size.
 FOLLOWED_SAVE_S = 0.005  # Saves are at least this far apart while a cursor waits for them.
 BURST_S = 2.0  # Cursors get fetched messages, sorted, when the fetch ends and at the latest after this long.
 # A fetched message that delivery passes on in its turn is stored then, so that cursors keep that order.
@@ -205,17 +206,35 @@ class TopicHistory(LocalCopy):
         now, store = anyio.current_time(), self.store
         self._sent_at = now
         self.wake()
-        count = size = 0
-        for entry in self.exchange.receive(peer, message, now):
-            if self._take(peer, entry, now):
-                count, size = count + 1, size + len(entry.content)
+        page = self.exchange.receive(peer, message, now)
+        if page and self._is_past(page, now):
+            news = self._take_past(peer, page, now)
+        else:
+            news = [entry for entry in page if self._take(peer, entry, now)]
         store.looked_up.clear()
-        if count:
+        if news:
             store.fetched = store.last
-            self.exchange.on_news(peer, size, now)
-            self.catch_up.fetched(count, self.exchange.expected, now)
-        if not store.is_saved:
-            self._book_save(now + SAVE_S)
+            self.exchange.on_news(peer, sum(len(one.content) for one in news), now)
+            self.catch_up.fetched(len(news), self.exchange.expected, now)
+            self._disk.book(self.flush)  # The wait for a larger commit must not put off the flush.
+        self._book_rest(now)
+
+    def _is_past(self, page: list[Fetched], now: float) -> bool:
+        is_plain = all(one.kind == Kind.MESSAGE and not one.envelope.flags & FLAG_LIVE_ONLY for one in page)
+        envelopes = (one.envelope for one in page)
+        return is_plain and not self._due and self.topic.part(Delivery).are_past(envelopes, now)
+
+    def _take_past(self, peer: EndpointId, page: list[Fetched], now: float) -> list[Fetched]:
+        """Do for a whole page what ``_take`` does for a late message, and return the new entries."""
+        news = [one for one in page if self.store.add(one.kind, one.position, one.content, SORTED | LATE)]
+        if news:
+            self.last_sorted, self._burst_until = self.store.last, min(self._burst_until, now + BURST_S)
+            for one in news:
+                self._note_taken(one.envelope, peer, "messages")
+            messages = [(one.envelope, one.content) for one in news]
+            if self.topic.part(Delivery).deliver_past(peer, messages, now):
+                self._book_save(now + SAVE_S)  # After a crash, the host would get the unsaved ones again.
+        return news
 
     def _take(self, peer: EndpointId, entry: Fetched, now: float) -> bool:
         topic, (kind, position, envelope, content, _) = self.topic, entry
@@ -274,6 +293,14 @@ class TopicHistory(LocalCopy):
             self._book_save(now + SAVE_S)
         return row
 
+    def _book_rest(self, now: float) -> None:
+        """Book a save for the changes that have booked none, such as pages of the past."""
+        store = self.store
+        if store.unsaved_bytes >= SAVE_BYTES and store.is_writable and not store.database.is_committing:
+            self._book_save(now)
+        elif not store.is_saved:
+            self._book_save(now + (FETCHED_SAVE_S if self.exchange.expected else SAVE_S))
+
     def _book_save(self, at: float) -> None:
         if at < self._save_at and not self.is_closed:
             self._save_at = at
@@ -298,8 +325,10 @@ class TopicHistory(LocalCopy):
             return
         if self._is_save_overdue:
             self._book_save(now)
-        elif store.is_writable and not store.is_saved:
-            self._book_save(now + (POLL_S if store.is_untrimmed else SAVE_S))
+        elif store.is_writable and store.is_untrimmed:
+            self._book_save(now + POLL_S)
+        elif store.is_writable:
+            self._book_rest(now)
         for content in store.lost:
             self._report_lost(message_id(content))
         store.lost.clear()
@@ -363,8 +392,8 @@ class TopicHistory(LocalCopy):
         if self._burst_until < inf and (now >= self._burst_until or not exchange.is_fetching):
             self._burst_until, self.burst_end = inf, store.last
             self.save()
-        elif not store.is_saved:
-            self._book_save(now + SAVE_S)
+        else:
+            self._book_rest(now)
         synced = exchange.synced(now) if may_fetch or not exchange.partners else Synced(False, False)
         self.catch_up.update(None if self._due else synced, is_alone=not exchange.partners)
         due_at = min(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import anyio
 
 from kukuri_sidecar.common_types import NeighborDownReason
@@ -116,6 +118,23 @@ class Delivery(Part):
         message = Logged(content, now, sender, None, id=name if is_stored else b"", is_stored=is_stored)
         driver.core.intake.take_stored(envelope, message, now)
         driver.arm(now)
+
+    def are_past(self, envelopes: Iterable[Envelope], now: float) -> bool:
+        """Return whether these fetched messages need no ordering, so that ``deliver_past`` can take them."""
+        return self.driver.core.intake.are_past(envelopes, now)
+
+    def deliver_past(self, sender: EndpointId, page: list[tuple[Envelope, bytes]], now: float) -> bool:
+        """Deliver stored messages that ``are_past``, as late ones; return whether anybody gets events."""
+        driver, topic_id = self.driver, self.topic.topic_id
+        driver.core.intake.note_past(envelope for envelope, _ in page)
+        is_skipped = driver.skip_stored(len(page))
+        for envelope, content in page:
+            name = message_id(content)
+            self._around.verdicts.note(topic_id, name, None)
+            if not is_skipped:
+                message = Logged(content, now, sender, None, is_late=True, id=name, is_stored=True)
+                driver.deliver(envelope, message)
+        return not is_skipped
 
     def _take(self, message: Logged, now: float) -> Flaw | Undecided | None:
         driver, settings = self.driver, self.topic.settings

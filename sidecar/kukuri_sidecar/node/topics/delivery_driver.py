@@ -154,10 +154,7 @@ class DeliveryDriver:
         topic = self.topic
         if topic.on_taken and envelope and not message.is_stored:
             topic.on_taken(envelope, message.sender, {"messages": 1})
-        if message.is_stored and not self._around.is_subscribed(self._topic_hex):
-            # Decrypting it for an event that nobody gets would take a tenth of a newcomer's time.
-            if topic.access.name != "keeper":
-                self._count()
+        if message.is_stored and self.skip_stored(1):
             return
         payload = self._open(envelope) if envelope else message.content
         if payload is None:
@@ -186,6 +183,15 @@ class DeliveryDriver:
             )
         )
 
+    def skip_stored(self, count: int) -> bool:
+        """Return whether nobody would get the events of stored messages; if so, count them as delivered."""
+        if self._around.is_subscribed(self._topic_hex):
+            return False
+        # Decrypting them for nobody would take a tenth of a newcomer's time.
+        if self.topic.access.name != "keeper":
+            self._count(count)
+        return True
+
     def restored(self, envelope: Envelope, name: bytes) -> None:
         """Tell the application that one of its own messages is back in the history."""
         if (payload := self._open(envelope)) is not None:
@@ -195,10 +201,10 @@ class DeliveryDriver:
                 )
             )
 
-    def _count(self) -> None:
+    def _count(self, count: int = 1) -> None:
         topic, counters = self.topic, self._around.counters
-        topic.messages_in += 1
-        counters.delivered += 1
+        topic.messages_in += count
+        counters.delivered += count
         counters.last_received_ms = topic.last_received_ms = self.wall_ms()
 
     def _open(self, envelope: Envelope) -> bytes | None:

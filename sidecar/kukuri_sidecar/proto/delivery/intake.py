@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from math import inf
 from typing import Literal
 
@@ -84,10 +85,7 @@ class Intake:
         """Deliver a verified message that the history has just fetched, unless this membership has."""
         topic, number = self._topic, envelope.seq
         session = topic.log.find(topic.topic_id, envelope.session_key)
-        if (
-            session is None
-            and topic.driver.wall_ms() - envelope.ts_ms < 1000 * topic.member_s(now) + MAX_AHEAD_MS
-        ):
+        if session is None and envelope.ts_ms > self._past_until_ms(now):
             session = topic.log.session(topic.topic_id, envelope.session_key)
         if session and number in session.delivered:
             if number <= session.left_at:  # Leaving has deleted the history, so the host expects it anew.
@@ -107,6 +105,26 @@ class Intake:
         message.is_late = True
         topic.driver.deliver(envelope, message)
 
+    def are_past(self, envelopes: Iterable[Envelope], now: float) -> bool:
+        """Return whether all are by others, from before our time, undelivered and behind their cursor."""
+        topic = self._topic
+        until_ms, own_id = self._past_until_ms(now), topic.secret.endpoint_id
+        for one in envelopes:
+            if one.ts_ms > until_ms or one.author == own_id:
+                return False
+            session = topic.log.find(topic.topic_id, one.session_key)
+            if session and (one.seq in session.delivered or 0 < session.next <= one.seq):
+                return False
+        return True
+
+    def note_past(self, envelopes: Iterable[Envelope]) -> None:
+        """Note that the driver delivers these messages, which ``are_past``."""
+        topic = self._topic
+        for one in envelopes:
+            session = topic.log.find(topic.topic_id, one.session_key)
+            if session and not session.delivered.is_full:
+                session.delivered.add(one.seq)
+
     def settle(self, doubt: Doubt, now: float, *, is_final: bool) -> None:
         """Judge the messages in doubt, if the author's clock is known by now or ``is_final`` is set."""
         session = doubt.session
@@ -121,6 +139,9 @@ class Intake:
             if envelope and not self._has(session, number, message):
                 flaw = self._clocks.flaw(session, envelope)
                 self._topic.driver.judged(message, self._admit(session, envelope, message, flaw, now))
+
+    def _past_until_ms(self, now: float) -> float:
+        return self._topic.driver.wall_ms() - 1000 * self._topic.member_s(now) - MAX_AHEAD_MS
 
     def _is_due(self, session: Session, envelope: Envelope, now: float) -> bool:
         return envelope.seq > session.first_live or self._topic.is_of_our_time(session, envelope, now)
