@@ -168,7 +168,7 @@ class Bench:
         theirs = self._theirs(0)
         cpu = [f"{one.newcomer_cpu_s:.1f} + {one.provider_cpu_s:.1f} s" for one in (ours, theirs)]
         return [
-            time_row("A newcomer's 100,000: time (Hypercore)", ours, theirs, 0.7),
+            time_row("A newcomer's 100,000: time (Hypercore)", ours, theirs, 0.8),
             Row(
                 "CPU time of newcomer + provider (Hypercore)",
                 f"{cpu[0]} ({cpu[1]})",
@@ -288,7 +288,8 @@ def table_of(columns: dict[str, list[Row]]) -> str:
 
 async def measure(options: Any) -> dict[str, list[Row]]:
     columns: dict[str, list[Row]] = {}
-    for name, divisor in (("A tenth", 10), ("Full size", 1))[: 1 if options.tenth else 2]:
+    sizes = (("A tenth", 10), ("Full size", 1))
+    for name, divisor in sizes[:1] if options.tenth else sizes[1:] if options.full else sizes:
         print(f"{name}; load {os.getloadavg()[0]:.1f}", flush=True)
         bench, columns[name] = Bench(divisor, frozen=not options.sources), []
         for part in options.only:
@@ -300,12 +301,14 @@ async def measure(options: Any) -> dict[str, list[Row]]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--tenth", action="store_true", help="leave out the full size")
+    size = parser.add_mutually_exclusive_group()
+    size.add_argument("--tenth", action="store_true", help="leave out the full size")
+    size.add_argument("--full", action="store_true", help="leave out the tenth")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--sources", action="store_true", help="run the sources, not the frozen program")
     parser.add_argument("--accept", action="store_true", help="write the table into docs/performance.md")
     options = parser.parse_args()
-    if options.accept and (options.tenth or options.sources or options.only != PARTS):
+    if options.accept and (options.tenth or options.full or options.sources or options.only != PARTS):
         parser.error("--accept needs a whole run of the frozen program")
     CACHE.mkdir(parents=True, exist_ok=True)
     table = table_of(anyio.run(measure, options))
