@@ -128,7 +128,7 @@ $(JS_TOOLS): packages/package-lock.json
 YJS := host-example/yjs/node_modules/.package-lock.json
 NODE_TESTS := $(wildcard packages/node/test/*.test.mjs host-example/*/test/*.test.mjs)
 LONG_NODE_TESTS := host-example/% %/bridge.test.mjs %/pages.test.mjs %/groups.test.mjs %/lasting_rooms.test.mjs %/loops.test.mjs %/slow_reader.test.mjs %/values.test.mjs
-LONG_NODE_TESTS += %/page_files.test.mjs %/hooks.test.mjs
+LONG_NODE_TESTS += %/page_files.test.mjs %/hooks.test.mjs %/pace.test.mjs
 LONG_NODE_TESTS += %/templates.test.mjs %/vite_channel.test.mjs
 test: NODE_TESTS := $(filter-out $(LONG_NODE_TESTS),$(NODE_TESTS))
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
@@ -260,6 +260,9 @@ bench-setup: setup ## [ARGS="--only HEAD"]: from a clone and an empty home to th
 
 bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can publish, and another can hear
 	@node tests/bench/feed.mjs $(BINARY) $(ARGS)
+
+bench-windows: setup $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: 20,000 stored messages into a page in Chromium, beside a frozen window, a Node host and 0.3.0
+	PYTHONPATH=sidecar:tests $(PY) -m bench.frozen_window $(ARGS)
 
 # `make bench NAME=rpc` is another spelling of `make bench-rpc`.
 bench: $(if $(NAME),bench-$(NAME),setup $(BINARY)) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed

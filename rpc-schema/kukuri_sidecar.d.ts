@@ -658,7 +658,7 @@ export interface EventsSubscribeParams {
   types?: Array<string> | null;
   /** Receive only the events of these topics. Events that belong to no topic are not affected. null: all topics. Default: null. */
   topic_ids?: Array<string> | null;
-  /** Resume this subscription instead of creating one; leave out `types` and `topic_ids`, as its filter cannot change. Default: null. */
+  /** Resume this subscription instead of creating one; leave out `types`, `topic_ids` and `cursor_prefix`, as its filter cannot change. Default: null. */
   subscription?: number | null;
   /** Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored. Default: null. */
   after_seq?: number | null;
@@ -666,6 +666,8 @@ export interface EventsSubscribeParams {
   credit?: number | null;
   /** Ignored, so that the result of this method can be passed back to resume. Default: null. */
   warnings?: Array<string> | null;
+  /** Receive `topic.entry` only from the cursors whose names begin with this. They then read stored messages at the pace of this subscription. null: from all cursors. Default: null. */
+  cursor_prefix?: string | null;
 }
 
 /** Result of `events.subscribe`. The subscription's events start after this response. */
@@ -2242,6 +2244,10 @@ export interface TopicEntryEvent {
   round: number | null;
   /** The person whose device that is; null outside groups. */
   person: string | null;
+  /** false: a signal, which was published with `keep: false`. */
+  keep: boolean;
+  /** The `name` of the cursor, if it has one. */
+  cursor_name: string | null;
 }
 
 /** Params of `topic.follow`. */
@@ -2888,7 +2894,10 @@ export interface TopicUnfollowParams {
 }
 
 /** Result of `topic.unfollow`. */
-export type TopicUnfollowResult = Record<string, never>;
+export interface TopicUnfollowResult {
+  /** false: the cursor was unknown, or had already ended. */
+  was_open: boolean;
+}
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
 export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);

@@ -616,13 +616,15 @@ class EventsSubscribeParams(TypedDict, total=False):
     topic_ids: list[str] | None
     """Receive only the events of these topics. Events that belong to no topic are not affected. null: all topics."""
     subscription: int | None
-    """Resume this subscription instead of creating one; leave out `types` and `topic_ids`, as its filter cannot change."""
+    """Resume this subscription instead of creating one; leave out `types`, `topic_ids` and `cursor_prefix`, as its filter cannot change."""
     after_seq: int | None
     """Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored."""
     credit: int | None
     """Turns on flow control: the node sends this many events, and further ones as `events.grant` allows. null: no flow control, or no change if the subscription is resumed. The Node and Python clients set this themselves."""
     warnings: list[str] | None
     """Ignored, so that the result of this method can be passed back to resume."""
+    cursor_prefix: str | None
+    """Receive `topic.entry` only from the cursors whose names begin with this. They then read stored messages at the pace of this subscription. null: from all cursors."""
 
 class EventsSubscribeResult(TypedDict, total=False):
     """Result of `events.subscribe`. The subscription's events start after this response."""
@@ -2067,6 +2069,10 @@ class TopicEntryEvent(EventHeader, total=False):
     """As in `topic.message`; null unless it has just come live."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
+    keep: Required[bool]
+    """false: a signal, which was published with `keep: false`."""
+    cursor_name: Required[str | None]
+    """The `name` of the cursor, if it has one."""
 
 class TopicFollowParams(TypedDict, total=False):
     """Params of `topic.follow`."""
@@ -2673,7 +2679,8 @@ class TopicUnfollowParams(TypedDict, total=False):
 
 class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
-    pass
+    was_open: Required[bool]
+    """false: the cursor was unknown, or had already ended."""
 
 AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 

@@ -117,11 +117,12 @@ export class Session {
     return Promise.allSettled(calls);
   }
 
-  /** @param {{ name: string, filter?: { types?: string[], topic_ids?: string[] } }} args */
+  /** @param {{ name: string, filter?: { types?: string[], topic_ids?: string[], cursor_prefix?: string } }} args */
   async #subscribe({ name, filter }) {
     for (const [feed, one] of this.#feeds) if (one.name === name) await this.#unsubscribe(feed);
     this.#requireOpen();
-    const events = this.#sidecar.subscribe({ types: filter?.types, topic_ids: filter?.topic_ids }, { highWaterMark: EVENTS_AHEAD });
+    const cursors = typeof filter?.cursor_prefix === "string" && { cursor_prefix: this.#prefix + filter.cursor_prefix };
+    const events = this.#sidecar.subscribe({ types: filter?.types, topic_ids: filter?.topic_ids, ...cursors }, { highWaterMark: EVENTS_AHEAD });
     const [feed, next] = [++lastNumber, events.next()];
     this.#feeds.set(feed, { name, events, next });
     try {

@@ -6,6 +6,7 @@ const runtime = require("./runtime.cjs");
 const { Sidecar } = require("./sidecar.cjs");
 
 const OPTIONS = ["app", "network", "dataDir", "ephemeral", "config", ...KEEP_OPTIONS];
+const NAME = "rooms";
 const KEY_BYTES = 32;
 const EVENTS_AHEAD = 256; // few, because each may be a large message
 
@@ -14,7 +15,7 @@ const Kukuri = {
     const known = knownOptions("Kukuri.open", given, OPTIONS);
     const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
-    const { eventTypes, Rooms } = await import("./rooms.mjs");
+    const { eventFilter, Rooms } = await import("./rooms.mjs");
     const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
@@ -31,13 +32,13 @@ const Kukuri = {
     const kept = Sidecar.keep(prepare, { ...options, onDown });
     await kept.start();
     const call = (...args) => keepingSwitch(kept, params.config, ...args);
-    const [types, info] = await Promise.all([eventTypes(call), call("node.info")]).catch((error) => kept.close().then(() => Promise.reject(error)));
+    const [filter, info] = await Promise.all([eventFilter(call, NAME), call("node.info")]).catch((error) => kept.close().then(() => Promise.reject(error)));
     const host = {
-      events: kept.subscribe({ types }, { highWaterMark: EVENTS_AHEAD }),
-      types,
+      events: kept.subscribe(filter, { highWaterMark: EVENTS_AHEAD }),
+      types: filter.types,
       tidyName,
       call,
-      name: "rooms",
+      name: NAME,
       hasProfile: !ephemeral,
       close: () => kept.close(),
       closedError: () => new SidecarClosed(0),

@@ -1,6 +1,6 @@
 /** A page's calls, events and rooms, on the commands that both the Tauri plugin and the bridge take. */
 import { tidyName } from "./names.mjs";
-import { eventTypes, Rooms } from "./rooms.mjs";
+import { eventFilter, Rooms } from "./rooms.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 /** The call failed. Switch on `kind`; `message` is for humans. */
@@ -115,15 +115,15 @@ export function pageClient(link) {
     const ownId = async () => (await call("node.info")).endpoint_id;
     const info = await call("node.info");
     const { run } = await ask("state", { known: null });
-    const types = await eventTypes(call);
+    const filter = await eventFilter(call, link().name);
     const since = Date.now();
-    const feed = await ask("subscribe", { name: "kukuri-rooms", filter: { types } });
+    const feed = await ask("subscribe", { name: "kukuri-rooms", filter });
     const mine = opened;
     const rooms = new Rooms(
       {
         call,
         tidyName,
-        types,
+        types: filter.types,
         name: link().name,
         hasProfile: false, // Only the host knows.
         runOf: (/** @type {{ run: number }} */ event) => event.run,

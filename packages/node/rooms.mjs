@@ -18,14 +18,12 @@ const OPTIONS = ["password", "key", "history", "state", "mirror", "freeFiles", "
 const CREATE_OPTIONS = ["history", "state", "mirror", "freeFiles", "me", "peers", "params", "schema", "names"];
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
-/** Returns the events that rooms need of this sidecar. An older one has no cursors. */
-export async function eventTypes(call) {
-  const isOlder = await call("topic.unfollow", { cursor: NO_CURSOR }).then(
-    () => false,
-    (error) => error.kind === "method_not_found" || Promise.reject(error),
-  );
-  if (isOlder) return [...TYPES, "topic.message"];
-  return [...TYPES, "topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES];
+/** Returns the subscription that the rooms of the host `name` need of this sidecar. An older one has no cursors. */
+export async function eventFilter(call, name) {
+  const answer = await call("topic.unfollow", { cursor: NO_CURSOR }).catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
+  if (!answer) return { types: [...TYPES, "topic.message"] };
+  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES];
+  return "was_open" in answer ? { types, cursor_prefix: `${name} ` } : { types }; // A sidecar has both fields or neither.
 }
 
 export class Rooms {

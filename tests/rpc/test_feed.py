@@ -623,3 +623,19 @@ def test_an_abandoned_subscription_leaves_the_others_their_events_and_replay() -
     source.resume(2, 80, 0)
     source.release(2)
     assert types(drain(source)) == ["topic.message"] * 20
+
+
+@pytest.mark.parametrize(("is_live", "share"), [(False, feed.STORED_SHARE), (True, feed.LIVE_SHARE)])
+def test_a_cursor_waits_only_for_the_subscription_that_names_it(is_live: bool, share: float) -> None:
+    source = started((["topic.entry"], None))
+    source.subscribe(["topic.entry", "topic.message"], None, "frozen ")
+    source.subscribe(["topic.entry"], None, "awake ")
+    bound = int(share * MAX_EVENTS)
+    for queued in range(1, bound + 2):
+        source.publish(message(), 0.0, 0)
+        names = ("frozen 0", "awake 0", None)
+        assert [source.has_spare_room(TOPICS[0], name, is_live) for name in names] == [
+            queued < bound,
+            True,
+            True,
+        ]

@@ -51,7 +51,7 @@ class Kukuri:
         """The ``KeptSidecar`` below the rooms, for ``subscribe``."""
         self.sidecar.start()
         try:
-            self._events: Subscription = self.sidecar.subscribe(types=self._run(self._state.event_types()))
+            self._events: Subscription = self.sidecar.subscribe(**self._run(self._state.event_filter()))
         except BaseException:
             self.sidecar.close()
             raise

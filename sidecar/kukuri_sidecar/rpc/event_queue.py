@@ -59,6 +59,7 @@ class EventQueue:
         "_wanted",
         "bytes",
         "credit",
+        "cursor_prefix",
         "is_released",
         "last_seq",
         "length",
@@ -77,6 +78,7 @@ class EventQueue:
         self.length = 0
         self.bytes = 0
         self.credit: float = math.inf
+        self.cursor_prefix: str | None = None
         self._wanted = {kind: matches(patterns, kind) for kind in TYPE_NAMES.values()}
         self._topic_ids = None if topic_ids is None else frozenset(topic_ids)
         # The event queue, oldest first. Key: sequence number. Value: (per-topic state, encoded event).
@@ -142,6 +144,10 @@ class EventQueue:
         return self._wanted[kind] and (
             topic_id is None or self._topic_ids is None or topic_id in self._topic_ids
         )
+
+    def reads(self, cursor_name: str | None) -> bool:
+        """Return whether this subscription's filter accepts the entries of a cursor."""
+        return self.cursor_prefix is None or (cursor_name or "").startswith(self.cursor_prefix)
 
     def push(self, topic_id: str | None, tail: bytes) -> None:
         """Queue an event under the next sequence number.

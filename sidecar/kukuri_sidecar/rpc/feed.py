@@ -34,6 +34,8 @@ MERGE_S = 1.0  # we report at most one state change per node, peer or topic with
 MAX_STATES = 4096
 # Dropped events are counted per topic, for at most this many topics. `topic.list` reports the counts.
 MAX_MISSED_TOPICS = 1024
+STORED_SHARE = 1 / 8  # Stored entries fill this much of a queue, which leaves most of it to live ones.
+LIVE_SHARE = 3 / 4  # This is above the half at which senders are slowed, so that is tried first.
 
 _STATE_KEYS: dict[type[events.Event], str] = {
     events.NodeChangedEvent: "",
@@ -75,7 +77,9 @@ class Feed:
         """Total size of the unsent events of all subscriptions."""
         return sum(subscription.bytes for subscription in self._subscriptions.values())
 
-    def subscribe(self, types: Iterable[str] | None, topic_ids: Iterable[str] | None) -> int:
+    def subscribe(
+        self, types: Iterable[str] | None, topic_ids: Iterable[str] | None, cursor_prefix: str | None = None
+    ) -> int:
         """Create a paused subscription and return its number. ``Feed.release`` unpauses the subscription."""
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
             raise LimitReached(
@@ -88,6 +92,7 @@ class Feed:
         self._subscriptions[self._last_number] = EventQueue(
             self._last_number, types, topic_ids, self.handovers
         )
+        self._subscriptions[self._last_number].cursor_prefix = cursor_prefix
         return self._last_number
 
     def resume(self, number: int, after_seq: int, ts_ms: int) -> None:
@@ -154,17 +159,27 @@ class Feed:
         is_wanted = False
         for one in self._subscriptions.values():
             if any(one.wants(kind, topic_id) for kind in kinds):
-                # The subscriptions share MAX_BYTES, and one within its equal share never loses an event.
-                if 2 * one.length < MAX_EVENTS and 2 * one.bytes * len(self._subscriptions) < MAX_BYTES:
+                if self._is_below(one, 1 / 2):
                     return True
                 is_wanted = True
         return not is_wanted
 
-    def has_spare_room(self, topic_id: str) -> bool:
-        """Return whether a cursor may send stored entries, which leave live ones most of the room."""
-        readers = (one for one in self._subscriptions.values() if one.wants("topic.entry", topic_id))
-        count = len(self._subscriptions)
-        return any(8 * one.length < MAX_EVENTS and 8 * one.bytes * count < MAX_BYTES for one in readers)
+    def has_spare_room(self, topic_id: str, cursor_name: str | None, is_live: bool) -> bool:
+        """Return whether a cursor may send an entry that could also wait in the store.
+
+        The subscriptions that name the cursor by a prefix set its pace. Without one, the fastest does.
+        """
+        every = self._subscriptions.values()
+        readers = [one for one in every if one.reads(cursor_name) and one.wants("topic.entry", topic_id)]
+        if own := [one for one in readers if one.cursor_prefix is not None]:
+            return all(self._is_below(one, LIVE_SHARE if is_live else STORED_SHARE) for one in own)
+        return is_live or any(self._is_below(one, STORED_SHARE) for one in readers)
+
+    def _is_below(self, queue: EventQueue, share: float) -> bool:
+        # The subscriptions share MAX_BYTES, and one within its equal part never loses an event.
+        return (
+            queue.length < share * MAX_EVENTS and queue.bytes * len(self._subscriptions) < share * MAX_BYTES
+        )
 
     def publish(self, event: events.Event, now: float, ts_ms: int) -> None:
         """Queue an event for every matching subscription. Throttling may delay a state-change event."""
@@ -271,6 +286,8 @@ class Feed:
         topic_id: str | None = getattr(event, "topic_id", None) if _HAS_TOPIC[kind] else None
         tail = b""
         for subscription in self._subscriptions.values():
+            if isinstance(event, events.TopicEntryEvent) and not subscription.reads(event.cursor_name):
+                continue
             if subscription.wants(TYPE_NAMES[kind], topic_id):
                 tail = tail or b'"ts_ms":%d,%b}' % (ts_ms, _encoder.encode(event)[1:])
                 subscription.push(topic_id, tail)

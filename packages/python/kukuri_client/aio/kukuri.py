@@ -78,7 +78,7 @@ class AsyncKukuri:
         node.sidecar = AsyncSidecar.keep(prepare, command, env=env, log=log, on_down=on_down)
         async with node.sidecar, background() as tasks:
             node._tasks = tasks
-            node._events = await node.sidecar.subscribe(types=await node._run(node._state.event_types()))
+            node._events = await node.sidecar.subscribe(**await node._run(node._state.event_filter()))
             for loop in node._state.loops():
                 tasks.start_soon(node._run, loop)
             try:

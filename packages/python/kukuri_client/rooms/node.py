@@ -28,6 +28,7 @@ MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
 SETTLE_S = 0.5
 NO_CURSOR = 2**31 - 1
+PREFIX = "rooms "  # The names of our cursors begin with it.
 CLOSED = "this sidecar was closed"
 OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it"
 DROPPED_LOOP_S = 0.5  # Nothing wakes a waiter when a loop is garbage-collected, so it looks this often.
@@ -55,21 +56,24 @@ class NodeState:
         self._joins = 0
         self._is_closed = False
 
-    def event_types(self) -> Steps[list[str]]:
-        """Return the events that rooms need of this sidecar."""
+    def event_filter(self) -> Steps[Json]:
+        """Return the subscription that rooms need of this sidecar."""
+        answer: Json = {}
         try:
-            yield Call("topic.unfollow", {"cursor": NO_CURSOR})
+            answer = yield Call("topic.unfollow", {"cursor": NO_CURSOR})
         except RpcError as error:
             if error.kind != "method_not_found":
                 raise
             self.is_older = True
         yield from self.switch.read()
         self._heard = self._starts
-        return TYPES + (
+        types = TYPES + (
             ["topic.message"]
             if self.is_older
             else ["topic.entry", "topic.synced", "topic.syncing", *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES]
         )
+        # A sidecar has both fields or neither.
+        return {"types": types, "cursor_prefix": PREFIX} if "was_open" in answer else {"types": types}
 
     def loops(self) -> list[Steps[None]]:
         """Return the work that goes on until ``close``."""
@@ -168,7 +172,7 @@ class NodeState:
         run = yield from self._restore()
         # Only the answer tells whether the room was joined before, so the name must replace no cursor.
         self._joins += 1
-        name = f"room {self._joins}"
+        name = f"{PREFIX}{self._joins}"
         joined, used = yield from _join(params, {} if self.is_older else {"follow": {"name": name}})
         room = self._rooms.setdefault(joined["topic_id"], RoomState(self, joined))
         if joined.get("follow") and room.cursor_name and not joined["created"]:
@@ -335,7 +339,7 @@ class NodeState:
             if loop.needs_cursor:
                 start = {"past": True} if loop.position is None else {"after": loop.position}
                 followed = yield Call(
-                    "topic.follow", {"topic_id": room.id, "name": f"loop {id(loop)}", **start}
+                    "topic.follow", {"topic_id": room.id, "name": f"{PREFIX}loop {id(loop)}", **start}
                 )
                 room.loops.catches_up(loop, run, followed)
 

@@ -22,7 +22,7 @@ from kukuri_sidecar.node.history.ledger import HEARD, LATE, SORTED
 from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
 from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.history.store import END, Row
-from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.reconcile import Kind
 
@@ -32,6 +32,9 @@ MAX_WAITING_BYTES = 1 << 20  # Live entries beyond this do not wait for a save o
 ENTRY_BYTES = 400  # What a waiting entry takes besides its payload.
 PAUSE_S, HOST_POLL_S, SECRET_POLL_S = 0.001, 0.02, 0.25
 LAST_ARRIVAL = 10**17  # A position that is made up must not push the numbers beyond what positions can hold.
+
+# Whether a cursor's reader can take an entry. It gets the topic id in hex, the cursor's name, and `is_live`.
+HasRoom = Callable[[str, str | None, bool], bool]
 
 _POSITION = r"(\d{1,18})\.(\d{1,18})(?:\.([pb])([1-9]\d{0,17})\.((?:[0-9a-f]{92})?))?"
 
@@ -77,9 +80,9 @@ class Cursor(Struct, eq=False):
 
 
 class TopicCursors(Watcher):
-    """The cursors of one topic. ``has_room`` says whether the host can take stored entries."""
+    """The cursors of one topic, each at the pace of its own reader."""
 
-    def __init__(self, topic: Topic, history: TopicHistory | None, has_room: Callable[[str], bool]) -> None:
+    def __init__(self, topic: Topic, history: TopicHistory | None, has_room: HasRoom) -> None:
         self.cursors: dict[int, Cursor] = {}
         self._topic = topic
         self._topic_hex = topic.topic_id.hex()
@@ -160,16 +163,26 @@ class TopicCursors(Watcher):
         history, position, waiting = self._history, cursor.position, cursor.waiting
         reads_store = position.is_past or position.live < cursor.stored_until
         while waiting and (is_forced or not history or waiting[0][0] <= history.store.tried):
+            if waiting[0][0] and not reads_store and self._falls_behind(cursor):
+                reads_store = True
+                self._book(0.0)
             arrival, event = waiting.popleft()
             cursor.waiting_bytes -= len(event.payload_b64) + ENTRY_BYTES
             if arrival and reads_store:
                 cursor.stored_until = arrival
+                if not is_forced and waiting and not waiting[0][0]:
+                    return  # An entry that is not stored keeps its place behind this one.
                 continue
             if arrival:
                 position.live = arrival
                 if history and history.last_sorted <= position.sorted and not position.until:
                     position.sorted = arrival
             self._emit(cursor, event)
+
+    def _falls_behind(self, cursor: Cursor) -> bool:
+        """Leave entries in the store for a full reader, unless they could expire there without a notice."""
+        is_forever = self._history is not None and self._history.store.limits.forever_bytes > 0
+        return is_forever and not self._has_room(self._topic_hex, cursor.name, True)
 
     # --- stored entries ------------------------------------------------------------------------------------
 
@@ -199,17 +212,21 @@ class TopicCursors(Watcher):
         self._context.timer_queue.set(self, anyio.current_time() + wait_s, self._step)
 
     def _step(self, _: float) -> None:
-        history, is_blocked = self._history, False
+        history, is_blocked = self._history, True
         for cursor in self.cursors.values():
             if history and self._has_stored(cursor):
-                is_blocked = not (history.is_whole and self._has_room(self._topic_hex))
-                if not is_blocked and history.store.tried >= max(cursor.stored_until, history.burst_end):
+                may_read = self._may_read(cursor, history)
+                is_blocked = is_blocked and not may_read
+                if may_read and history.store.tried >= max(cursor.stored_until, history.burst_end):
                     self._pass_stored(cursor, history)
             if not self._is_behind(cursor):
                 self._pass_waiting(cursor)
         if behind := list(filter(self._has_stored, self.cursors.values())):
             is_locked = all(one.awaits_secret for one in behind)
             self._book(SECRET_POLL_S if is_locked else HOST_POLL_S if is_blocked else PAUSE_S)
+
+    def _may_read(self, cursor: Cursor, history: TopicHistory) -> bool:
+        return history.is_whole and self._has_room(self._topic_hex, cursor.name, False)
 
     def _pass_stored(self, cursor: Cursor, history: TopicHistory) -> None:
         """Take one step. A read that has found damage moves nothing, and is repeated after the repair."""
@@ -251,7 +268,7 @@ class TopicCursors(Watcher):
                 return
             at, arrival = burst[-1]
             rows = history.store.arrived(arrival - 1, arrival, 1)
-            if not (history.is_whole and self._has_room(self._topic_hex)):
+            if not self._may_read(cursor, history):
                 return
             if rows and self._stops_at(rows[0], cursor, history):
                 return
@@ -311,10 +328,14 @@ class TopicCursors(Watcher):
             delivered_from=heard.sender.hex() if heard.sender else None,
             round=heard.round,
             person=hex_or_none(envelope.person) if envelope else None,
+            keep=not (envelope and envelope.flags & FLAG_LIVE_ONLY),
+            cursor_name=None,
         )
 
     def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:
-        self._context.emit(replace(event, cursor=cursor.number, position=str(cursor.position)))
+        self._context.emit(
+            replace(event, cursor=cursor.number, cursor_name=cursor.name, position=str(cursor.position))
+        )
 
 
 def _number_after(history: TopicHistory, position: Position) -> None:

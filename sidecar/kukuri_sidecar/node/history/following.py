@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from itertools import count
 from typing import TYPE_CHECKING
 
@@ -11,17 +10,17 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.cursors import Cursor, Position, TopicCursors
+    from kukuri_sidecar.node.history.cursors import Cursor, HasRoom, Position, TopicCursors
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 MAX_CURSORS = 2_048  # A room takes two, and hosts can raise ``limits.topics``.
 
 
 class Following:
-    """Opens and closes cursors. ``has_room(topic id in hex)`` says whether the host takes stored entries."""
+    """Opens and closes cursors."""
 
     def __init__(self) -> None:
-        self.has_room: Callable[[str], bool] = lambda _topic_id: True
+        self.has_room: HasRoom = lambda *_: True
         self.topics: dict[TopicId, TopicCursors] = {}
         self._numbers = count(1)
         self._inherited: dict[TopicId, list[Cursor]] = {}
@@ -58,11 +57,14 @@ class Following:
         number = next(self._numbers)
         return number, str(self._of(topic, history).add(number, name, after, past=past))
 
-    def unfollow(self, number: int) -> None:
-        """End a cursor, if it is open."""
-        for topic_id, one in list(self.topics.items()):
-            if one.cursors.pop(number, None) and not one.cursors:
-                self.end(topic_id)
+    def unfollow(self, number: int) -> bool:
+        """End a cursor, and return whether it was open."""
+        for topic_id, one in self.topics.items():
+            if one.cursors.pop(number, None):
+                if not one.cursors:
+                    self.end(topic_id)
+                return True
+        return False
 
     def release(self, topic_id: TopicId, prefix: str) -> bool:
         """End a topic's cursors whose names begin with ``prefix``, and return whether it has others."""
@@ -96,5 +98,5 @@ class Following:
         from kukuri_sidecar.node.history.cursors import TopicCursors
 
         if topic.topic_id not in self.topics:
-            self.topics[topic.topic_id] = TopicCursors(topic, history, lambda one: self.has_room(one))
+            self.topics[topic.topic_id] = TopicCursors(topic, history, lambda *of: self.has_room(*of))
         return self.topics[topic.topic_id]

@@ -62,6 +62,8 @@ class TopicUnfollowParams(Params):
 class TopicUnfollowResult(Result):
     """Result of `topic.unfollow`."""
 
+    was_open: Annotated[bool, Meta(description="false: the cursor was unknown, or had already ended.")]
+
 
 @rpc("topic.follow", errors=(UnknownTopic, ModeMismatch))
 def topic_follow(call: Call, params: TopicFollowParams) -> TopicFollowResult:
@@ -78,8 +80,7 @@ def topic_follow(call: Call, params: TopicFollowParams) -> TopicFollowResult:
 @rpc("topic.unfollow")
 def topic_unfollow(call: Call, params: TopicUnfollowParams) -> TopicUnfollowResult:
     """End a cursor. Events that were queued before still arrive."""
-    call.server.node.history.following.unfollow(params.cursor)
-    return TopicUnfollowResult()
+    return TopicUnfollowResult(call.server.node.history.following.unfollow(params.cursor))
 
 
 def follow(call: Call, topic: Topic, params: FollowParams) -> TopicFollowResult:

@@ -48,8 +48,8 @@ class EventsSubscribeParams(Params):
     subscription: Annotated[
         int | None,
         Meta(
-            description="Resume this subscription instead of creating one; leave out `types` and "
-            "`topic_ids`, as its filter cannot change."
+            description="Resume this subscription instead of creating one; leave out `types`, "
+            "`topic_ids` and `cursor_prefix`, as its filter cannot change."
         ),
     ] = None
     after_seq: Annotated[
@@ -70,6 +70,13 @@ class EventsSubscribeParams(Params):
     warnings: Annotated[
         Annotated[list[str], Meta(max_length=64)] | None,
         Meta(description="Ignored, so that the result of this method can be passed back to resume."),
+    ] = None
+    cursor_prefix: Annotated[
+        Annotated[str, Meta(max_length=256)] | None,
+        Meta(
+            description="Receive `topic.entry` only from the cursors whose names begin with this. They then "
+            "read stored messages at the pace of this subscription. null: from all cursors."
+        ),
     ] = None
 
 
@@ -144,8 +151,8 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
         if params.after_seq is not None:
             raise invalid("after_seq", "it belongs to a subscription")
         topic_ids = params.topic_ids and [topic_id.hex() for topic_id in read_topic_ids(params.topic_ids)]
-        number = feed.subscribe(params.types, topic_ids)
-    elif params.types is not None or params.topic_ids is not None:
+        number = feed.subscribe(params.types, topic_ids, params.cursor_prefix)
+    elif params.types is not None or params.topic_ids is not None or params.cursor_prefix is not None:
         raise invalid("subscription", "its filter cannot change: unsubscribe and subscribe anew")
     else:
         feed.resume(number, params.after_seq or 0, wall_ms())
