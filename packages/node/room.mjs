@@ -429,6 +429,8 @@ export class Room {
       time: told.author_time_ms ?? told.ts_ms,
       late: told.late ?? false,
       direct: told.direct ?? false,
+      // An older sidecar does not tell `keep`, but a history stores all other messages.
+      ...(!told.direct && (told.keep ?? (!this.settings?.history || told.stored)) === false && { keep: false }),
       session: told.author_session ?? null,
       seq: told.author_seq ?? null,
       via: told.delivered_from ?? null,

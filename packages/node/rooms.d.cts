@@ -143,6 +143,8 @@ export interface RoomMessage<Data = any> {
   late: boolean;
   /** It was sent to this node alone and is stored nowhere; `time` is then that of its arrival. */
   direct: boolean;
+  /** Only on a signal, which was sent with `keep: false`. */
+  keep?: false;
   /** One run of the author's sidecar; null, like `seq`, only for an unsigned or direct message. */
   session: number | null;
   /** Counts the messages of a session. */

@@ -5,6 +5,14 @@ import { patiently, reuseItems } from "./store_core.mjs";
 /** @typedef {{ data: readonly RoomMessage[] } & import("./stores.d.mts").Paging} Fields */
 
 export const MAX_APPENDED = 1000; // A window that stays open for weeks must not grow for ever.
+export const MAX_UNSTORED = 1000; // Signals and direct messages each have so many places, so that they push nothing else out.
+
+/** @param {RoomMessage} message */
+const isSignal = (message) => message.keep === false;
+/** @param {RoomMessage} message */
+const isDirect = (message) => message.direct;
+/** @param {RoomMessage} message */
+const isKept = (message) => !isSignal(message) && !isDirect(message);
 
 /** The order of the history, which is the same for all members. @param {RoomMessage} a @param {RoomMessage} b */
 const compare = (a, b) =>
@@ -46,7 +54,7 @@ export class MessageWindow {
       if (this.#messages.has(message.id)) continue;
       this.#messages.set(message.id, message);
       // A newcomer fetches the whole history, of which it wants to see one page.
-      if (!message.late && this.#appended < MAX_APPENDED) this.#appended++;
+      if (isKept(message) && !message.late && this.#appended < MAX_APPENDED) this.#appended++;
       this.#showSoon();
     }
   }
@@ -67,7 +75,7 @@ export class MessageWindow {
   async #addPage() {
     const { get, set, signal } = this.#run;
     set({ isLoadingOlder: this.#edge !== null });
-    const wanted = get().data.length + this.#pageSize;
+    const wanted = get().data.filter(isKept).length + this.#pageSize;
     const options = this.#edge?.before ? { before: this.#edge.before, limit: this.#pageSize } : { limit: wanted };
     [this.#paged, this.#appended] = [wanted, 0];
     /** @type {HistoryPage} */
@@ -96,8 +104,12 @@ export class MessageWindow {
   #show() {
     const edge = this.#edge;
     const all = [...this.#messages.values()].filter((message) => !edge || compare(message, edge.oldest) >= 0).sort(compare);
-    const shown = all.slice(-(this.#paged + this.#appended));
-    if (shown.length < all.length && this.#hasHistory) this.#edge = { oldest: shown[0], before: null };
+    const kept = all.filter(isKept);
+    const newest = kept.slice(-(this.#paged + this.#appended));
+    const isCut = newest.length < kept.length;
+    if (isCut && this.#hasHistory) this.#edge = { oldest: newest[0], before: null };
+    const fitting = new Set([newest, all.filter(isSignal).slice(-MAX_UNSTORED), all.filter(isDirect).slice(-MAX_UNSTORED)].flat());
+    const shown = all.slice(isCut ? all.indexOf(newest[0]) : 0).filter((message) => fitting.has(message));
     this.#messages = new Map(shown.map((message) => [message.id, message]));
     this.#run.set({ data: reuseItems(this.#run.get().data, shown, "id"), hasOlder: this.#edge !== null, isLoadingOlder: false });
   }

@@ -18,7 +18,7 @@ import { createElement, memo, StrictMode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
-import { MAX_APPENDED } from "../store_messages.mjs";
+import { MAX_APPENDED, MAX_UNSTORED } from "../store_messages.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
 const network = await TestNetwork.start({ command, env });
@@ -194,6 +194,24 @@ test("the list of messages is bounded, and what has left it can be loaded again"
   await hook.now.loadOlder();
   await eventually(dataOf(hook), range(0, bound + 1));
 });
+
+for (const [kind, history] of [["signals", true], ["signals", false], ["direct messages", true]]) {
+  test(`${kind} have a bound of their own, ${history ? "with" : "without"} history`, async (t) => {
+    const ada = await adaNode.join(`${kind} ${history}`, { history });
+    const ben = await benNode.join(ada.name, { history, peers: [(await adaNode.call("node.ticket")).ticket] });
+    t.after(() => Promise.all([ada.leave(), ben.leave()]));
+    const hook = mount(t, useMessages, ada, { pageSize: 2 });
+    await eventually(() => [hook.now.status, ben.members.length], ["ready", 2]);
+    const real = range(0, 30).map(String);
+    await Promise.all(real.map((text) => ben.send(text)));
+    await eventually(dataOf(hook), real);
+    let sent = 0;
+    for (const count of [MAX_UNSTORED - 1, MAX_UNSTORED, MAX_UNSTORED + 1, MAX_UNSTORED + 100]) {
+      while (sent < count) await ben.send(sent++, kind === "signals" ? { keep: false } : { to: adaNode.id });
+      await eventually(() => [dataOf(hook)(), hook.now.hasOlder], [[...real, ...range(0, count).slice(-MAX_UNSTORED)], false]);
+    }
+  });
+}
 
 test("a file's URL is shared, and lasts until its last component goes", async (t) => {
   const room = await group(t);
