@@ -11,6 +11,7 @@ import { command, env, initialize } from "../../packages/node/testing/real_sidec
 
 const [oldRoot, oldProgram, given = 20_000] = process.argv.slice(2);
 const COUNT = Number(given);
+const AT_ONCE = 50;
 const GOAL = 2;
 const NOW = { name: "now", root: fileURLToPath(new URL("../..", import.meta.url)), command, turns: 3, limitMs: 30_000 };
 const OLD = { name: "0.3.0", root: oldRoot, command: [oldProgram], turns: 1, limitMs: 10_000 };
@@ -85,7 +86,8 @@ async function measure(version) {
 
 try {
   const { node, room } = await open(OLD); // Both versions can read its profile.
-  for (let n = 0; n < COUNT; n++) await room.send({ n, text: "x".repeat(100) });
+  const publish = (n) => node.call("topic.publish", { topic_id: room.id, payload_b64: btoa(JSON.stringify({ n, text: "x".repeat(100) })), if_isolated: "queue", if_busy: "wait" });
+  for (let n = 0; n < COUNT; n += AT_ONCE) await Promise.all(Array.from({ length: Math.min(AT_ONCE, COUNT - n) }, (_, at) => publish(n + at)));
   await node.close();
   await cp(join(folder, OLD.name), join(folder, NOW.name), { recursive: true });
   const ratio = await measure(NOW);

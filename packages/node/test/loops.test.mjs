@@ -126,7 +126,7 @@ test("full loops of a lasting room hold up no other room, and lose nothing in a 
 test("stored messages whose events were lost come all the same, once and in order", LIMIT, async (t) => {
   const node = await open(t);
   const full = await node.join("stuck", { history: { max_bytes: 20_000_000 } });
-  const room = await node.join("lagging", { history: "forever" });
+  const room = await node.join("lagging", { history: { max_bytes: 20_000_000 } });
   const [stuck, heard, gap] = [full.messages(), room.messages(), when(room, "gap")];
   for (const _ of range(Math.ceil(MAX_UNREAD_BYTES / LARGE.length) + 1)) await full.send(LARGE);
   const count = 320; // The client queues 256 events, and the sidecar 8 MiB.
