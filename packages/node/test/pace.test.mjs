@@ -27,7 +27,7 @@ async function frozenWindow(t, host) {
   let thaw;
   const thawed = new Promise((resolve) => (thaw = resolve));
   port.postMessage = async (message) => {
-    if (message.value?.some?.(({ event }) => event.type === "topic.entry")) await thawed;
+    if (message.includes('"type":"topic.entry"')) await thawed;
     port1.postMessage(message);
   };
   const served = serve(host, port, { permissions: ["default", "talk"] });
@@ -53,6 +53,7 @@ async function readSideBySide(t, host, past, supply) {
   awake.thaw();
   const last = readAll(frozen.room, past);
   await Promise.all([readAll(room, past), readAll(awake.room, past), supply?.(room)]);
+  assert.equal(await Promise.race([last, "frozen"]), "frozen");
   frozen.thaw();
   await last;
 }
