@@ -304,6 +304,10 @@ bench-load: setup $(BINARY) ## [ARGS="--seconds 10"]: hubs at 10,000 messages a 
 bench-idle: setup $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone and with 50 peers in 10 topics (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py $(ARGS)
 
+bench-disk: setup $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only bytes slow rooms --source"]: bytes written, writes to a slow disk and in many rooms, beside 0.3.0
+	@build/need.sh cc
+	PYTHONPATH=sidecar:tests $(PY) -m bench.disk_writes $(ARGS)
+
 bench-history: setup $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has 1,000 messages, and what that costs live ones (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/late_joiner.py $(ARGS)
 

@@ -31,11 +31,12 @@ __attribute__((constructor)) static void start(void) {
     folder = getenv("DISK_FOLDER");
 }
 
-/* Also counts the threads that change or flush a database or its log. */
-static int is_watched(int fd) {
+/* Also counts the threads that change a database or its log, or flush a database. */
+static int is_watched(int fd, int flushes) {
     char link[32], path[4096] = "";
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (!folder || readlink(link, path, sizeof path - 1) < 0 || strncmp(path, folder, strlen(folder))) return 0;
+    if (flushes && strstr(path, "-wal")) return 1;
     if (!is_writer && strstr(path, ".sqlite") && !strstr(path, "-shm")) disk->writers += is_writer = 1;
     return 1;
 }
@@ -51,7 +52,7 @@ static int strikes(int fault) {
 static ssize_t put(int fd, const void *data, size_t size, off64_t at) {
     int is_killed = 0, has_failed = 0;
     struct stat64 file;
-    if (is_watched(fd) && !fstat64(fd, &file)) {
+    if (is_watched(fd, 0) && !fstat64(fd, &file)) {
         off64_t room = (file.st_size + BLOCK - 1) / BLOCK * BLOCK - (at < 0 ? lseek64(fd, 0, SEEK_CUR) : at);
         if (room < (off64_t)size && strikes(FULL)) {
             if (room <= 0) return -1;
@@ -68,7 +69,7 @@ static ssize_t put(int fd, const void *data, size_t size, off64_t at) {
 /* No test cuts the power, so nothing needs to reach the real disk. */
 static int flush(int fd) {
     disk->loop_flushes += is_loop;
-    if (!is_watched(fd)) return 0;
+    if (!is_watched(fd, 1)) return 0;
     disk->flushes++;
     disk->flushing++;
     for (long ms = 0; ms < disk->flush_ms; ms += 4) usleep(4000);

@@ -11,6 +11,8 @@ from enum import IntEnum
 from pathlib import Path
 
 from e2e.hosts import until
+from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
+from kukuri_sidecar.node.storage.sqlite_log import is_marked
 from peers.sidecar import node
 
 ROOM = {"mode": "signed", "history": {}, "state": {}, "remember": True}
@@ -72,6 +74,16 @@ async def comes_true(is_true, what, *timeout_s):
 
 def databases(folder):
     return sorted([*folder.glob("*.sqlite"), *folder.glob("*.sqlite2")])
+
+
+def is_flushed(folder):
+    """Return whether each log is empty, or has got the mark that comes just before its flush."""
+    for path in databases(folder):
+        if (log := Path(f"{path}-wal")).exists() and log.stat().st_size:
+            with closing(connect_read_only(path)) as sql:
+                if not is_marked(sql, log):
+                    return False
+    return True
 
 
 def check_files(folder):

@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from disk.kit import Fault, check_files, comes_true, databases, kill, replace_by_copies, room
+from disk.kit import Fault, check_files, comes_true, databases, is_flushed, kill, replace_by_copies, room
 from e2e.groups import create, entries, invite, put, say, texts
 from e2e.hosts import health_of, refused, until
 from e2e.kept_files import share
@@ -51,7 +51,7 @@ async def test_a_copy_in_rollback_mode_works(tmp_path):
 async def test_a_sync_client_costs_no_write_and_shows_in_health(tmp_path):
     async with node(data_dir=str(tmp_path)) as host:
         await write(host, topic := await create(host), range(20))
-        await comes_true(lambda: not any(log.stat().st_size for log in tmp_path.glob("*-wal")), "checkpoint")
+        await comes_true(lambda: is_flushed(tmp_path), "flush")
         replace_by_copies(tmp_path.glob("[!.]*"))
         await write(host, topic, range(20, 40))
         assert "synced folders" in (await health_of(host, "storage", "degraded"))["detail"]

@@ -1,8 +1,10 @@
 """One file's connections, driven step by step."""
 
+import os
 import re
 import shutil
 import sqlite3
+import stat
 from contextlib import closing
 from functools import partial
 from pathlib import PurePosixPath, PureWindowsPath
@@ -154,6 +156,13 @@ def test_only_the_scrubber_erases_all_deleted_rows_and_keys(writer, tmp_path):
     check_files(tmp_path)
 
 
+def test_the_scrubber_also_erases_in_small_pages(writer, tmp_path):
+    file, path = made(writer, "history-1"), tmp_path / "history-1.sqlite"
+    assert file.reader().execute("PRAGMA page_size").fetchall() == [(1_024,)]
+    assert left_after_deleting(file, path, 1, scrubs=True) == (0, 0)
+    check_files(tmp_path)
+
+
 def test_shrinking_moves_no_page_past_the_scrubber(writer, tmp_path, monkeypatch):
     monkeypatch.setattr(sqlite_file, "FREED_PAGES", 32)
     monkeypatch.setattr(sqlite_file, "SPARE_PAGES", 0)
@@ -162,6 +171,84 @@ def test_shrinking_moves_no_page_past_the_scrubber(writer, tmp_path, monkeypatch
         file, path = made(writer, seed), tmp_path / f"{seed}.sqlite"
         assert left_after_deleting(file, path, seed, scrubs=True, spare_bytes=1 << 20) == (0, 0)
     check_files(tmp_path)
+
+
+def append(file, value=b""):
+    file.transact(lambda sql: (sql.execute("INSERT INTO rows VALUES (NULL, ?)", [value]), file.only_added()))
+
+
+def fail(file):
+    with pytest.raises(sqlite3.IntegrityError):
+        add(file, (b"twice", None), (b"twice", None))
+
+
+def test_a_log_of_additions_waits_until_the_file_is_idle(writer):
+    settle(file := made(writer))
+    append(file)
+    saves = [file.save() for _ in range(sqlite_file.IDLE_SAVES + 1)]
+    assert saves == ["unflushed", *["unchanged"] * (sqlite_file.IDLE_SAVES - 1), "checkpointed"]
+    assert not file.is_dirty
+
+
+@pytest.mark.parametrize("event", [add, fail, SqliteFile.erased, SqliteFile.close, SqliteFile.create])
+def test_anything_but_a_claimed_addition_ends_the_wait(writer, tmp_path, event):
+    settle(file := made(writer))
+    for step in (append, event, append, SqliteFile.save):
+        step(file)
+    assert not (tmp_path / "one.sqlite-wal").stat().st_size
+
+
+@pytest.mark.parametrize("room", [-1, 0, 1])
+def test_a_long_log_does_not_wait(writer, tmp_path, monkeypatch, room):
+    settle(file := made(writer))
+    append(file)
+    monkeypatch.setattr(sqlite_file, "WAITING_LOG_BYTES", (tmp_path / "one.sqlite-wal").stat().st_size + room)
+    assert file.save() == ("unflushed" if room > 0 else "checkpointed")
+
+
+def test_a_log_that_is_being_overwritten_gets_no_mark(writer, monkeypatch):
+    monkeypatch.setattr(sqlite_file, "LOG_PAGES", 20)
+    settle(file := made(writer))
+    append(file, bytes(100_000))
+    append(file)
+    assert file.save() == "checkpointed"
+
+
+@pytest.mark.parametrize("deletes", [False, True])
+def test_after_a_kill_only_an_unmarked_log_causes_scrubbing(writer, monkeypatch, deletes):
+    monkeypatch.setattr(sqlite_scrub, "STEP_BYTES", 4_096)
+    settle(file := made(writer))
+    append(file)
+    file.save()
+    if deletes:
+        file.transact(lambda sql: sql.execute("DELETE FROM rows"))
+    file.close()
+    file = made(writer)
+    assert file.save() == "checkpointed"
+    assert (file.is_dirty, count(file)) == (deletes, 1 - deletes)
+
+
+def test_the_name_of_each_new_log_is_flushed(writer, monkeypatch):
+    file, flushed = made(writer), []
+    monkeypatch.setattr(os, "fsync", lambda fd: flushed.append(stat.S_ISDIR(os.fstat(fd).st_mode)))
+    for _ in range(2):
+        settle(file)
+        file.close()
+        append(file)
+        file.flush_log()
+        file.flush_log()
+    assert flushed == ([False] * 4 if os.name == "nt" else [True, False, False] * 2)
+
+
+@pytest.mark.parametrize(
+    ("limit", "app", "keeper"), [(256, 32, 32), (959, 79, 79), (960, 80, 80), (972, 80, 81), (9_999, 80, 256)]
+)
+def test_few_descriptors_mean_fewer_open_files(writer, monkeypatch, limit, app, keeper):
+    monkeypatch.setattr(pytest.importorskip("resource"), "getrlimit", lambda _: (limit, limit))
+    limited = Writer(writer.profile)
+    assert limited.max_files == app
+    limited.serve_keeper()
+    assert limited.max_files == keeper
 
 
 def test_a_database_in_memory_lasts_as_long_as_its_owner():

@@ -84,7 +84,7 @@ class Member(Node):
                 send.send_nowait(job)
 
         if self.profile:
-            disk.writer.put = put
+            disk.writer.put = disk.writer.put_beside = put
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(work)
             with send:

@@ -54,6 +54,8 @@ class Disk(Service):
 
     async def stop(self, deadline: float) -> None:
         """Flush and close the files, now that all services have committed what they had."""
+        for save in list(self._due):  # If time runs out, what is left are checkpoints of flushed logs.
+            await save()
         while self.at_stop:
             await self.at_stop.pop()()
 

@@ -24,7 +24,7 @@ def position(author, seq, time_ms=NOW_MS, session=0):
 def inline_writer(profile):
     """Return a writer that runs its jobs at once, for tests without an event loop of their own."""
     writer = Writer(profile)
-    writer.put = lambda job: job()()
+    writer.put = writer.put_beside = lambda job: job()()
     return writer
 
 

@@ -16,7 +16,6 @@ from kukuri_sidecar.node.replication.service import Replication
 from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
 from kukuri_sidecar.node.service import Fill, NodeContext
 from kukuri_sidecar.node.storage.trouble import Trouble
-from kukuri_sidecar.node.storage.writer import MAX_OPEN_FILES
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.topic import Place, Topic
@@ -181,7 +180,10 @@ class History(Replication["TopicHistory", "HistoryStore"]):
                 max((one.unsaved_bytes for one in stores), default=0),
                 MAX_UNSAVED_BYTES,
             ),
-            "history_files": (min(MAX_OPEN_FILES, len(self.disk.writer.writing)), MAX_OPEN_FILES),
+            "history_files": (
+                min(self.disk.writer.max_files, len(self.disk.writer.writing)),
+                self.disk.writer.max_files,
+            ),
             "cursors": (len(self.following), MAX_CURSORS),
             **self._inbox.fill(),
         }

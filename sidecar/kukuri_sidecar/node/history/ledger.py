@@ -122,7 +122,7 @@ class Ledger:
         self.has_retracted = False
         self._shares: dict[bytes, list[int]] = {}
         self._changes: list[tuple[int, bytes, int]] = []
-        self._has_deleted = False
+        self.has_deleted = False
 
     def query(self, statement: str, values: Iterable[object] = ()) -> list[Values]:
         """Return the rows of a statement."""
@@ -164,7 +164,7 @@ class Ledger:
     def delete(self, stubs: list[Stub]) -> None:
         """Delete rows, without a tombstone."""
         for stub in stubs:
-            self._has_deleted = True
+            self.has_deleted = True
             self._count(stub, self.source(stub.position[TIME_BYTES:-4]), -1)
             if stub.flags & ALONE:
                 read = "SELECT envelope FROM entries WHERE arrival = ?"
@@ -217,7 +217,7 @@ class Ledger:
         self.settle()
         self.write_sources()
         update_blocks(self.sql, self._changes)
-        if self._has_deleted:
+        if self.has_deleted:
             read = "SELECT min(position) FROM entries WHERE kind = ?"
             oldest = (self.sql.execute(read, (kind,)).fetchone()[0] for kind in Kind)
             self.totals.oldest_ms = time_of(min(filter(None, oldest), default=b""))

@@ -343,6 +343,8 @@ class HistoryStore(SqlStore):
             ledger.close()
             if ledger.has_retracted:
                 database.file.erased()
+            elif not ledger.has_deleted:
+                database.file.only_added()
             return ledger, rolling_below, retention.is_unfinished, again
 
         def done(outcome: tuple[Ledger, int, bool, list[Chore]] | None) -> None:

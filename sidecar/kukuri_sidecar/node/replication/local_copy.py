@@ -81,13 +81,13 @@ class LocalCopy(ABC):
     def changed(self) -> None:
         """Have the file flushed within a second."""
         self._disk.on_change()
-        self._disk.book(self.flush)
+        self._disk.book(self._flush_booked)
 
     async def settle(self) -> None:
         """Wait until all that this copy has been given is committed, or the disk has failed."""
         await self.store.settle()
 
-    async def flush(self) -> None:
+    async def flush(self, *, keeps_log: bool = False) -> None:
         """Bring the disk itself up to date, and go on after a failure that has passed."""
         if (saver := self.saver) is None:
             return
@@ -95,11 +95,11 @@ class LocalCopy(ABC):
             if self.is_closed or not saver.is_due:
                 return
             imports, was_ready = saver.imports, self.is_whole and self.store.is_writable
-            await saver.save()
+            await saver.save(keeps_log=keeps_log)
         if saver.imports != imports or (not was_ready and self.is_whole and self.store.is_writable):
             self._recovered(has_imported=saver.imports != imports)
         if saver.is_due:
-            self._disk.book(self.flush)
+            self._disk.book(self._flush_booked)
 
     async def close(self) -> None:
         """Stop the timers and close the file. What has not been handed to the storage thread is dropped."""
@@ -111,6 +111,9 @@ class LocalCopy(ABC):
             await self.store.database.writer.drained()
             self.store.is_readable = False  # A late call must not open the file again.
             await self.store.database.close()
+
+    async def _flush_booked(self) -> None:
+        await self.flush(keeps_log=True)
 
     def _is_kept_by(self, peer: EndpointId) -> bool | None:
         return self.topic.part(Comparison).keeps(peer, self.SETTING)

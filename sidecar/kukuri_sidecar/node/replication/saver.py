@@ -45,14 +45,19 @@ class Saver:
         """Whether another file may have rows that the store lacks."""
         return bool(self._unread)
 
-    async def save(self, *, flushes: bool = True) -> None:
-        """Bring the disk up to date, or report why that is not possible."""
+    async def save(self, *, flushes: bool = True, keeps_log: bool = False) -> None:
+        """Bring the disk up to date, or report why that is not possible.
+
+        With ``keeps_log``, a log of additions is only flushed, and the saver stays due for its checkpoint.
+        """
         database = self._database
         if not self._store.is_writable:
             await self._reopen()
         trouble = await self._import()
         is_saved = await self._store.settle()
-        if flushes or self._read:
+        if keeps_log and not self._read:
+            await database.flush()
+        elif flushes or self._read:
             await database.checkpoint()
         if database.trouble is Trouble.BUSY:
             trouble = await self._bypass()

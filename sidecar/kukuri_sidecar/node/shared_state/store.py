@@ -250,6 +250,8 @@ class StateStore(SqlStore):
             merge.close()
             if merge.has_replaced:
                 file.erased()
+            else:
+                file.only_added()
             return results
 
         def committed(results: list[list[Merged]] | None) -> None:

@@ -3,7 +3,7 @@
 Who owns a connection
 ---------------------
 A topic's history, its state and the index of kept files are SQLite files in WAL mode, and a group's log is a
-file that is appended to. One *storage thread* (``writer``) makes every commit, checkpoint, flush and append
+file that is appended to. One *storage thread* (``writer``) makes every commit, checkpoint and append
 of these. The event loop hands it a job, goes on with the network, and is told the outcome. Jobs run in the
 order in which they were handed over. Without a profile the databases are in memory, and jobs run at once.
 
@@ -22,6 +22,10 @@ A second after a change, ``node.disk`` has the file checkpointed. That flushes i
 too, and empties the log, where deleted text would stay. SQLite also leaves copies of deleted rows inside the
 file, which ``sqlite_scrub`` then overwrites. A disk that needs longer than that second delays further writes,
 but neither reads nor the network.
+
+The checkpoint waits while every commit since the last one has claimed ``only_added``. A second thread then
+flushes just the log (``sqlite_log``), and writes go on. A commit that claims nothing or fails ends the wait,
+as does closing the file, a long log, or ten idle seconds.
 
 A record of a group's log is flushed before it is sent or its call is answered. The small JSON files
 (``profile``) are replaced whole and flushed, by any worker thread, and keep the fields of newer releases.

@@ -92,6 +92,17 @@ class Database:
         if profile and self.file.is_dirty and not self.damage and await self._attempt(self.file.checkpoint):
             profile.writes += 1
 
+    async def flush(self) -> None:
+        """Do as ``checkpoint`` does, but flush only the log while the commits have only added."""
+        if not (profile := self.writer.profile) or not self.file.is_dirty or self.damage:
+            return
+        try:
+            if (outcome := await self.writer.call(self.file.save)) == "unflushed":
+                await self.writer.call(self.file.flush_log, beside=True)
+            profile.writes += outcome != "unchanged"
+        except ERRORS as exc:
+            self.fail(exc)  # ``open`` has the next save make a checkpoint, which writes the pages anew.
+
     async def close(self) -> None:
         """Close the file, after the commit that is under way."""
         await self._attempt(partial(self.file.close, for_good=True))

@@ -1,4 +1,4 @@
-"""Puts written data on the disk itself, and keys also past the drive's cache."""
+"""Puts written data on the disk itself, and keys and databases also past the drive's cache."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _UNSUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY, err
 
 def sync(fd: int, name: str) -> None:
     """Flush ``fd``, which is the profile's file ``name`` or the folder that lists it. Raises OSError."""
-    if sys.platform == "darwin" and name.startswith(_KEY_FILES):
+    if sys.platform == "darwin" and (name.startswith(_KEY_FILES) or name.endswith("-wal")):
         import fcntl
 
         try:

@@ -11,22 +11,28 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
 from pathlib import Path, PurePath
 from threading import RLock
-from typing import TypeVar
+from typing import Literal, TypeVar
 from urllib.parse import quote
 
 from kukuri_sidecar.errors import StorageError
-from kukuri_sidecar.node.storage.durable import sync
+from kukuri_sidecar.node.storage import sqlite_log
 from kukuri_sidecar.node.storage.names import RESCUED_SUFFIX
 from kukuri_sidecar.node.storage.profile import TEMPORARY_SUFFIX, Profile
 from kukuri_sidecar.node.storage.sqlite_damage import result_code
 from kukuri_sidecar.node.storage.sqlite_scrub import Scrubber
 from kukuri_sidecar.node.storage.trouble import Trouble
-from kukuri_sidecar.node.storage.writer import MAX_OPEN_FILES, Writer
+from kukuri_sidecar.node.storage.writer import Writer
 
 ERRORS = (sqlite3.Error, OSError, StorageError, ValueError)
 
 WRITE_CACHE_KIB, READ_CACHE_KIB = 192, 64  # The system's cache holds the rest.
+# One message changes a page in each of eleven tables and indexes, so a new history gets small pages.
+# The numbers of pages below are those of the usual size.
+PAGE_BYTES, HISTORY_PAGE_BYTES = 4_096, 1_024
 LOG_PAGES = 1_000  # A longer log is checkpointed at once, which keeps each checkpoint short.
+# A log of additions waits for its checkpoint until it has this size, or so many saves have found nothing new.
+WAITING_LOG_BYTES, IDLE_SAVES = 3 << 20, 10
+CACHED_FILES = 8  # Only the files that were written last keep their cache, so that many can be open.
 SPARE_PAGES, FREED_PAGES = 256, 4_096  # A file with more free pages gives back so many at each checkpoint.
 # Our two connections lock each other for moments. Another program's reader can hold up a checkpoint for long.
 BUSY_MS, CHECKPOINT_BUSY_MS = 250, 20
@@ -52,6 +58,11 @@ class SqliteFile:
         self._is_shared = False  # Whether both threads use the connection that writes.
         self._inodes: list[int] = []
         self._scrubber = Scrubber(self._path)
+        self._log = Path(f"{self._path}-wal")
+        self._may_wait = False  # Whether all that makes the file dirty are commits that only added.
+        self._only_adds = False  # What the running transaction has claimed.
+        self._saves = 0  # Since the last change.
+        self._is_log_named = False  # Whether the folder's entry of the log is flushed.
 
     def reader(self) -> sqlite3.Connection:
         """Return the connection to read from."""
@@ -75,38 +86,69 @@ class SqliteFile:
     def create(self) -> None:
         """Make the file if it is missing, and see whether it opens."""
         self._rescue_if_replaced()
+        self._may_wait = False
         if self._profile and not self._writing:
             self._take_rescued()
             if not os.path.lexists(self._path):
                 self._profile.write(self._name, b"")  # SQLite would make it readable by other users.
             with suppress(FileNotFoundError):
-                if self._beside("-wal").stat().st_size:  # A kill may have cut an erasure short.
-                    self.erased()
+                if self._log.stat().st_size:
+                    self._take_over_log()
         with self._connection() as sql:
             self.is_dirty |= _can_shrink(sql)
 
     def transact(self, change: Callable[[sqlite3.Connection], _T]) -> _T:
         """Commit all of ``change`` or nothing."""
+        may_wait = self._may_wait or not self.is_dirty
+        self._may_wait = self._only_adds = False  # After a failure, a full disk needs the log's room.
         with self._connection() as sql, sql:
             changes = sql.total_changes
             sql.execute("BEGIN IMMEDIATE")
             result = change(sql)
-            self.is_dirty |= sql.total_changes != changes
+            if sql.total_changes != changes:
+                self.is_dirty, self._saves = True, 0
+                may_wait &= self._only_adds
+        self._may_wait = may_wait
         self._rescue_if_replaced()
         return result
+
+    def only_added(self) -> None:
+        """Claim that the running transaction deletes and replaces no text, so that a checkpoint may wait."""
+        self._only_adds = True
 
     def erased(self) -> None:
         """Have the next checkpoints see to it that no copy of the deleted rows stays in the file."""
         self._scrubber.begin()
         self.is_dirty = True
 
+    def save(self) -> Literal["checkpointed", "unchanged", "unflushed"]:
+        """Make a checkpoint unless it may wait. After "unflushed", the caller must ``flush_log``."""
+        self._rescue_if_replaced()
+        self._saves += 1
+        if self._may_wait and self._saves <= IDLE_SAVES and not (self._scrubber.is_due or self._is_shared):
+            if self._saves > 1:
+                return "unchanged"
+            with suppress(*ERRORS), self._connection() as sql:  # The checkpoint reports a lasting failure.
+                if self._log.stat().st_size < WAITING_LOG_BYTES and sqlite_log.mark(sql, self._log):
+                    return "unflushed"
+        self.checkpoint()
+        return "checkpointed"
+
+    def flush_log(self) -> None:
+        """Another thread calls this while commits go on, but no checkpoint. If it fails, make one."""
+        if self._profile and not self._is_log_named:
+            self._profile.flush_names()
+            self._is_log_named = True
+        sqlite_log.flush(self._log)
+
     def checkpoint(self) -> None:
         """Flush the log into the file and empty it. Then take a step of shrinking and of scrubbing."""
+        self._may_wait = False
         self._rescue_if_replaced()
         with self._connection() as sql:
             if _can_shrink(sql):
                 with suppress(sqlite3.OperationalError):  # A full disk needs the checkpoint first.
-                    sql.executescript(f"PRAGMA incremental_vacuum({FREED_PAGES})")
+                    sql.executescript(f"PRAGMA incremental_vacuum({_scaled(sql, FREED_PAGES)})")
                 if self._scrubber.is_due:  # Pages have moved into the part that it has done.
                     self._scrubber.begin()
             sql.execute(f"PRAGMA busy_timeout = {CHECKPOINT_BUSY_MS}")
@@ -115,8 +157,7 @@ class SqliteFile:
             finally:
                 sql.execute(f"PRAGMA busy_timeout = {BUSY_MS}")
             if is_held_up:  # SQLite does not flush a log of which it can move nothing.
-                with self._beside("-wal").open("r+b") as log:
-                    sync(log.fileno(), self._name)
+                self.flush_log()
                 return
             if self._scrubber.is_due:
                 self._scrub(sql)
@@ -140,14 +181,15 @@ class SqliteFile:
     @contextmanager
     def _connection(self) -> Iterator[sqlite3.Connection]:
         files, self.was_used = self._pool.writing, True
-        if self._writing is None and len(files) >= MAX_OPEN_FILES:
-            for other in list(files)[: len(files) + 1 - MAX_OPEN_FILES]:
+        if self._writing is None and len(files) >= self._pool.max_files:
+            for other in list(files)[: len(files) + 1 - self._pool.max_files]:
                 with suppress(*ERRORS):  # It stays open, and its own next use reports the failure.
                     other.close()
         sql = self._open()
         if self._profile:
             files.pop(self, None)
             files[self] = None
+            self._make_room_to_cache()
         with self.read_lock if self._is_shared else nullcontext():
             yield sql
 
@@ -170,17 +212,20 @@ class SqliteFile:
         sql = _connect(
             _uri(self._path, "rw") if self._profile else ":memory:",
             f"PRAGMA locking_mode = {'EXCLUSIVE' if is_shared else 'NORMAL'}; PRAGMA secure_delete = ON;"
-            f"PRAGMA cache_size = -{WRITE_CACHE_KIB}; PRAGMA wal_autocheckpoint = {LOG_PAGES};"
+            f"PRAGMA cache_size = -{WRITE_CACHE_KIB};"
             "PRAGMA synchronous = NORMAL; PRAGMA checkpoint_fullfsync = ON",
         )
         try:
             if not _value(sql, "PRAGMA user_version"):
+                page_bytes = HISTORY_PAGE_BYTES if self._name.startswith("history-") else PAGE_BYTES
                 sql.executescript(
+                    f"PRAGMA page_size = {page_bytes if self._profile else PAGE_BYTES};"
                     f"PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; {self._schema}"
                 )
                 self.is_dirty = True
             else:  # A copy, such as one by VACUUM INTO, is in rollback mode. The read opens the log.
                 sql.executescript("PRAGMA journal_mode = WAL; PRAGMA user_version")
+            sql.executescript(f"PRAGMA wal_autocheckpoint = {_scaled(sql, LOG_PAGES)}")
             # Opened later, the reader could get files that have replaced those of this connection.
             if self._profile and not (is_shared or self._reading):
                 self._reading = connect_read_only(self._path)
@@ -200,14 +245,26 @@ class SqliteFile:
                 if sql:
                     sql.close()
             self._writing = self._reading = None
-            self._is_shared = False
+            self._is_shared = self._is_log_named = False
+            self._may_wait = False  # Each opening reads the whole log, and nobody guards a closed file.
             self._scrubber.close()
+            self._pool.cached.pop(self, None)
             self._pool.writing.pop(self, None)
             self._pool.reading.pop(self, None)
 
+    def _make_room_to_cache(self) -> None:
+        files = self._pool.cached
+        files.pop(self, None)
+        files[self] = None
+        if len(files) > CACHED_FILES:
+            del files[other := next(iter(files))]
+            with other.read_lock, suppress(*ERRORS):
+                for sql in filter(None, (other._writing, other._reading)):
+                    sql.execute("PRAGMA shrink_memory")
+
     def _make_room_to_read(self) -> None:
         files = self._pool.reading
-        for other in list(files)[: max(0, len(files) + 1 - MAX_OPEN_FILES)]:
+        for other in list(files)[: max(0, len(files) + 1 - self._pool.max_files)]:
             files.pop(other, None)
             # On Windows even a read-only connection flushes the log, if it is the last to close.
             if other._is_shared or (sys.platform == "win32" and other.is_dirty):
@@ -219,6 +276,13 @@ class SqliteFile:
                     other._reading = None
 
     # --- what SQLite does not do ---------------------------------------------------------------------------
+
+    def _take_over_log(self) -> None:
+        self.is_dirty = True
+        with suppress(*ERRORS), self._connection() as sql:
+            if sqlite_log.is_marked(sql, self._log):
+                return
+        self.erased()  # A kill may have cut an erasure short.
 
     def _scrub(self, sql: sqlite3.Connection) -> None:
         with sql:
@@ -315,8 +379,14 @@ def _value(sql: sqlite3.Connection, statement: str) -> int:
     return int(sql.execute(statement).fetchall()[0][0])
 
 
+def _scaled(sql: sqlite3.Connection, pages: int) -> int:
+    return pages * PAGE_BYTES // _value(sql, "PRAGMA page_size")
+
+
 def _can_shrink(sql: sqlite3.Connection) -> bool:
-    return _value(sql, "PRAGMA freelist_count") > SPARE_PAGES and bool(_value(sql, "PRAGMA auto_vacuum"))
+    return _value(sql, "PRAGMA freelist_count") > _scaled(sql, SPARE_PAGES) and bool(
+        _value(sql, "PRAGMA auto_vacuum")
+    )
 
 
 def _lacks_shared_memory(exc: sqlite3.OperationalError) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
@@ -11,7 +12,11 @@ import anyio
 from kukuri_sidecar.net.worker_thread import Job, WorkerThread
 from kukuri_sidecar.node.storage.profile import Profile
 
-MAX_OPEN_FILES = 32  # for writing, and as many for reading; each takes up to four descriptors
+# For writing, and as many for reading. Each takes about 0.2 MB, and with 128 an app would pass 100 MB.
+MIN_OPEN_FILES = 32
+MAX_OPEN_FILES = 80
+KEEPER_OPEN_FILES = 256
+DESCRIPTORS_PER_FILE = 12  # Up to six for writing and three for reading; the rest is left to others.
 
 _T = TypeVar("_T")
 
@@ -24,10 +29,23 @@ class Writer:
         # Each ``SqliteFile`` that is open, the most recently used last.
         self.writing: dict[Any, None] = {}
         self.reading: dict[Any, None] = {}
+        self.cached: dict[Any, None] = {}
+        self.max_files = _affordable(MAX_OPEN_FILES) if profile else MAX_OPEN_FILES
         self.put: Callable[[Job], None] = WorkerThread("storage").put if profile else lambda job: job()()
+        self.put_beside = WorkerThread("flush").put if profile else self.put
         self.on_bug: Callable[[Exception], None] = _raise
 
-    def submit(self, job: Callable[[], _T], done: Callable[[_T | Exception], None] = lambda _: None) -> None:
+    def serve_keeper(self) -> None:
+        """Keep more files open than an app has memory for."""
+        self.max_files = _affordable(KEEPER_OPEN_FILES)
+
+    def submit(
+        self,
+        job: Callable[[], _T],
+        done: Callable[[_T | Exception], None] = lambda _: None,
+        *,
+        beside: bool = False,
+    ) -> None:
         """Run ``job`` in the thread, and then ``done`` on the event loop with its result or its error."""
 
         def run() -> Callable[[], None]:
@@ -42,10 +60,13 @@ class Writer:
             except Exception as exc:
                 self.on_bug(exc)
 
-        self.put(run)
+        (self.put_beside if beside else self.put)(run)
 
-    async def call(self, job: Callable[..., _T], *arguments: object) -> _T:
-        """Return the result of a job, or raise its error. Cancelling waits for it too."""
+    async def call(self, job: Callable[..., _T], *arguments: object, beside: bool = False) -> _T:
+        """Return the result of a job, or raise its error. Cancelling waits for it too.
+
+        A job ``beside`` the others runs in a second thread, and must use no connection.
+        """
         outcomes: list[_T | Exception] = []
         ended = anyio.Event()
 
@@ -53,7 +74,7 @@ class Writer:
             outcomes.append(outcome)
             ended.set()
 
-        self.submit(partial(job, *arguments), done)
+        self.submit(partial(job, *arguments), done, beside=beside)
         with anyio.CancelScope(shield=True):
             await ended.wait()
         if isinstance(outcome := outcomes.pop(), Exception):
@@ -63,6 +84,16 @@ class Writer:
     async def drained(self) -> None:
         """Wait until the jobs that were handed over so far have run, and have been reported."""
         await self.call(lambda: None)
+
+
+def _affordable(files: int) -> int:
+    if sys.platform != "win32":
+        import resource
+
+        soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if soft != resource.RLIM_INFINITY:
+            return max(MIN_OPEN_FILES, min(files, soft // DESCRIPTORS_PER_FILE))
+    return files
 
 
 def _raise(exc: Exception) -> None:
