@@ -140,7 +140,7 @@ async def test_a_process_that_is_killed_while_it_writes_loses_only_that_write(tm
     said = [b"saved before", b"fatal" + bytes(250_000)]
 
     async def is_being_saved() -> bool:
-        return any(said[0] in file.read_bytes() for file in files(tmp_path))
+        return any(said[0] in file.read_bytes() for file in files(tmp_path, logs=True))
 
     async with node() as author:
         async with sidecar(line=[sys.executable, "-c", DIES_WHILE_WRITING]) as host:
