@@ -88,6 +88,7 @@ OF_ONE = """
 """Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""
 
 KEPT_FULL = """
+    node.storage.writer.MAX_OPEN_FILES
     node.peers.address_book.MAX_STRANGERS node.topics.remembered.MAX_MEMBERS_PER_TOPIC
     node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
