@@ -216,7 +216,7 @@ class TopicHistory(LocalCopy):
             store.fetched = store.last
             self.exchange.on_news(peer, sum(len(one.content) for one in news), now)
             self.catch_up.fetched(len(news), self.exchange.expected, now)
-            self._disk.book(self.flush)  # The wait for a larger commit must not put off the flush.
+            self._disk.book(self._flush_booked)  # The wait for a larger commit must not put off the flush.
         self._book_rest(now)
 
     def _is_past(self, page: list[Fetched], now: float) -> bool:
