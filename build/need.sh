@@ -46,6 +46,8 @@ for tool in "$@"; do
       { cargo --version && { [ -d "${OPENSSL_DIR:-/usr/local/opt/openssl@3}" ] || pkg-config --exists openssl; }; } >/dev/null 2>&1 ||
         say "Rust and OpenSSL 3, to compile cryptography, which has no wheel for an Intel Mac" \
           "brew install rust openssl@3; or https://rustup.rs, and name an OpenSSL with OPENSSL_DIR" ;;
+    cc)
+      command -v cc >/dev/null || say_debian "a C compiler" "your package manager" gcc ;;
     npm)
       command -v npm >/dev/null || say "npm" "it comes with the Node.js of https://nodejs.org; Debian's has it in the package npm" ;;
     node)
