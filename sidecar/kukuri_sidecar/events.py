@@ -758,7 +758,10 @@ class TopicInvalidEvent(Event, tag="topic.invalid"):
 
 
 class TopicPublishedEvent(Event, tag="topic.published"):
-    """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set."""
+    """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set.
+
+    A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart.
+    """
 
     topic_id: TopicIdHex
     message_id: Annotated[
@@ -770,10 +773,11 @@ class TopicPublishedEvent(Event, tag="topic.published"):
             description="`acked`: a neighbour has taken it as valid; the event waits briefly for a second "
             "one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the "
             "bytes. `refused`: "
-            "most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, "
-            "queued for too long, or gone from the history before anybody had it. `failed`: it was "
+            "most neighbours that got it reject it, see `reason`. `expired`: gone from the history "
+            "unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too "
+            "long. `failed`: it was "
             "retracted or the topic was left before the queued message could be sent, "
-            "or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and "
+            "or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and "
             "nobody has acknowledged it yet; members with history will still get it."
         ),
     ]

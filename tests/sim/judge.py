@@ -186,6 +186,8 @@ class _Judge:
         for one in author.sent:
             session, seq = self.by_id[one.message_id]
             outcomes = states[one.message_id]
+            if len(outcomes) == 2 and outcomes[0] == "stored" and not self.is_mild:
+                outcomes = outcomes[1:]
             if len(outcomes) > 1 or (one.confirm and not outcomes and author.ended_at == inf):
                 self.fault(f"{len(outcomes)} outcomes", author, session, seq)
             elif one.is_retracted:

@@ -45,7 +45,7 @@ class Chat:
         self.history = ChatHistory(self, has_pages=has_pages) if has_history else None
         self.follow = {"past": not has_pages, "name": CURSOR_NAME}
         self._as_json = as_json
-        self.outbox = ChatOutbox(lambda text: self._print(lambda: warn(text)))
+        self.outbox = ChatOutbox(lambda text: self._print(lambda: warn(text)), has_history=has_history)
         self._people = People(lambda line: self.say(line, style="dim"))
         self.group = chat_group.ChatGroup(self._remark, self._tell) if is_group else None
         self.editor = None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from sqlite3 import Connection
 from typing import NamedTuple
 
@@ -42,8 +42,9 @@ COMMIT;
 # The flags of a row.
 SORTED = 1  # Cursors pass it in the order of time, together with its burst.
 LATE = 2
-ALONE = 4  # It is ours, and no neighbour has been sent it.
+ALONE = 4  # It is ours, and no neighbour has been sent it. Released versions report the loss of only these.
 HEARD = 8  # Only a cursor's past has it: it was passed before it was stored, or retracts nothing that we had.
+OURS = 16  # We wrote it and have watched for its mark, so its deletion without one is a loss.
 
 STUB = "SELECT arrival, kind, position, flags, rank, length(envelope) FROM entries"
 KINDS_OF = "SELECT substr(position, 7), kind FROM entries WHERE substr(position, 7) IN ({})"
@@ -114,11 +115,12 @@ def checksum(kind: int, position: bytes, content: bytes) -> bytes:
 class Ledger:
     """The changes of one transaction. Call ``settle`` before reading a summary table, and ``close`` last."""
 
-    def __init__(self, sql: Connection, totals: Totals) -> None:
+    def __init__(self, sql: Connection, totals: Totals, acked: Container[bytes] = ()) -> None:
         self.sql = sql
+        self._acked = acked
         self.totals = totals
         self.sources: dict[bytes, Source] = {}  # Those that have changed.
-        self.lost: list[bytes] = []  # The deleted messages that nobody else has.
+        self.lost: dict[bytes, bytes] = {}  # Our deleted messages that nobody else has, by number.
         self.has_retracted = False
         self._shares: dict[bytes, list[int]] = {}
         self._changes: list[tuple[int, bytes, int]] = []
@@ -166,9 +168,9 @@ class Ledger:
         for stub in stubs:
             self.has_deleted = True
             self._count(stub, self.source(stub.position[TIME_BYTES:-4]), -1)
-            if stub.flags & ALONE:
+            if stub.flags & (ALONE | OURS) and (number := stub.position[TIME_BYTES:]) not in self._acked:
                 read = "SELECT envelope FROM entries WHERE arrival = ?"
-                self.lost.append(self.sql.execute(read, (stub.arrival,)).fetchone()[0])
+                self.lost[number] = self.sql.execute(read, (stub.arrival,)).fetchone()[0]
         if stubs:
             execute_in_bulk(
                 self.sql, "DELETE FROM entries WHERE arrival IN ({})", [stub[:1] for stub in stubs]

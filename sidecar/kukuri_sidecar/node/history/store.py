@@ -9,10 +9,12 @@ from copy import copy
 from operator import itemgetter
 
 from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.history.acked import Acked
 from kukuri_sidecar.node.history.ledger import (
     ALONE,
     KINDS_OF,
     OF_NUMBERS,
+    OURS,
     Ledger,
     Source,
     Totals,
@@ -29,6 +31,7 @@ from kukuri_sidecar.wire.history import MAX_RANGES, TIME_BYTES, SeqRange, number
 from kukuri_sidecar.wire.reconcile import Kind
 
 MAX_CACHED_SOURCES = 128
+UNACKED_ROWS = 256  # So many are read at a time.
 
 _ROW = "SELECT arrival, kind, position, flags, envelope, checksum FROM entries WHERE"
 _IN_RANGE = "kind = ? AND position >= ? AND position < ?"
@@ -61,6 +64,7 @@ class HistoryStore(SqlStore):
         self.unsaved: dict[bytes, Row] = {}  # Key: source and number.
         self.unsaved_bytes = 0
         self.lost: list[bytes] = []  # Deleted messages of ours that nobody else has, for the owner to report.
+        self.acked = Acked()
         self.is_untrimmed = True  # Whether the rows may not fit the limits.
         self._last = 0
         # Numbers begin at the time in microseconds, so they also grow across a file that was lost.
@@ -68,7 +72,7 @@ class HistoryStore(SqlStore):
         self._sources: dict[bytes, Source] = {}
         self.looked_up: dict[bytes, int | None] = {}  # The stored kinds of a page, while it is taken.
         self._chores: list[Chore] = []
-        self._shared: list[tuple[int, int]] = []
+        self._shared: list[tuple[int, int, int]] = []
         self._rolling_below = 0
 
     def load(self) -> None:
@@ -77,6 +81,7 @@ class HistoryStore(SqlStore):
         self.looked_up = {}
         self.is_readable = True
         self.totals = self._read_totals(Totals) or self.totals
+        self.acked.load(self._query)
         self.tried = max(self.tried, self.totals.last)
         self._last = max(self._last, self.totals.last)
         self.number_after(self._last)
@@ -104,7 +109,7 @@ class HistoryStore(SqlStore):
     @property
     def is_saved(self) -> bool:
         """Whether ``commit`` has nothing to do, and none is under way."""
-        has_changes = self.unsaved or self._chores or self._shared or self.is_untrimmed
+        has_changes = self.unsaved or self._chores or self._shared or self.acked.unsaved or self.is_untrimmed
         return not (has_changes or self.database.is_committing)
 
     @property
@@ -259,6 +264,35 @@ class HistoryStore(SqlStore):
                 last = max(last, end)
         return tuple(ranges[:MAX_RANGES])
 
+    def unacked(self, author: bytes) -> Iterator[list[Row]]:
+        """Yield an author's visible, saved messages that have no mark, in batches that may be empty."""
+        read = "SELECT source, low, high FROM sources WHERE source BETWEEN ? AND ? AND count ORDER BY -time"
+        for source, low, high in self._query(read, (author, author + b"\xff" * 4)):
+            for first, last in self.acked.runs(source, low, high, is_acked=False):
+                while rows := self._rows(
+                    OF_NUMBERS,
+                    (source + first.to_bytes(4), source + last.to_bytes(4)),
+                    "substr(position, 7) DESC",
+                    UNACKED_ROWS,
+                ):
+                    start, last = self.start(), numbering_of(rows[-1].position)[1] - 1
+                    yield [
+                        row for row in reversed(rows) if row.kind == Kind.MESSAGE and row.position >= start
+                    ]
+
+    def without_unacked(self, author: bytes, ranges: Sequence[SeqRange]) -> tuple[SeqRange, ...]:
+        """Return ``ranges`` without an author's stored numbers that have no mark."""
+        kept, added = [], []
+        for source, first, last in ranges:
+            low = self._source(source).low if source.startswith(author) else 0
+            if not low or first < low:
+                kept.append((source, first, min(last, low - 1) if low else last))
+            if low:
+                added += [
+                    (source, *run) for run in self.acked.runs(source, max(first, low), last, is_acked=True)
+                ]
+        return (*kept, *added)[:MAX_RANGES]
+
     # --- writing -------------------------------------------------------------------------------------------
 
     def add(self, kind: int, position: bytes, content: bytes, flags: int, arrival: int = 0) -> Row | None:
@@ -281,7 +315,7 @@ class HistoryStore(SqlStore):
     def shared(self, row: Row) -> None:
         """Note that a neighbour is sent this entry."""
         if row.flags & ALONE:
-            self._shared.append((~ALONE, row.arrival))
+            self._shared.append((~ALONE, OURS, row.arrival))
 
     def remove(self, position: bytes) -> None:
         """Erase an entry without a trace, so that it can be fetched again."""
@@ -331,16 +365,18 @@ class HistoryStore(SqlStore):
         rows, chores, shared = list(self.unsaved.values()), self._chores[:], self._shared[:]
         totals, limits, wall_ms, last = copy(self.totals), self.limits, self.wall_ms(), self._last
         rebalance_from = self._rolling_below if self.is_untrimmed else None
+        marks = self.acked.changes(lambda name: min(self._source(name).low, self._source(name).evicted))
 
         def change(sql: sqlite3.Connection) -> tuple[Ledger, int, bool, list[Chore]]:
-            ledger = Ledger(sql, totals)
+            ledger = Ledger(sql, totals, self.acked)
             retention = Retention(ledger, limits, wall_ms)
             rolling_below = 0 if rebalance_from is None else retention.rebalance(rebalance_from)
             ledger.insert(rows, limits.permanent_bytes, wall_ms)
-            sql.executemany("UPDATE entries SET flags = flags & ? WHERE arrival = ?", shared)
+            sql.executemany("UPDATE entries SET flags = flags & ? | ? WHERE arrival = ?", shared)
             again = [chore for chore in chores if chore(ledger, retention)]
             retention.evict()
             ledger.close()
+            self.acked.write(sql, marks)
             if ledger.has_retracted:
                 database.file.erased()
             elif not ledger.has_deleted:
@@ -351,6 +387,7 @@ class HistoryStore(SqlStore):
             if outcome:
                 ledger, self._rolling_below, is_unfinished, again = outcome
                 self._committed(ledger, rows)
+                self.acked.written(marks)
                 self._chores[: len(chores)], self._shared[: len(shared)] = again, []
                 self.is_untrimmed = is_unfinished or limits != self.limits
             self.tried = last
@@ -388,7 +425,7 @@ class HistoryStore(SqlStore):
                 del self.unsaved[number]
                 self.unsaved_bytes -= len(row.content)
         self.totals = ledger.totals
-        self.lost += ledger.lost
+        self.lost += (content for number, content in ledger.lost.items() if number not in self.acked)
 
     def _source(self, name: bytes) -> Source:
         if (source := self._sources.get(name)) is None:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from math import inf
 
 import anyio
 
 from kukuri_sidecar.common_types import hex_or_none
-from kukuri_sidecar.events import TopicPublishedEvent, TopicRetractedEvent
+from kukuri_sidecar.events import TopicRetractedEvent
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES
-from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, SORTED
+from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, OURS, SORTED
+from kukuri_sidecar.node.history.marks import Marks
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.catch_up import CatchUp
 from kukuri_sidecar.node.replication.local_copy import BACKLOG_BYTES, POLL_S, LocalCopy
@@ -28,9 +30,9 @@ from kukuri_sidecar.proto.history.store import Fetched, Row
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
-from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_of
+from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, encode_history, position_of
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
-from kukuri_sidecar.wire.reconcile import Kind, encode_reconcile
+from kukuri_sidecar.wire.reconcile import Get, Kind, Outline, encode_reconcile
 
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
@@ -74,6 +76,9 @@ class TopicHistory(LocalCopy):
         super().__init__(topic, store, saver, sender, disk)
         self.catch_up = CatchUp(topic.topic_id.hex(), context.emit, self._caught_up)
         self.exchange = HistoryExchange(topic.access, store, context.rng, self._lines, all_pass=all_pass)
+        self.marks = Marks(topic, store, self.exchange, sender.send, self.wake, self._save_soon)
+        self.exchange.claimed = partial(store.without_unacked, context.secret.endpoint_id)
+        self.exchange.on_shown = self.marks.lookout.found
         self.watcher: Watcher | None = None
         self.on_retracting: Callable[[Row], None] | None = None  # It gets the message before it is erased.
         self.newest: Row | None = None  # The row that was recorded last.
@@ -105,6 +110,11 @@ class TopicHistory(LocalCopy):
         self.store.limits, self.store.is_untrimmed = limits, True
         self.save()
 
+    async def close(self) -> None:
+        """Also stop looking for marks."""
+        self.marks.close()
+        await super().close()
+
     # --- for delivery and the publisher --------------------------------------------------------------------
 
     def can_store(self, size: int) -> bool:
@@ -122,19 +132,23 @@ class TopicHistory(LocalCopy):
         self.newest = self._add(Kind.MESSAGE, envelope, content, flags)
         return self.newest is not None
 
+    def record_own(self, content: bytes, envelope: Envelope) -> None:
+        """Add a message that we are sending."""
+        self.record(content, envelope, OURS)
+
     def record_alone(self, content: bytes, envelope: Envelope) -> None:
         """Save a message of ours that no neighbour has, at once."""
-        self.record(content, envelope, ALONE)
+        self.record(content, envelope, OURS | ALONE)
         self._book_save(anyio.current_time())
         self.offer()
 
     def record_sent(self, content: bytes, envelope: Envelope) -> None:
         """Note that a message of ours has left the queue."""
         position = position_of(envelope)
-        if not self.record(content, envelope, HEARD):
+        if not self.record(content, envelope, OURS | HEARD):
             for row in self.store.rows(Kind.MESSAGE, position, position + b"\0", 1):
                 self.store.shared(row)
-            self._book_save(anyio.current_time() + SAVE_S)
+            self._save_soon()
 
     def holds(self, source: bytes, seq: int) -> bool:
         """Return whether the message or its retraction is stored now."""
@@ -194,11 +208,18 @@ class TopicHistory(LocalCopy):
         """Start or restart exchanging history with a neighbour."""
         self._expire_at = min(self._expire_at, anyio.current_time() + CLOCK_KNOWN_S)
         super().neighbor_up(peer)
+        self.marks.lookout.look_at(peer)
+
+    def neighbor_down(self, peer: EndpointId) -> None:
+        """Also stop looking for our messages there."""
+        super().neighbor_down(peer)
+        self.marks.lookout.forget(peer)
 
     def on_offer(self, peer: EndpointId, offer: Capability) -> None:
         """Handle a neighbour's word that it stores past messages."""
         if Capability.HISTORY in offer:
             self.exchange.on_offer(peer, anyio.current_time(), reconciles=Capability.RECONCILE in offer)
+            self.marks.lookout.look_at(peer)
             self.wake()
 
     def receive(self, peer: EndpointId, message: HistoryMessage) -> None:
@@ -206,6 +227,10 @@ class TopicHistory(LocalCopy):
         now, store = anyio.current_time(), self.store
         self._sent_at = now
         self.wake()
+        if isinstance(message, Get | HistoryRequest):
+            self.marks.lookout.look_at(peer)
+        elif isinstance(message, Outline) and self.marks.lookout.on_outline(peer, message):
+            return
         page = self.exchange.receive(peer, message, now)
         if page and self._is_past(page, now):
             news = self._take_past(peer, page, now)
@@ -283,6 +308,9 @@ class TopicHistory(LocalCopy):
         row = self.store.add(kind, position, content, flags)
         if row is None:
             return None
+        is_received = kind == Kind.MESSAGE and not flags & OURS
+        if is_received and position.startswith(self._context.secret.endpoint_id, TIME_BYTES):
+            self.store.acked.add(position[TIME_BYTES:])
         if flags & SORTED:
             self.last_sorted, self._burst_until = row.arrival, min(self._burst_until, now + BURST_S)
         if self.store.unsaved_bytes >= SAVE_BYTES:
@@ -300,6 +328,9 @@ class TopicHistory(LocalCopy):
             self._book_save(now)
         elif not store.is_saved:
             self._book_save(now + (FETCHED_SAVE_S if self.exchange.expected else SAVE_S))
+
+    def _save_soon(self) -> None:
+        self._book_save(anyio.current_time() + SAVE_S)
 
     def _book_save(self, at: float) -> None:
         if at < self._save_at and not self.is_closed:
@@ -330,7 +361,7 @@ class TopicHistory(LocalCopy):
         elif store.is_writable:
             self._book_rest(now)
         for content in store.lost:
-            self._report_lost(message_id(content))
+            self.marks.lost(message_id(content))
         store.lost.clear()
         self.changed()
         if self.watcher:
@@ -342,10 +373,6 @@ class TopicHistory(LocalCopy):
             super()._recovered(has_imported=True)
         self.save()
         self.wake()
-
-    def _report_lost(self, name: MessageId) -> None:
-        if not self.topic.queue.withdraw(name, "expired"):
-            self._context.emit(TopicPublishedEvent(self.topic.topic_id.hex(), name.hex(), "expired", 0))
 
     # --- timers --------------------------------------------------------------------------------------------
 

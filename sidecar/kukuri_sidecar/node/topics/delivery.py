@@ -32,6 +32,8 @@ class Delivery(Part):
     def __init__(self, topic: Topic, around: Surroundings) -> None:
         super().__init__(topic)
         self._around = around
+        self.receipts = around.receipts
+        self.is_behind = around.swarm.streams.is_behind
 
     def open(self) -> None:
         """Start a new membership."""
@@ -92,6 +94,8 @@ class Delivery(Part):
             case Verdicts(verdicts):
                 for name, flaw in verdicts:
                     self._around.receipts.judged(peer, topic_id, name, flaw)
+                if self.topic.recorder:
+                    self.topic.recorder.marks.judged(peer, verdicts)
             case _:
                 try:
                     driver.core.receive(peer, message, now)

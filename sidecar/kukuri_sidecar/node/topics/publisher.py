@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from math import inf
 from typing import Literal
 
@@ -16,7 +17,7 @@ from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Series
 from kukuri_sidecar.node.topics.publish_queue import QueuedMessage
-from kukuri_sidecar.node.topics.receipts import Receipts
+from kukuri_sidecar.node.topics.receipts import Mark, Receipts
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.buckets import TokenBucket
@@ -117,10 +118,13 @@ class Publisher:
         if is_signed:
             content = self._seal(topic, payload, message.series)
             name, envelope = message_id(content), parse_envelope(content)
-        if message.confirm:
-            self._receipts.open(topic.topic_id, name, envelope.ts_ms if envelope else None)
         if envelope and topic.recorder and message.series is Series.KEPT:
-            topic.recorder.record(content, envelope)
+            topic.recorder.record_own(content, envelope)
+        mark = _watch(topic, name, envelope)
+        # Only a receipt learns what a neighbour without verdicts has received.
+        if message.confirm or (mark and not any(map(self._streams.speaks, topic.join.neighbors))):
+            signed_ms = envelope.ts_ms if envelope else None
+            self._receipts.open(topic.topic_id, name, signed_ms, mark=mark, is_asked_for=message.confirm)
         if topic.on_heard:
             topic.on_heard(Heard(name, payload, envelope, is_own=True))
         self._broadcast(topic, name, content, envelope, message.series, now)
@@ -206,14 +210,14 @@ class Publisher:
             content = self._seal(topic, content, message.series)
             name, envelope = message_id(content), parse_envelope(content)
         signed_ms = envelope.ts_ms if envelope else None
-        self._receipts.open(
-            topic.topic_id, name, signed_ms, queued_as=message.message_id, is_stored=message.is_stored
-        )
-        if message.is_stored and signed_ms and self._context.wall_ms() - signed_ms > 1000 * MAX_WAIT_S:
+        is_old = message.is_stored and signed_ms and self._context.wall_ms() - signed_ms > 1000 * MAX_WAIT_S
+        if envelope and topic.recorder and message.series is Series.KEPT and not is_old:
+            topic.recorder.record_sent(content, envelope)
+        mark = _watch(topic, name, envelope)
+        self._receipts.open(topic.topic_id, name, signed_ms, queued_as=message.message_id, mark=mark)
+        if is_old:
             topic.messages_out += 1  # It is too old to go live, so the neighbours fetch it as history.
             return
-        if envelope and topic.recorder and message.series is Series.KEPT:
-            topic.recorder.record_sent(content, envelope)
         self._broadcast(topic, name, content, envelope, message.series, now)
 
     def _takers(self, topic: Topic, now: float) -> int:
@@ -273,6 +277,14 @@ def check_size(topic: Topic, payload: bytes) -> None:
         advice = "join with a larger `max_message_bytes` on all members, or share it with `blob.add`"
         text = f"payload of {len(payload)} bytes, at most {limit} allowed: {advice}"
         raise MessageTooLarge(text, limit=limit, size=len(payload))
+
+
+def _watch(topic: Topic, name: MessageId, envelope: Envelope | None) -> Mark | None:
+    """Have a message that is leaving marked when it arrives, if it is stored."""
+    if not (envelope and topic.recorder and topic.recorder.holds(envelope.session_key, envelope.seq)):
+        return None
+    topic.recorder.marks.sent(name, envelope)
+    return partial(topic.recorder.marks.settled, name, envelope)
 
 
 def _take(rates: list[TokenBucket], now: float) -> None:

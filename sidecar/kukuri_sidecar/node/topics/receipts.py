@@ -30,6 +30,9 @@ ASK_S = 0.02  # Questions are batched, so that they take little of a neighbour's
 # because that one may be stuck and can fetch the message later.
 AGAIN_S = 0.25
 
+Mark = Callable[[bool], bool]
+"""Is told whether a stored message is acked, and returns whether it can still be delivered."""
+
 
 class PeerClocks(Protocol):
     """The wall clocks of connected peers."""
@@ -60,8 +63,9 @@ class Receipt(Struct, eq=False):
     reported_id: MessageId  # The id that the application knows, which differs for a queued repeat.
     signed_ms: int | None
     opened_at: float
-    was_queued: bool
-    is_stored: bool
+    is_limited: bool
+    is_asked_for: bool  # If not, it only serves a mark, and the host hears nothing but ``acked``.
+    mark: Mark | None
     sent_to: dict[EndpointId, None] = field(default_factory=dict)
     verdicts: dict[EndpointId, Flaw | None] = field(default_factory=dict)
 
@@ -127,21 +131,23 @@ class Receipts:
         signed_ms: int | None = None,
         *,
         queued_as: MessageId | None = None,
-        is_stored: bool = False,
+        mark: Mark | None = None,
+        is_asked_for: bool = True,
     ) -> Receipt:
         """Start tracking a message. Raises LimitReached at ``MAX_OPEN_RECEIPTS``.
 
-        That limit does not apply to a message that was accepted into a queue under the id ``queued_as``.
+        That limit does not apply to a message that was accepted into a queue under the id ``queued_as``,
+        nor to a receipt that the host has not asked for. The queues bound those.
         """
-        was_queued, now = queued_as is not None, anyio.current_time()
-        if not was_queued:
+        is_limited, now = is_asked_for and queued_as is None, anyio.current_time()
+        if is_limited:
             self.require_room()
             self._limited += 1
         if not self._open:
             self._timer_queue.set("receipts", now + AGAIN_S, self._review)
         reported_id = queued_as or message_id
         receipt = Receipt(
-            self._on_ack, topic_id, message_id, reported_id, signed_ms, now, was_queued, is_stored
+            self._on_ack, topic_id, message_id, reported_id, signed_ms, now, is_limited, is_asked_for, mark
         )
         self._open[receipt] = None
         self._by_message.setdefault((topic_id, message_id), []).append(receipt)
@@ -157,11 +163,18 @@ class Receipts:
             receipt.note_sent(peer)
             self._count(receipt, peer, flaw)
 
+    def ask(self, peer: EndpointId, topic_id: TopicId, ids: Sequence[bytes]) -> None:
+        """Ask for verdicts with the next batch, if the neighbour gives any."""
+        if self._streams.speaks(peer):
+            if not self._questions:
+                self._timer_queue.set("confirm", self._asked_at + ASK_S, self._send_questions)
+            self._questions.setdefault((peer, topic_id), []).extend(ids)
+
     def _on_ack(self, receipt: Receipt, peer: EndpointId) -> None:
         if receipt not in self._open:
             return
         if self._streams.speaks(peer):
-            self._ask(peer, receipt)
+            self.ask(peer, receipt.topic_id, [receipt.message_id])
             return
         flaw = None
         if receipt.signed_ms is not None:
@@ -170,11 +183,6 @@ class Receipts:
             if (clock_ms := self._clocks.clock_ms(peer)) is not None:
                 flaw = timestamp_flaw(clock_ms - receipt.signed_ms)
         self._count(receipt, peer, flaw)
-
-    def _ask(self, peer: EndpointId, receipt: Receipt) -> None:
-        if not self._questions:
-            self._timer_queue.set("confirm", self._asked_at + ASK_S, self._send_questions)
-        self._questions.setdefault((peer, receipt.topic_id), []).append(receipt.message_id)
 
     def _send_questions(self, now: float) -> None:
         questions, self._questions, self._asked_at = self._questions, {}, now
@@ -195,7 +203,7 @@ class Receipts:
                 speakers[topic_id] = list(filter(self._streams.speaks, self._neighbors(topic_id)))
             for peer in speakers[topic_id]:
                 if peer not in receipt.verdicts:
-                    self._ask(peer, receipt)
+                    self.ask(peer, topic_id, [receipt.message_id])
         if self._open:
             self._timer_queue.set("receipts", now + AGAIN_S, self._review)
 
@@ -206,17 +214,21 @@ class Receipts:
 
     def _settle(self, receipt: Receipt, *, is_overdue: bool = False) -> None:
         del self._open[receipt]
-        self._limited -= not receipt.was_queued
+        self._limited -= receipt.is_limited
         key = (receipt.topic_id, receipt.message_id)
         self._by_message[key].remove(receipt)
         if not self._by_message[key]:
             del self._by_message[key]
         acked_by, flaws = receipt.acked_by, [flaw for flaw in receipt.verdicts.values() if flaw]
-        state: Literal["acked", "refused", "expired", "stored"] = "stored" if receipt.is_stored else "expired"
+        state: Literal["acked", "refused", "expired", "stored"] = "expired"
         reason = None
         if len(flaws) > acked_by and acked_by < CONFIRM_NEIGHBORS:
             state, reason = "refused", str(flaws[0])
-        elif acked_by and not is_overdue:
+        elif acked_by and (receipt.mark or not is_overdue):
             state = "acked"
+        if receipt.mark and receipt.mark(state == "acked") and state == "expired":
+            state = "stored"
+        if state != "acked" and not receipt.is_asked_for:
+            return
         topic_id, name = receipt.topic_id.hex(), receipt.reported_id.hex()
         self._emit(TopicPublishedEvent(topic_id, name, state, acked_by, reason))

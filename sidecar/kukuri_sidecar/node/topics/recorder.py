@@ -2,14 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Protocol
 
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.wire.delivery import Flaw
 from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 # We do not store messages above this size, because resending them would fill most of a peer's send queue.
 MAX_KEPT_ENVELOPE_BYTES = 256 * 1024
+
+
+class Marks(Protocol):
+    """Remembers which of our stored messages a neighbour has received."""
+
+    def sent(self, name: MessageId, envelope: Envelope) -> None:
+        """Ask for verdicts on a stored message that is on its way."""
+
+    def judged(self, peer: EndpointId, verdicts: Iterable[tuple[bytes, Flaw | None]]) -> None:
+        """Take a neighbour's verdicts."""
+
+    def settled(self, name: MessageId, envelope: Envelope, is_acked: bool) -> bool:
+        """Take the outcome of a receipt; return whether the message can still be delivered."""
 
 
 class Recorder(Protocol):
@@ -19,11 +34,15 @@ class Recorder(Protocol):
     def limits(self) -> HistoryLimits:
         """The limits on the age, number and size of stored messages."""
 
+    @property
+    def marks(self) -> Marks:
+        """The delivery marks of our own messages."""
+
     def can_store(self, size: int) -> bool:
         """Return whether an envelope of ``size`` bytes can be stored."""
 
     def record(self, content: bytes, envelope: Envelope) -> bool:
-        """Store a verified message that was just published or received; ``envelope`` is ``content``, parsed.
+        """Store a verified message that was just received; ``envelope`` is ``content``, parsed.
 
         Returns False for a duplicate, also if the first copy has been evicted.
         """
@@ -36,6 +55,9 @@ class Recorder(Protocol):
 
     def offer(self) -> None:
         """Invite the neighbours to fetch what they lack."""
+
+    def record_own(self, content: bytes, envelope: Envelope) -> None:
+        """Store a message that we are sending."""
 
     def record_alone(self, content: bytes, envelope: Envelope) -> None:
         """Save a message of ours at once. If it is deleted before a neighbour has it, the host is told."""

@@ -9,7 +9,7 @@ our limits take.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import compress
 from math import inf
 from typing import ClassVar, NamedTuple, Protocol, TypeAlias
@@ -26,7 +26,7 @@ from kukuri_sidecar.proto.history.repeats import Repeats
 from kukuri_sidecar.proto.history.store import Fetched, Row, Store
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import parse_envelope
-from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, position_of
+from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, SeqRange, position_of
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import (
     POSITION_BYTES,
@@ -146,6 +146,9 @@ class HistoryExchange(Struct):
     refresh_at: float = inf
     all_pass: AllPass = one_by_one  # Runs the checks of a page's signatures.
     leaver: EndpointId | None = None  # Our own id, during a handover.
+    # A neighbour without outlines shows a message only by sending it, so we do not claim those in question.
+    claimed: Callable[[tuple[SeqRange, ...]], tuple[SeqRange, ...]] | None = None
+    on_shown: Callable[[EndpointId, list[bytes]], None] | None = None
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
         """Reset our state for ``peer``, and schedule a message that invites it to fetch our history."""
@@ -171,6 +174,11 @@ class HistoryExchange(Struct):
             partner.fetch_at = min(partner.fetch_at, max(now, partner.rest_until))
             if partner.result and partner.result.complete:
                 partner.result = None
+
+    def fetch_again(self, peer: EndpointId, now: float) -> None:
+        """Schedule a fetch from a neighbour, if it keeps history."""
+        if (partner := self.partners.get(peer)) and partner.has_history:
+            partner.fetch_at = min(partner.fetch_at, max(now, partner.rest_until))
 
     def receive(self, peer: EndpointId, message: HistoryMessage, now: float) -> list[Fetched]:
         """Handle a frame; return its verified entries. Raises DecodeError."""
@@ -385,7 +393,7 @@ class HistoryExchange(Struct):
             max_messages=store.limits.max_messages,
             max_bytes=store.limits.max_bytes,
             max_envelope_bytes=self.largest_bytes,
-            held=store.held(),
+            held=self.claimed(store.held()) if self.claimed and not partner.reconciles else store.held(),
         )
         partner.fetch = Fetch(request, self.access)
         return request
@@ -398,6 +406,8 @@ class HistoryExchange(Struct):
         if isinstance(answer, HistoryPage):
             if fetch and not fetch.is_done and fetch.request.number == answer.number:
                 news = [Fetched(Kind.MESSAGE, position_of(one[0]), *one) for one in fetch.check(answer)]
+                if self.on_shown:
+                    self.on_shown(peer, [one.position for one in news])
                 news = list(compress(news, self.store.wanted(Kind.MESSAGE, [one.position for one in news])))
                 fetch.is_done = answer.is_last
         elif pull and isinstance(answer, Outline):
