@@ -706,6 +706,14 @@ export interface Finding {
 
 /** Where a cursor begins. Without `past` and `after` it begins now. */
 export interface FollowParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -793,6 +801,8 @@ export interface GroupConfirmParams {
 export interface GroupCreateParams {
   /** A label, which invitations carry. It is no secret. */
   name: string;
+  /** Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting. Default: null. */
+  index?: Array<string> | null;
 }
 
 /** Result of `group.create`. */
@@ -1046,6 +1056,8 @@ export interface HistoryMessage {
   author_time_ms: number;
   /** The person whose device that is; null outside groups. */
   person: string | null;
+  /** The receiver of a private message; null for any other message. */
+  to_person: string | null;
 }
 
 /** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. */
@@ -2160,6 +2172,30 @@ export interface TopicCancelResult {
   was_open: boolean;
 }
 
+/** Params of `topic.count`. */
+export interface TopicCountParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** An `author_time_ms` for each `author`: only that author's later messages count. Of other authors, all count. Default: null. */
+  read?: Record<string, number> | null;
+  /** true: leave out the messages of this node, and in a group of its person. Default: false. */
+  others_only?: boolean;
+}
+
+/** Result of `topic.count`. */
+export interface TopicCountResult {
+  /** Number of stored messages that match. */
+  count: number;
+}
+
 /** Params of `topic.diagnose`. */
 export interface TopicDiagnoseParams {
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
@@ -2248,10 +2284,20 @@ export interface TopicEntryEvent {
   keep: boolean;
   /** The `name` of the cursor, if it has one. */
   cursor_name: string | null;
+  /** The receiver of a private message; null for any other message. */
+  to_person: string | null;
 }
 
 /** Params of `topic.follow`. */
 export interface TopicFollowParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -2318,12 +2364,24 @@ export interface TopicHealth {
 
 /** Params of `topic.history`. */
 export interface TopicHistoryParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** `before` of the previous page; null: start with the newest message. Default: null. */
   before?: string | null;
   /** Maximum number of messages in the page. Default: 64. */
   limit?: number;
+  /** `after` of a page, to get the next newer one. Default: null. */
+  after?: string | null;
+  /** Id of a stored or retracted message, whose place is to be the middle of the page. Default: null. */
+  around?: string | null;
 }
 
 /** One page of messages, newest first. */
@@ -2332,6 +2390,8 @@ export interface TopicHistoryResult {
   messages: Array<HistoryMessage>;
   /** Opaque cursor for the next, older page; null: this is the last page. */
   before: string | null;
+  /** Opaque cursor for the next newer page; null: there is none yet. */
+  after: string | null;
 }
 
 /** A joined or paused topic, as listed by `topic.list`. */
@@ -2390,6 +2450,8 @@ export interface TopicInfo {
   mirror: MirrorParams | null;
   /** The setting in use, see `topic.join`. */
   free_files: boolean | "expired";
+  /** The indexed fields, see `topic.join`. */
+  index: Array<string>;
   /** The size in use, see `topic.join`. */
   max_message_bytes: number;
   /** The setting in use, see `topic.join`. */
@@ -2469,6 +2531,8 @@ export interface TopicJoinParams {
   state?: StateParams | null;
   /** Fetch and serve the files whose tickets appear in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic. Default: null. */
   mirror?: MirrorParams | null;
+  /** Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting. Default: null. */
+  index?: Array<string> | null;
   /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
   free_files?: boolean | "expired" | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
@@ -3042,6 +3106,8 @@ export interface Methods {
   "topic.members": { params: TopicMembersParams; result: TopicMembersResult };
   /** Read the stored messages of a joined or paused topic, including those that this node sent. */
   "topic.history": { params: TopicHistoryParams; result: TopicHistoryResult };
+  /** Count the stored messages that `topic.history` would return with the same filters. */
+  "topic.count": { params: TopicCountParams; result: TopicCountResult };
   /** Open a cursor, which sends a topic's stored and then its live messages as `topic.entry` events. */
   "topic.follow": { params: TopicFollowParams; result: TopicFollowResult };
   /** End a cursor. Events that were queued before still arrive. */

@@ -658,6 +658,14 @@ class Finding(TypedDict, total=False):
 
 class FollowParams(TypedDict, total=False):
     """Where a cursor begins. Without `past` and `after` it begins now."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    search: str | None
+    """Only messages whose strings contain all these words, in any case or width."""
+    search_fields: list[str] | None
+    """The top-level fields in which `search` looks; null: the whole message."""
+    with_person: str | bool | None
+    """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     past: bool
     """true: the stored messages come first, oldest first."""
     after: str | None
@@ -738,6 +746,8 @@ class GroupCreateParams(TypedDict, total=False):
     """Params of `group.create`."""
     name: Required[str]
     """A label, which invitations carry. It is no secret."""
+    index: list[str] | None
+    """Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting."""
 
 class GroupCreateResult(TypedDict, total=False):
     """Result of `group.create`."""
@@ -969,6 +979,8 @@ class HistoryMessage(TypedDict, total=False):
     """Unix time in milliseconds at which the author signed it, by the author's clock."""
     person: Required[str | None]
     """The person whose device that is; null outside groups."""
+    to_person: Required[str | None]
+    """The receiver of a private message; null for any other message."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
@@ -1989,6 +2001,28 @@ class TopicCancelResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: no request with this label was waiting."""
 
+class TopicCountParams(TypedDict, total=False):
+    """Params of `topic.count`."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    search: str | None
+    """Only messages whose strings contain all these words, in any case or width."""
+    search_fields: list[str] | None
+    """The top-level fields in which `search` looks; null: the whole message."""
+    with_person: str | bool | None
+    """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    read: dict[str, int] | None
+    """An `author_time_ms` for each `author`: only that author's later messages count. Of other authors, all count."""
+    others_only: bool
+    """true: leave out the messages of this node, and in a group of its person."""
+
+class TopicCountResult(TypedDict, total=False):
+    """Result of `topic.count`."""
+    count: Required[int]
+    """Number of stored messages that match."""
+
 class TopicDiagnoseParams(TypedDict, total=False):
     """Params of `topic.diagnose`."""
     topic_id: Required[str]
@@ -2073,9 +2107,19 @@ class TopicEntryEvent(EventHeader, total=False):
     """false: a signal, which was published with `keep: false`."""
     cursor_name: Required[str | None]
     """The `name` of the cursor, if it has one."""
+    to_person: Required[str | None]
+    """The receiver of a private message; null for any other message."""
 
 class TopicFollowParams(TypedDict, total=False):
     """Params of `topic.follow`."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    search: str | None
+    """Only messages whose strings contain all these words, in any case or width."""
+    search_fields: list[str] | None
+    """The top-level fields in which `search` looks; null: the whole message."""
+    with_person: str | bool | None
+    """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     past: bool
     """true: the stored messages come first, oldest first."""
     after: str | None
@@ -2138,12 +2182,24 @@ class TopicHealth(TypedDict, total=False):
 
 class TopicHistoryParams(TypedDict, total=False):
     """Params of `topic.history`."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    search: str | None
+    """Only messages whose strings contain all these words, in any case or width."""
+    search_fields: list[str] | None
+    """The top-level fields in which `search` looks; null: the whole message."""
+    with_person: str | bool | None
+    """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     before: str | None
     """`before` of the previous page; null: start with the newest message."""
     limit: int
     """Maximum number of messages in the page."""
+    after: str | None
+    """`after` of a page, to get the next newer one."""
+    around: str | None
+    """Id of a stored or retracted message, whose place is to be the middle of the page."""
 
 class TopicHistoryResult(TypedDict, total=False):
     """One page of messages, newest first."""
@@ -2151,6 +2207,8 @@ class TopicHistoryResult(TypedDict, total=False):
     """The messages of this page."""
     before: Required[str | None]
     """Opaque cursor for the next, older page; null: this is the last page."""
+    after: Required[str | None]
+    """Opaque cursor for the next newer page; null: there is none yet."""
 
 class TopicInfo(TypedDict, total=False):
     """A joined or paused topic, as listed by `topic.list`."""
@@ -2208,6 +2266,8 @@ class TopicInfo(TypedDict, total=False):
     """The limit in use; null: no mirror."""
     free_files: Required[bool | Literal["expired"]]
     """The setting in use, see `topic.join`."""
+    index: Required[list[str]]
+    """The indexed fields, see `topic.join`."""
     max_message_bytes: Required[int]
     """The size in use, see `topic.join`."""
     allow_unsigned: Required[bool]
@@ -2283,6 +2343,8 @@ class TopicJoinParams(TypedDict, total=False):
     """Keep a map that all members share, see `state.set`. Needs mode `signed`. null: keep the setting, which is off for a new topic."""
     mirror: MirrorParams | None
     """Fetch and serve the files whose tickets appear in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."""
+    index: list[str] | None
+    """Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting."""
     free_files: bool | Literal["expired"] | None
     """true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic."""
     password: str | None
@@ -2847,6 +2909,11 @@ class Call(Protocol):
         """Read the stored messages of a joined or paused topic, including those that this node sent."""
     @overload
     def __call__(
+        self, method: Literal["topic.count"], /, *, timeout_s: float = ..., **params: Unpack[TopicCountParams]
+    ) -> TopicCountResult:
+        """Count the stored messages that `topic.history` would return with the same filters."""
+    @overload
+    def __call__(
         self, method: Literal["topic.follow"], /, *, timeout_s: float = ..., **params: Unpack[TopicFollowParams]
     ) -> TopicFollowResult:
         """Open a cursor, which sends a topic's stored and then its live messages as `topic.entry` events."""
@@ -3212,6 +3279,11 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
     ) -> TopicHistoryResult:
         """Read the stored messages of a joined or paused topic, including those that this node sent."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.count"], /, *, timeout_s: float = ..., **params: Unpack[TopicCountParams]
+    ) -> TopicCountResult:
+        """Count the stored messages that `topic.history` would return with the same filters."""
     @overload
     async def __call__(
         self, method: Literal["topic.follow"], /, *, timeout_s: float = ..., **params: Unpack[TopicFollowParams]

@@ -179,6 +179,9 @@ PersonHex = Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="Id of a p
 PersonOf = Annotated[
     PersonHex | None, Meta(description="The person whose device that is; null outside groups.")
 ]
+ToPerson = Annotated[
+    PersonHex | None, Meta(description="The receiver of a private message; null for any other message.")
+]
 NeighborDownReason = Literal["evicted", "left", "evicted_us", "connection_lost", "local"]
 LogLevel = Literal["debug", "info", "warning", "error"]
 

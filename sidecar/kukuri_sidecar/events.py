@@ -29,6 +29,7 @@ from kukuri_sidecar.common_types import (
     Role,
     Sink,
     StandingField,
+    ToPerson,
     TopicIdHex,
     TopicState,
 )
@@ -553,6 +554,7 @@ class TopicEntryEvent(Event, tag="topic.entry"):
     person: PersonOf
     keep: Annotated[bool, Meta(description="false: a signal, which was published with `keep: false`.")]
     cursor_name: Annotated[str | None, Meta(description="The `name` of the cursor, if it has one.")]
+    to_person: ToPerson
 
 
 class TopicRetractedEvent(Event, tag="topic.retracted"):

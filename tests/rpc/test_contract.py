@@ -55,6 +55,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.join", {"topic_id": "68" * 32, "mode": "signed", "history": {}, "presence": {}, "state": {}}),
     ("topic.members", {"topic_id": "68" * 32}),
     ("topic.history", {"topic_id": "68" * 32}),
+    ("topic.count", {"topic_id": "68" * 32, "where": {"channel": ["a", 1.5, None]}, "search": "x"}),
     ("topic.follow", {"topic_id": "68" * 32, "past": True}),
     ("topic.unfollow", {"cursor": 1}),
     ("topic.sync", {"topic_id": "68" * 32, "timeout_ms": 0}),

@@ -59,7 +59,7 @@ class Groups(Service):
             self.former_keys = identity.former_keys(profile)
             self._is_restored = os.path.lexists(profile.path / identity.RESTORED_FILE)
 
-    async def create(self, name: str) -> Joined:
+    async def create(self, name: str, index: tuple[str, ...] | None = None) -> Joined:
         """Make a group and join it. Raises LimitReached or StorageError."""
         await anyio.to_thread.run_sync(_import_modules)
         from kukuri_sidecar.proto.group.group import Group
@@ -69,7 +69,9 @@ class Groups(Service):
         topic_id = group.keys.topic_id
         self.founded[topic_id] = [encode_record(entry.record) for entry in group.log.entries]
         try:
-            return await self.topics.join(JoinRequest(topic_id, name, (), None, None, keys=group.keys))
+            return await self.topics.join(
+                JoinRequest(topic_id, name, (), None, None, keys=group.keys, index=index)
+            )
         finally:
             del self.founded[topic_id]
 

@@ -19,6 +19,8 @@ from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history.ledger import HEARD, LATE, SORTED
+from kukuri_sidecar.node.history.matching import Content, Filter
+from kukuri_sidecar.node.history.opening import content_of
 from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
 from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.history.store import END, Row
@@ -74,6 +76,7 @@ class Cursor(Struct, eq=False):
     position: Position
     stored_until: int
     waiting: deque[tuple[int, TopicEntryEvent]]  # with their arrival numbers, or 0
+    wanted: Filter
     waiting_bytes: int = 0
     burst: list[tuple[bytes, int]] | None = None  # (position, arrival) of the rest of a burst, newest first
     awaits_secret: bool = False
@@ -103,7 +106,9 @@ class TopicCursors(Watcher):
             _number_after(history, cursor.position)
         self._book(0.0)
 
-    def add(self, number: int, name: str | None, after: Position | None, *, past: bool) -> Position:
+    def add(
+        self, number: int, name: str | None, after: Position | None, *, past: bool, wanted: Filter | None
+    ) -> Position:
         """Open a cursor, and return its position."""
         history, last = self._history, 0
         if history:
@@ -116,7 +121,7 @@ class TopicCursors(Watcher):
             after = Position(last, 0, last, is_past=True) if past and last else Position(last, burst_from)
         if history:
             _number_after(history, after)
-        self.cursors[number] = Cursor(number, name, replace(after), last, deque())
+        self.cursors[number] = Cursor(number, name, replace(after), last, deque(), wanted or Filter())
         self._book(0.0)
         return after
 
@@ -143,15 +148,18 @@ class TopicCursors(Watcher):
                 arrival = row.arrival
             elif history.holds(envelope.session_key, envelope.seq):
                 return  # It comes with its burst, or was retracted.
-        self._queue(arrival, self._event(heard, "message", is_stored=bool(arrival)))
+        content = Content(heard.payload)
+        self._queue(arrival, self._event(heard, "message", content, is_stored=bool(arrival)), content)
 
     def retracted(self, row: Row) -> None:
         """Pass a retraction on."""
-        if event := self._read(row):
-            self._queue(row.arrival, event)
+        if read := self._read(row):
+            self._queue(row.arrival, *read)
 
-    def _queue(self, arrival: int, event: TopicEntryEvent) -> None:
+    def _queue(self, arrival: int, event: TopicEntryEvent, content: Content) -> None:
         for cursor in self.cursors.values():
+            if not _wants(cursor, event, content):
+                continue
             cursor.waiting.append((arrival, event))
             cursor.waiting_bytes += len(event.payload_b64) + ENTRY_BYTES
             is_full = cursor.waiting_bytes > MAX_WAITING_BYTES
@@ -292,23 +300,24 @@ class TopicCursors(Watcher):
         return envelope is not None and self._topic.access.is_locked(envelope)
 
     def _pass_row(self, cursor: Cursor, row: Row) -> None:
-        if event := self._read(row):
-            self._emit(cursor, event)
+        if (read := self._read(row)) and _wants(cursor, *read):
+            self._emit(cursor, read[0])
 
     # --- events --------------------------------------------------------------------------------------------
 
-    def _read(self, row: Row) -> TopicEntryEvent | None:
+    def _read(self, row: Row) -> tuple[TopicEntryEvent, Content] | None:
         envelope = parse_envelope(row.content)
-        if envelope is None or (payload := self._topic.access.open(envelope)) is None:
+        if envelope is None or (content := content_of(self._topic.access, envelope)) is None:
             return None
         is_own = envelope.author == self._context.secret.endpoint_id
         if row.kind == Kind.RETRACTION:
-            return self._event(Heard(payload, b"", envelope, is_own), "retraction", is_stored=True)
-        heard = Heard(message_id(row.content), payload, envelope, is_own, bool(row.flags & LATE))
-        return self._event(heard, "message", is_stored=True)
+            heard = Heard(content.payload, b"", envelope, is_own)
+            return self._event(heard, "retraction", content, is_stored=True), content
+        heard = Heard(message_id(row.content), content.payload, envelope, is_own, bool(row.flags & LATE))
+        return self._event(heard, "message", content, is_stored=True), content
 
     def _event(
-        self, heard: Heard, kind: Literal["message", "retraction"], *, is_stored: bool
+        self, heard: Heard, kind: Literal["message", "retraction"], content: Content, *, is_stored: bool
     ) -> TopicEntryEvent:
         envelope = heard.envelope
         return TopicEntryEvent(
@@ -330,12 +339,18 @@ class TopicCursors(Watcher):
             person=hex_or_none(envelope.person) if envelope else None,
             keep=not (envelope and envelope.flags & FLAG_LIVE_ONLY),
             cursor_name=None,
+            to_person=hex_or_none(content.to_person),
         )
 
     def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:
         self._context.emit(
             replace(event, cursor=cursor.number, cursor_name=cursor.name, position=str(cursor.position))
         )
+
+
+def _wants(cursor: Cursor, event: TopicEntryEvent, content: Content) -> bool:
+    """A retracted message is erased, so nothing tells whether it had matched."""
+    return event.kind == "retraction" or cursor.wanted.matches(content)
 
 
 def _number_after(history: TopicHistory, position: Position) -> None:

@@ -11,6 +11,7 @@ from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.history.cursors import Cursor, HasRoom, Position, TopicCursors
+    from kukuri_sidecar.node.history.matching import Filter
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 MAX_CURSORS = 2_048  # A room takes two, and hosts can raise ``limits.topics``.
@@ -46,6 +47,7 @@ class Following:
         after: Position | None,
         *,
         past: bool,
+        wanted: Filter | None = None,
     ) -> tuple[int, str]:
         """Open a cursor, and return its number and position. Raises ModeMismatch or LimitReached."""
         if topic.access.name == "keeper":
@@ -55,7 +57,7 @@ class Following:
             self.topics[topic.topic_id].drain(old)
             self.unfollow(old)
         number = next(self._numbers)
-        return number, str(self._of(topic, history).add(number, name, after, past=past))
+        return number, str(self._of(topic, history).add(number, name, after, past=past, wanted=wanted))
 
     def unfollow(self, number: int) -> bool:
         """End a cursor, and return whether it was open."""
@@ -88,7 +90,7 @@ class Following:
     def resume(self, topic: Topic, history: TopicHistory | None) -> None:
         """Open a topic's adopted cursors."""
         for old in self._inherited.pop(topic.topic_id, ()):
-            self._of(topic, history).add(old.number, old.name, old.position, past=False)
+            self._of(topic, history).add(old.number, old.name, old.position, past=False, wanted=old.wanted)
 
     def _named(self, topic_id: TopicId, name: str | None) -> list[int]:
         cursors = self.topics[topic_id].cursors.values() if topic_id in self.topics else ()

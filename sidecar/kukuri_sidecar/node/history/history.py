@@ -47,6 +47,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> None:
         super().__init__(context, peers, topics, disk, sender)
         self.following = Following()
+        self.turn = anyio.Lock()  # Queries take turns, so many delay the network no more than one.
         self._profile = disk.profile
 
     @property

@@ -93,6 +93,7 @@ class RememberedTopic(Entry, frozen=True):
     state_bytes: Annotated[int, Meta(ge=1, le=MOST_STATE_BYTES)] | msgspec.UnsetType = msgspec.UNSET
     mirror_bytes: Annotated[int, Meta(ge=1)] | msgspec.UnsetType = msgspec.UNSET
     free_files: FreeFiles | msgspec.UnsetType = msgspec.UNSET
+    index: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     group: RememberedGroup | msgspec.UnsetType = msgspec.UNSET
     joined_at_ms: int | msgspec.UnsetType = msgspec.UNSET
 
@@ -117,6 +118,7 @@ class RememberedTopic(Entry, frozen=True):
             state_bytes=settings.state_bytes or msgspec.UNSET,
             mirror_bytes=settings.mirror_bytes or msgspec.UNSET,
             free_files=settings.free_files or msgspec.UNSET,
+            index=settings.index or msgspec.UNSET,
             joined_at_ms=settings.joined_at_ms or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
             group=RememberedGroup(keys.is_keeper, keys.ticket.hex(), keys.person.hex(), keys.nonce.hex())
@@ -142,6 +144,7 @@ class RememberedTopic(Entry, frozen=True):
             state_bytes=self.state_bytes if self.state_bytes and is_signed else None,
             mirror_bytes=self.mirror_bytes or None,
             free_files=self.free_files or False,
+            index=self.index or (),
             joined_at_ms=self.joined_at_ms or None,
         )
 

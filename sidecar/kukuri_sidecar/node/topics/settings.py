@@ -47,6 +47,7 @@ class TopicSettings(Struct, frozen=True):
     mirror_bytes: int | None = None  # The room for the files that the node fetches by itself.
     free_files: FreeFiles = False
     joined_at_ms: int | None = None  # None if a release that did not note the time has joined the topic.
+    index: tuple[str, ...] = ()  # The fields of messages that this node indexes, once it has a history.
 
     @property
     def frees_files(self) -> bool:
@@ -86,6 +87,7 @@ class JoinRequest(Struct, frozen=True):
     free_files: FreeFiles | None = None
     invited: TopicSettings | None = None
     access: Access | None = None  # What the host expects.
+    index: tuple[str, ...] | None = None
 
 
 _OPTIONS = (
@@ -97,6 +99,7 @@ _OPTIONS = (
     "author_per_s",
     "mirror_bytes",
     "free_files",
+    "index",
 )
 
 

@@ -65,6 +65,7 @@ _LATE = {
     "topic.list": "topic_list",
     "topic.members": "members",
     "topic.history": "history",
+    "topic.count": "history",
     "topic.follow": "cursors",
     "topic.unfollow": "cursors",
     "topic.sync": "history",

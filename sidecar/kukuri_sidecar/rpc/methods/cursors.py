@@ -9,6 +9,7 @@ from msgspec import Meta
 from kukuri_sidecar.common_types import Params, Result, TopicIdText
 from kukuri_sidecar.errors import DecodeError, ModeMismatch, UnknownTopic
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.filters import FilterParams
 from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.topics.topic import Topic
 
 
-class FollowParams(Params, kw_only=True):
+class FollowParams(FilterParams, kw_only=True):
     """Where a cursor begins. Without `past` and `after` it begins now."""
 
     past: Annotated[bool, Meta(description="true: the stored messages come first, oldest first.")] = False
@@ -71,6 +72,7 @@ def topic_follow(call: Call, params: TopicFollowParams) -> TopicFollowResult:
 
     Subscribe to that type by name first. Each message comes once, including your own. A host that saves
     the `position` of each entry and passes it as `after` at its next start handles each stored message once.
+    With filters it sends the messages that match, and retractions whether or not their message did.
     A cursor ends with `topic.unfollow`, with leaving the topic for good, and with the process.
     """
     topic = call.server.node.topics.require(read_topic_id(params.topic_id, "topic_id"))
@@ -87,5 +89,7 @@ def follow(call: Call, topic: Topic, params: FollowParams) -> TopicFollowResult:
     """Open a cursor. Raises ModeMismatch for a keeper, and LimitReached."""
     service = call.server.node.history
     history = service.open.get(topic.topic_id)
-    opened = service.following.follow(topic, history, params.name, params.position(), past=params.past)
+    opened = service.following.follow(
+        topic, history, params.name, params.position(), past=params.past, wanted=params.wanted()
+    )
     return TopicFollowResult(*opened)

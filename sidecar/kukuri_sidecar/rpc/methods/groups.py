@@ -31,6 +31,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.events import GroupDoubt
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.filters import IndexParam, read_index
 from kukuri_sidecar.rpc.methods.invitations import own_ticket
 from kukuri_sidecar.rpc.methods.values import invalid, literal, page_of, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
@@ -54,6 +55,7 @@ class GroupCreateParams(Params):
         str,
         Meta(min_length=1, max_length=256, description="A label, which invitations carry. It is no secret."),
     ]
+    index: IndexParam = None
 
 
 class GroupCreateResult(Result):
@@ -214,7 +216,7 @@ async def group_create(call: Call, params: GroupCreateParams) -> GroupCreateResu
     with its id to add `presence` or other options, and `topic.invite` to invite.
     """
     node = call.server.node
-    joined = await node.groups.create(params.name)
+    joined = await node.groups.create(params.name, read_index(params.index))
     topic_id, unsaved = (
         joined.settings.topic_id,
         joined.unsaved if node.autosave else "this node has no profile",

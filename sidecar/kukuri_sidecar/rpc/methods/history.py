@@ -15,12 +15,12 @@ from kukuri_sidecar.common_types import (
     Params,
     PersonOf,
     Result,
+    ToPerson,
     TopicIdText,
     hex_or_none,
 )
 from kukuri_sidecar.errors import (
     OUTSIDE_GROUP,
-    DecodeError,
     ModeMismatch,
     NotPermitted,
     StorageError,
@@ -29,10 +29,12 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_FOREVER_BYTES, MAX_MESSAGES, HistoryLimits
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.filters import FilterParams, read_id
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.query import Found, Steps
     from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.node.node import Node
     from kukuri_sidecar.node.replication.catch_up import CatchUp
@@ -42,6 +44,7 @@ PAGE_MESSAGES = 64
 # Size limit of one page of `topic.history` results. After base64, a page still fits into a JSON-RPC frame.
 PAGE_BYTES = 512 * 1024
 CURSOR_BYTES = 46
+MAX_READ_AUTHORS = 8_192  # So many fit into a JSON-RPC frame.
 
 
 class HistoryParams(Params):
@@ -92,7 +95,7 @@ class HistoryParams(Params):
         return {name: value for name, value in asdict(self).items() if value is not None}
 
 
-class TopicHistoryParams(Params):
+class TopicHistoryParams(FilterParams, kw_only=True):
     """Params of `topic.history`."""
 
     topic_id: TopicIdText
@@ -102,6 +105,11 @@ class TopicHistoryParams(Params):
     limit: Annotated[
         int, Meta(ge=1, le=PAGE_MESSAGES, description="Maximum number of messages in the page.")
     ] = PAGE_MESSAGES
+    after: Annotated[str | None, Meta(description="`after` of a page, to get the next newer one.")] = None
+    around: Annotated[
+        Annotated[str, Meta(max_length=256)] | None,
+        Meta(description="Id of a stored or retracted message, whose place is to be the middle of the page."),
+    ] = None
 
 
 class HistoryMessage(Result):
@@ -117,6 +125,7 @@ class HistoryMessage(Result):
         Meta(description="Unix time in milliseconds at which the author signed it, by the author's clock."),
     ]
     person: PersonOf
+    to_person: ToPerson
 
 
 class TopicHistoryResult(Result):
@@ -126,6 +135,32 @@ class TopicHistoryResult(Result):
     before: Annotated[
         str | None, Meta(description="Opaque cursor for the next, older page; null: this is the last page.")
     ]
+    after: Annotated[
+        str | None, Meta(description="Opaque cursor for the next newer page; null: there is none yet.")
+    ]
+
+
+class TopicCountParams(FilterParams, kw_only=True):
+    """Params of `topic.count`."""
+
+    topic_id: TopicIdText
+    read: Annotated[
+        Annotated[dict[str, Annotated[int, Meta(ge=0, le=2**53 - 1)]], Meta(max_length=MAX_READ_AUTHORS)]
+        | None,
+        Meta(
+            description="An `author_time_ms` for each `author`: only that author's later messages count. "
+            "Of other authors, all count."
+        ),
+    ] = None
+    others_only: Annotated[
+        bool, Meta(description="true: leave out the messages of this node, and in a group of its person.")
+    ] = False
+
+
+class TopicCountResult(Result):
+    """Result of `topic.count`."""
+
+    count: Annotated[int, Meta(description="Number of stored messages that match.")]
 
 
 class TopicSyncParams(Params):
@@ -166,7 +201,7 @@ class TopicRetractResult(Result):
     """Result of `topic.retract`."""
 
 
-@rpc("topic.history", errors=(UnknownTopic, ModeMismatch))
+@rpc("topic.history", errors=(UnknownTopic, ModeMismatch, UnknownMessage, StorageError))
 def topic_history(
     call: Call, params: TopicHistoryParams
 ) -> TopicHistoryResult | Awaitable[TopicHistoryResult]:
@@ -178,46 +213,66 @@ def topic_history(
 
     Each call returns one page of messages and a cursor, `before`, for the next call. Keep reading until the
     cursor is null. A page with fewer than `limit` messages need not be the last, because pages also have a
-    size limit.
+    size limit. Pass at most one of `before`, `after` and `around`. A long search can be cancelled.
     """
-    history = _readable(call, params.topic_id)
+    from kukuri_sidecar.node.history.query import run
 
-    async def once_trimmed() -> TopicHistoryResult:
-        await history.settle()
-        return _page(history, params)
-
-    return once_trimmed() if history.store.is_over_limits else _page(history, params)
+    return run(_page(_readable(call, params.topic_id), params), call.server.node.history.turn)
 
 
-def _page(history: TopicHistory, params: TopicHistoryParams) -> TopicHistoryResult:
+def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHistoryResult]:
+    from kukuri_sidecar.node.history.matching import Filter
+    from kukuri_sidecar.node.history.query import Query, beside
     from kukuri_sidecar.proto.history.store import END
-    from kukuri_sidecar.wire.envelope import parse_envelope
-    from kukuri_sidecar.wire.hashes import message_id
-    from kukuri_sidecar.wire.reconcile import Kind
 
-    store, access = history.store, history.topic.access
-    messages: list[HistoryMessage] = []
-    size, last = 0, END if params.before is None else _cursor(params.before)
-    while rows := store.rows(Kind.MESSAGE, store.start(), last, params.limit + 1 - len(messages)):
-        for row in rows:
-            size += len(row.content)
-            if len(messages) == params.limit or size > PAGE_BYTES:
-                return TopicHistoryResult(messages, last.hex())
-            last, one = row.position, parse_envelope(row.content)
-            if one and (payload := access.open(one)) is not None:
-                name = message_id(row.content).hex()
-                messages.append(
-                    HistoryMessage(
-                        name,
-                        payload,
-                        one.author.hex(),
-                        one.session,
-                        one.seq,
-                        one.ts_ms,
-                        hex_or_none(one.person),
-                    )
-                )
-    return TopicHistoryResult(messages, None)
+    places = [name for name in ("before", "after", "around") if getattr(params, name) is not None]
+    if len(places) > 1:
+        raise invalid(places[1], "pass only one of before, after and around")
+    wanted, limits = params.wanted(), (params.limit, PAGE_BYTES)
+    # Released hosts expect a plain page to succeed while its file is repaired.
+    query = Query(history, wanted, allows_holes=wanted == Filter() and places in ([], ["before"]))
+    if params.around is not None:
+        steps = query.around(read_id(params.around, "around"), *limits)
+    elif params.after is not None:
+        steps = query.page(beside(_cursor(params.after, "after"), 1), *limits, older=False, newer=True)
+    else:
+        pivot = END if params.before is None else _cursor(params.before, "before")
+        steps = query.page(pivot, *limits, older=True, newer=False)
+    found, before, after = yield from steps
+    return TopicHistoryResult(_messages(found), hex_or_none(before), hex_or_none(after))
+
+
+def _messages(found: list[Found]) -> list[HistoryMessage]:
+    from kukuri_sidecar.wire.hashes import content_hash
+
+    return [
+        HistoryMessage(
+            content_hash(row.content).hex(),
+            content.payload,
+            envelope.author.hex(),
+            envelope.session,
+            envelope.seq,
+            envelope.ts_ms,
+            hex_or_none(envelope.person),
+            hex_or_none(content.to_person),
+        )
+        for row, envelope, content in found
+    ]
+
+
+@rpc("topic.count", errors=(UnknownTopic, ModeMismatch, StorageError), waits=True)
+async def topic_count(call: Call, params: TopicCountParams) -> TopicCountResult:
+    """Count the stored messages that `topic.history` would return with the same filters.
+
+    For a badge, pass `others_only` and `read`. That has a time for each author, so a message that was
+    written offline and arrives late still counts. Without an `index`, the call reads the whole history.
+    """
+    from kukuri_sidecar.node.history.query import Query, finish
+
+    query = Query(_readable(call, params.topic_id), params.wanted())
+    read = {read_id(author, "read"): time_ms for author, time_ms in (params.read or {}).items()}
+    steps = query.count(read, others_only=params.others_only)
+    return TopicCountResult(await finish(steps, call.server.node.history.turn))
 
 
 @rpc("topic.sync", errors=(UnknownTopic, ModeMismatch), waits=True)
@@ -268,12 +323,8 @@ async def topic_retract(call: Call, params: TopicRetractParams) -> TopicRetractR
     In a group, a person's other devices and admins can take a message back too.
     """
     from kukuri_sidecar.wire.ids import MessageId
-    from kukuri_sidecar.wire.pasted import clean_id
 
-    try:
-        name = MessageId.from_hex(clean_id(params.message_id))
-    except DecodeError:
-        raise invalid("message_id", "64 hex digits expected: copy all of it") from None
+    name = MessageId(read_id(params.message_id, "message_id"))
     node, history = call.server.node, _readable(call, params.topic_id)
     membership = node.groups.open.get(history.topic.topic_id)
     await node.history.retract(history, name, membership.retract if membership else None)
@@ -287,11 +338,11 @@ def _readable(call: Call, topic_id: str) -> TopicHistory:
     return history
 
 
-def _cursor(text: str) -> bytes:
+def _cursor(text: str, path: str) -> bytes:
     try:
         position = bytes.fromhex(text)
     except ValueError:
         position = b""
     if len(position) != CURSOR_BYTES:
-        raise invalid("before", "not a cursor of ours")
+        raise invalid(path, "not a cursor of ours")
     return position

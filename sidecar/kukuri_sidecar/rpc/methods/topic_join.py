@@ -32,6 +32,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.cursors import FollowParams, TopicFollowResult, follow
+from kukuri_sidecar.rpc.methods.filters import IndexParam, read_index
 from kukuri_sidecar.rpc.methods.history import HistoryParams
 from kukuri_sidecar.rpc.methods.invitations import read_invitation, read_key, read_password
 from kukuri_sidecar.rpc.methods.kept_files import MirrorParams
@@ -182,6 +183,7 @@ class TopicJoinParams(Params):
             "state. Needs `history` or `state`. null: keep the setting, which is off for a new topic."
         ),
     ] = None
+    index: IndexParam = None
     free_files: Annotated[
         bool | Literal["expired"] | None,
         Meta(
@@ -316,6 +318,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         "state_bytes": params.state and (params.state.max_bytes or 0),
         "mirror_bytes": params.mirror and params.mirror.max_bytes,
         "free_files": params.free_files,
+        "index": read_index(params.index),
         "access": params.access,
     }
     request = replace(base, **{name: one for name, one in options.items() if one is not None})
@@ -331,6 +334,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
 
     if params.follow:  # A cursor that cannot be opened must not leave the topic joined.
         params.follow.position()
+        params.follow.wanted()
         node.history.following.require_room(request.topic_id, params.follow.name)
     joined = await node.topics.join(request, on_open)
     settings = joined.settings

@@ -148,6 +148,7 @@ class TopicInfo(Result):
     free_files: Annotated[
         bool | Literal["expired"], Meta(description="The setting in use, see `topic.join`.")
     ]
+    index: Annotated[list[str], Meta(description="The indexed fields, see `topic.join`.")]
     max_message_bytes: Annotated[int, Meta(description="The size in use, see `topic.join`.")]
     allow_unsigned: Annotated[bool, Meta(description="The setting in use, see `topic.join`.")]
     author_per_s: Annotated[int, Meta(description="The limit in use, see `topic.join`; 0: none.")]
@@ -217,6 +218,7 @@ def _topic_info(
         presence=PresenceParams(state_of(settings.presence)) if settings.presence else None,
         mirror=MirrorParams(settings.mirror_bytes) if settings.mirror_bytes else None,
         free_files=settings.free_files,
+        index=list(settings.index),
         max_message_bytes=settings.max_message_bytes,
         allow_unsigned=settings.allow_unsigned,
         author_per_s=settings.author_per_s,
