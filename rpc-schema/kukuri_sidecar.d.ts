@@ -981,6 +981,36 @@ export interface GroupRevertResult {
   skipped: number;
 }
 
+/** Params of `group.send_private`. */
+export interface GroupSendPrivateParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** The receiver: a `person` of `group.members`, or our own. */
+  person: string;
+  /** The message, in standard base64 with padding. */
+  payload_b64: string;
+}
+
+/** Result of `group.send_private`: that of `topic.publish`, with warnings. */
+export interface GroupSendPrivateResult {
+  /** Id of the message, the same for all members. `topic.published` events refer to it. Only a repeated payload that is queued in mode `auto` reaches the members under another id. */
+  message_id: string;
+  /** `accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour. */
+  state: "accepted" | "queued";
+  /** Number of neighbours that the message was handed to. */
+  neighbors: number;
+  /** As the members see it in `topic.message`; null: it is not signed. */
+  author_session: number | null;
+  /** Likewise, the message's number in that session. */
+  author_seq: number | null;
+  /** Likewise, the signed Unix time in milliseconds. */
+  author_time_ms: number | null;
+  /** A warning, if the history could not save a `queued` message. */
+  note?: string;
+  /** In English: the message names a file, which is not private, or a device of the receiver is known to run a version that cannot show it yet. */
+  warnings: Array<string>;
+}
+
 /** Params of `group.set_role`. */
 export interface GroupSetRoleParams {
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
@@ -3072,6 +3102,8 @@ export interface Methods {
   "group.withdraw": { params: GroupWithdrawParams; result: GroupChangeResult };
   /** Export the key of this node's person; the owner's is the key of the group. */
   "group.export": { params: GroupExportParams; result: GroupExportResult };
+  /** Send a message that only one person and our own devices can read. Nobody needs to be online. */
+  "group.send_private": { params: GroupSendPrivateParams; result: GroupSendPrivateResult };
   /** List the values of the state that late writes have replaced or deleted here, see `group.late`. */
   "group.replaced": { params: GroupReplacedParams; result: GroupReplacedResult };
   /** Write back the values that `group.replaced` lists for a device or person, as this node's own writes. */

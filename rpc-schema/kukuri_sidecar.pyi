@@ -909,6 +909,34 @@ class GroupRevertResult(TypedDict, total=False):
     skipped: Required[int]
     """Number of values that were not written back, because the key has been written since or belongs to another person."""
 
+class GroupSendPrivateParams(TypedDict, total=False):
+    """Params of `group.send_private`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    person: Required[str]
+    """The receiver: a `person` of `group.members`, or our own."""
+    payload_b64: Required[str]
+    """The message, in standard base64 with padding."""
+
+class GroupSendPrivateResult(TypedDict, total=False):
+    """Result of `group.send_private`: that of `topic.publish`, with warnings."""
+    message_id: Required[str]
+    """Id of the message, the same for all members. `topic.published` events refer to it. Only a repeated payload that is queued in mode `auto` reaches the members under another id."""
+    state: Required[Literal["accepted", "queued"]]
+    """`accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour."""
+    neighbors: Required[int]
+    """Number of neighbours that the message was handed to."""
+    author_session: Required[int | None]
+    """As the members see it in `topic.message`; null: it is not signed."""
+    author_seq: Required[int | None]
+    """Likewise, the message's number in that session."""
+    author_time_ms: Required[int | None]
+    """Likewise, the signed Unix time in milliseconds."""
+    note: str
+    """A warning, if the history could not save a `queued` message."""
+    warnings: Required[list[str]]
+    """In English: the message names a file, which is not private, or a device of the receiver is known to run a version that cannot show it yet."""
+
 class GroupSetRoleParams(TypedDict, total=False):
     """Params of `group.set_role`."""
     topic_id: Required[str]
@@ -2922,6 +2950,11 @@ class Call(Protocol):
         """Export the key of this node's person; the owner's is the key of the group."""
     @overload
     def __call__(
+        self, method: Literal["group.send_private"], /, *, timeout_s: float = ..., **params: Unpack[GroupSendPrivateParams]
+    ) -> GroupSendPrivateResult:
+        """Send a message that only one person and our own devices can read. Nobody needs to be online."""
+    @overload
+    def __call__(
         self, method: Literal["group.replaced"], /, *, timeout_s: float = ..., **params: Unpack[GroupReplacedParams]
     ) -> GroupReplacedResult:
         """List the values of the state that late writes have replaced or deleted here, see `group.late`."""
@@ -3287,6 +3320,11 @@ class AsyncCall(Protocol):
         self, method: Literal["group.export"], /, *, timeout_s: float = ..., **params: Unpack[GroupExportParams]
     ) -> GroupExportResult:
         """Export the key of this node's person; the owner's is the key of the group."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.send_private"], /, *, timeout_s: float = ..., **params: Unpack[GroupSendPrivateParams]
+    ) -> GroupSendPrivateResult:
+        """Send a message that only one person and our own devices can read. Nobody needs to be online."""
     @overload
     async def __call__(
         self, method: Literal["group.replaced"], /, *, timeout_s: float = ..., **params: Unpack[GroupReplacedParams]

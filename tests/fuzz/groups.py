@@ -17,11 +17,13 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.topics.invitation import PREFIX, decode_invitation
 from kukuri_sidecar.node.topics.inviting import accept
+from kukuri_sidecar.proto.group import private
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.exchange import MAX_KNOCKS, Exchange
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire import group_log as wire
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
+from kukuri_sidecar.wire.private_message import decode_boxed, encode_boxed
 from samples.vector_files import load
 
 
@@ -120,6 +122,15 @@ def _frame(data: bytes) -> None:
         wire.decode_frame(wire.FRAME_PREFIX + data)
 
 
+def _private_message(data: bytes) -> None:
+    """Any member can put these bytes under the outer layer. No change may yield another text."""
+    owner, member, *_ = _cast()
+    with suppress(DecodeError):
+        assert encode_boxed(decode_boxed(data)) == data
+    opened = private.open_from(member, owner.own.person.key, data, b"")
+    assert opened is None or opened.payload == b"psst"
+
+
 def _invitation(data: bytes) -> None:
     """Read an invitation of either version; a mutated checksum never fits, so it is computed here."""
     with suppress(DecodeError):
@@ -158,6 +169,7 @@ def group_seeds() -> dict[str, list[bytes]]:
     texts = [load("groups")["invitation"], *(one["text"] for one in load("private")["invitations"])]
     return {
         "invitation": [decode_base32(text.removeprefix(PREFIX))[:-4] for text in texts],
+        "private_message": [private.seal_for(owner, grant.person.key, b"psst", b"", Random(1).getrandbits)],
         "group_record": records,
         "group_frame": frames,
         "group_log": [b"\1" + one for one in records],
@@ -169,5 +181,6 @@ GROUP_PARSERS: dict[str, Machine] = {
     "group_record": _record,
     "group_frame": _frame,
     "invitation": _invitation,
+    "private_message": _private_message,
 }
 GROUP_MACHINES = {"group_log": LogMachine, "group_exchange": ExchangeMachine}

@@ -109,6 +109,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("group.remove", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("group.confirm", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("group.export", {"topic_id": GROUP}),
+    ("group.send_private", {"topic_id": GROUP, "person": PEER, "payload_b64": "aGk="}),
     ("group.replaced", {"topic_id": GROUP}),
     ("group.revert", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("profile.backup", {"path": "/missing/backup"}),
@@ -118,7 +119,7 @@ SCENARIO: list[tuple[str, Json]] = [
 ]
 # These need another peer, or a message's id.
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
-FAILS |= {"blob.write", "group.revert", "profile.backup", "profile.restore"}
+FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour

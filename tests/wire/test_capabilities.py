@@ -29,7 +29,7 @@ def test_any_bytes_are_capabilities_or_nothing(trailer: bytes) -> None:
 
 
 def test_the_bytes_on_the_wire() -> None:
-    assert encode_capabilities(OURS).hex() == "e153430197"
+    assert encode_capabilities(OURS).hex() == "e15343019701"
 
 
 @pytest.mark.parametrize(

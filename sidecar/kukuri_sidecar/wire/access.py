@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from kukuri_sidecar.common_types import Access
+from kukuri_sidecar.errors import ModeMismatch
 from kukuri_sidecar.wire.envelope import FLAG_GROUP, FLAG_SEALED, Envelope, seal, verify_envelope
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -14,8 +15,17 @@ from kukuri_sidecar.wire.private_topic import NONCE_BYTES, SEALED_BYTES, TopicKe
 
 MAX_WRITERS = 4_096  # A private topic remembers this many authors; the one seen first goes first.
 FILES_TAG = b"\0files"  # No key of the shared state has a zero byte.
+_NO_GROUP = "only a group has private messages: make one with group.create"
 
 Objection = Literal["later", "never"]
+
+
+class PrivateMessage(NamedTuple):
+    """An opened private message. ``other_person`` is the one who is not us, unless we wrote to ourselves."""
+
+    payload: bytes
+    to_person: bytes
+    other_person: bytes
 
 
 class TopicAccess:
@@ -73,6 +83,10 @@ class TopicAccess:
     def require_writer(self) -> None:
         """Raise a SidecarError unless ``seal`` can succeed."""
 
+    def require_receiver(self, person: bytes) -> None:
+        """Raise a SidecarError unless ``seal`` can succeed with this ``to_person``."""
+        raise ModeMismatch(_NO_GROUP)
+
     def objection(self, envelope: Envelope) -> Objection | None:
         """Return when we can take an envelope that ``admit`` refuses through no fault of its sender."""
         return None
@@ -93,16 +107,28 @@ class TopicAccess:
         seq: int,
         flags: int = 0,
         scope: TopicId | None = None,
+        to_person: bytes | None = None,
     ) -> bytes:
-        """Return our envelope for ``payload``."""
-        payload, flags = self._wrap(secret, payload, flags, random_bits)
+        """Return our envelope for ``payload``, which is private if it has a ``to_person``."""
+        if to_person is None:
+            payload, flags = self._wrap(secret, payload, flags, random_bits)
+        else:
+            payload, flags = self._wrap_private(to_person, payload, flags, random_bits)
         return seal(
             secret, scope or self.topic_id, payload, ts_ms=ts_ms, session=session, seq=seq, flags=flags
         )
 
     def open(self, envelope: Envelope) -> bytes | None:
-        """Return the plaintext of an admitted envelope, or None if we cannot read it."""
+        """Return the plaintext of an admitted envelope, or None if we cannot read it or it is private."""
         return envelope.payload
+
+    def is_private(self, envelope: Envelope) -> bool:
+        """Return whether an envelope is a private message, for whomever. A keeper cannot tell."""
+        return False
+
+    def open_private(self, envelope: Envelope) -> PrivateMessage | None:
+        """Open an admitted private message from or to this device's person; None for anything else."""
+        return None
 
     def tag(self, name: bytes) -> bytes:
         """Return a hash of ``name`` that only those who can read can compute."""
@@ -129,6 +155,11 @@ class TopicAccess:
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
     ) -> tuple[bytes, int]:
         return payload, flags
+
+    def _wrap_private(
+        self, person: bytes, payload: bytes, flags: int, random_bits: Callable[[int], int]
+    ) -> tuple[bytes, int]:
+        raise ModeMismatch(_NO_GROUP)
 
 
 class SharedKeyAccess(TopicAccess):

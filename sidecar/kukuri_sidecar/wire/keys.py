@@ -14,7 +14,8 @@ from nacl.bindings import (
     crypto_aead_xchacha20poly1305_ietf_decrypt,
     crypto_aead_xchacha20poly1305_ietf_encrypt,
     crypto_box,
-    crypto_box_open,
+    crypto_box_beforenm,
+    crypto_box_open_afternm,
     crypto_core_ed25519_is_valid_point,
     crypto_pwhash_alg,
     crypto_pwhash_ALG_ARGON2ID13,
@@ -78,12 +79,16 @@ class SecretKey:
 
     def open_box(self, sender: bytes, box: bytes) -> bytes | None:
         """Return what ``seal_boxes`` has sealed for this key, or None."""
-        try:
-            return crypto_box_open(
-                box, _BOX_NONCE, sender, crypto_sign_ed25519_sk_to_curve25519(self._expanded)
-            )
-        except CryptoError:
-            return None
+        return self.open_any_box(sender, [box])
+
+    def open_any_box(self, sender: bytes, boxes: Iterable[bytes]) -> bytes | None:
+        """Return the content of the first box that is for this key. All share one key exchange."""
+        with suppress(CryptoError):
+            shared = crypto_box_beforenm(sender, crypto_sign_ed25519_sk_to_curve25519(self._expanded))
+            for box in boxes:
+                with suppress(CryptoError):
+                    return crypto_box_open_afternm(box, _BOX_NONCE, shared)
+        return None
 
     def __repr__(self) -> str:
         return f"SecretKey(of {self._endpoint_id.short()})"

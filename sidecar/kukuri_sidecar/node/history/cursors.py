@@ -136,6 +136,8 @@ class TopicCursors(Watcher):
     # --- live entries --------------------------------------------------------------------------------------
 
     def _heard(self, heard: Heard) -> None:
+        if heard.is_private:
+            return
         history, envelope, arrival = self._history, heard.envelope, 0
         if history and envelope:
             row = history.newest

@@ -17,7 +17,8 @@ from kukuri_sidecar.wire.reconcile import Kind
 from kukuri_sidecar.wire.room_files import ENTRY, MESSAGE, tickets_in
 from kukuri_sidecar.wire.state import Write, open_item
 
-# Version 0.3.0 overlooks some tickets, so we move its cursor ``MESSAGE`` but trust only our own.
+# Version 0.3.0 overlooks some tickets and all private messages. It moves only the cursor ``MESSAGE``, so we
+# read everything again when that differs from our own.
 _HISTORY = b"M"
 _MARK, _WAS_FULL, _WAS_FETCHING = b"P", b"F", b"C"
 _LOCKED_WITH = b"L"  # One more than the secrets that we had when a row would not open; otherwise 0.
@@ -42,6 +43,10 @@ class Found(NamedTuple):
 
 class Scanner:
     """Serves members, mirrors and keepers. Save ``cursors()`` together with what ``read`` has returned."""
+
+    # A device that mirrored the files of a private message, or named them to a keeper, would show that it is
+    # the receiver.
+    reads_received = False
 
     def __init__(self, topic: Topic, groups: Groups) -> None:
         self.topic, self._groups = topic, groups
@@ -69,7 +74,7 @@ class Scanner:
                 history,
                 lambda after, limit: [(row.arrival, row) for row in rows.arrived(after, rows.last, limit)],
                 lambda: rows.last,
-                saved.get(_HISTORY, 0),
+                saved.get(_HISTORY, 0) if saved.get(_HISTORY) == saved.get(MESSAGE) else 0,
             )
         if state := self.state:
             writes = state.store
@@ -154,7 +159,7 @@ class Scanner:
                 yield Found(*head, {}, "sealed", row.arrival)
         elif access.is_locked(envelope):
             self._note_locked()
-        elif tickets := tickets_in(payload := access.open(envelope) or b"", len(payload)):
+        elif tickets := tickets_in(payload := self._payload(envelope), len(payload)):
             yield Found(*head, tickets, "read", row.arrival)
 
     def of_write(self, arrival: int, write: Write) -> Iterator[Found]:
@@ -170,6 +175,14 @@ class Scanner:
             if opened or not item.has_value:
                 tickets = tickets_in(opened[1], len(opened[1])) if opened else {}
                 yield Found(ENTRY + item.slot, write.position, envelope.author, tickets, "read", arrival)
+
+    def _payload(self, envelope: Envelope) -> bytes:
+        access = self.topic.access
+        if (payload := access.open(envelope)) is not None:
+            return payload
+        if self.reads_received or envelope.person == access.person_of(self.topic.context.secret.endpoint_id):
+            return opened.payload if (opened := access.open_private(envelope)) else b""
+        return b""
 
     def _note_locked(self) -> None:
         """A row that we cannot open may name any file, so nothing is freed until it has been read again."""

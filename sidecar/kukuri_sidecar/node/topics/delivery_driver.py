@@ -158,6 +158,8 @@ class DeliveryDriver:
             return
         payload = self._open(envelope) if envelope else message.content
         if payload is None:
+            if envelope:
+                self._deliver_private(envelope, message)
             return
         self._count()
         if topic.latest is not None and not message.is_late:
@@ -182,6 +184,14 @@ class DeliveryDriver:
                 hex_or_none(envelope.person) if envelope else None,
             )
         )
+
+    def _deliver_private(self, envelope: Envelope, message: Logged) -> None:
+        """Only cursors can ask for private messages, and they read the stored ones by themselves."""
+        topic = self.topic
+        if topic.on_heard and not message.is_stored and (opened := topic.access.open_private(envelope)):
+            name, hops = message.id or message_id(message.content), None if message.is_late else message.round
+            way = (message.is_late, message.sender, hops)
+            topic.on_heard(Heard(name, opened.payload, envelope, False, *way, is_private=True))
 
     def skip_stored(self, count: int) -> bool:
         """Return whether nobody would get the events of stored messages; if so, count them as delivered."""
@@ -210,7 +220,11 @@ class DeliveryDriver:
     def _open(self, envelope: Envelope) -> bytes | None:
         """Return a message's plaintext, or None if we cannot read it."""
         payload = self.topic.access.open(envelope)
-        if payload is None and self.topic.access.name != "keeper":
+        if (
+            payload is None
+            and self.topic.access.name != "keeper"
+            and not self.topic.access.is_private(envelope)
+        ):
             self.reject(envelope.author, Flaw.MALFORMED)
         return payload
 

@@ -28,6 +28,7 @@ class Series(IntEnum):
     KEPT = 0
     NEIGHBORS = 1
     LIVE_ONLY = 2
+    PRIVATE = 3  # Only for the numbers: in all else, a private message is ``KEPT``.
 
 
 class Envelopes:
@@ -47,14 +48,30 @@ class Envelopes:
             if self._next_seq.pop((topic_id, series), None):
                 self._renewed[topic_id] = self._rng.getrandbits(32)
 
-    def seal(self, access: TopicAccess, payload: bytes, series: Series, *, is_logged: bool) -> bytes:
+    def seal(
+        self,
+        access: TopicAccess,
+        payload: bytes,
+        series: Series,
+        *,
+        is_logged: bool,
+        to_person: bytes | None = None,
+    ) -> bytes:
         """Wrap ``payload`` in a signed envelope that carries the next number of its series in the topic."""
+        series = series if to_person is None else Series.PRIVATE
         seq = self._next_seq.get((access.topic_id, series), 1)
         self._next_seq[access.topic_id, series] = seq + 1
         flags = FLAG_LOGGED * is_logged | FLAG_LIVE_ONLY * (series is Series.LIVE_ONLY)
         session, ts_ms = self._renewed.get(access.topic_id, self._session) ^ series, self._wall_ms()
         return access.seal(
-            self._secret, payload, self._rng.getrandbits, ts_ms=ts_ms, session=session, seq=seq, flags=flags
+            self._secret,
+            payload,
+            self._rng.getrandbits,
+            ts_ms=ts_ms,
+            session=session,
+            seq=seq,
+            flags=flags,
+            to_person=to_person,
         )
 
 

@@ -48,6 +48,7 @@ class Outgoing(Struct, frozen=True):
     queue: bool
     queue_ttl_s: float | None
     confirm: bool
+    to_person: bytes | None = None
 
 
 class Published(Struct, frozen=True):
@@ -96,6 +97,8 @@ class Publisher:
         now, payload = anyio.current_time(), message.payload
         check_size(topic, payload)
         topic.access.require_writer()
+        if message.to_person is not None:
+            topic.access.require_receiver(message.to_person)
         if topic.access.awaits_disk():
             raise _rate_limited("the group's new key is being saved", 0.005)
         if not topic.join.neighbors:
@@ -115,14 +118,14 @@ class Publisher:
         # All checks come before signing, which uses up a number that receivers would wait for.
         content, envelope = payload, None
         if is_signed:
-            content = self._seal(topic, payload, message.series)
+            content = self._seal(topic, payload, message.series, message.to_person)
             name, envelope = message_id(content), parse_envelope(content)
         if message.confirm:
             self._receipts.open(topic.topic_id, name, envelope.ts_ms if envelope else None)
         if envelope and topic.recorder and message.series is Series.KEPT:
             topic.recorder.record(content, envelope)
         if topic.on_heard:
-            topic.on_heard(Heard(name, payload, envelope, is_own=True))
+            topic.on_heard(Heard(name, payload, envelope, is_own=True, is_private=bool(message.to_person)))
         self._broadcast(topic, name, content, envelope, message.series, now)
         return Published(name, "accepted", takers, envelope)
 
@@ -178,7 +181,7 @@ class Publisher:
         expires_at = now + (QUEUE_TTL_S if message.queue_ttl_s is None else message.queue_ttl_s)
         if is_signed:
             content, expires_at = (
-                self._seal(topic, content, message.series),
+                self._seal(topic, content, message.series, message.to_person),
                 min(expires_at, now + MAX_WAIT_S),
             )
         name, envelope = message_id(content), parse_envelope(content) if is_signed else None
@@ -186,7 +189,7 @@ class Publisher:
             recorder.record_alone(content, envelope)
             expires_at = inf  # The history says when it is gone.
         if topic.on_heard:
-            topic.on_heard(Heard(name, message.payload, envelope, is_own=True))
+            topic.on_heard(Heard(name, message.payload, envelope, True, is_private=bool(message.to_person)))
         topic.queue.add(
             QueuedMessage(name, content, message.series, expires_at, is_stored=recorder is not None)
         )
@@ -239,11 +242,11 @@ class Publisher:
         is_limited = is_signed and all(map(self._streams.is_released, topic.join.neighbors))
         return [self._released_rate] if is_limited else []
 
-    def _seal(self, topic: Topic, payload: bytes, series: Series) -> bytes:
+    def _seal(self, topic: Topic, payload: bytes, series: Series, to_person: bytes | None = None) -> bytes:
         is_logged = (
             topic.settings.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._streams.announces
         )
-        return self.envelopes.seal(topic.access, payload, series, is_logged=is_logged)
+        return self.envelopes.seal(topic.access, payload, series, is_logged=is_logged, to_person=to_person)
 
     def _broadcast(
         self,

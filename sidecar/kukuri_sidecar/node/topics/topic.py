@@ -52,6 +52,7 @@ class Heard(Struct):
     is_late: bool = False
     sender: EndpointId | None = None
     round: int | None = None
+    is_private: bool = False  # Only readers who ask for private messages may get it.
 
 
 class Place(IntEnum):

@@ -281,6 +281,7 @@ class Topics(Service):
         confirm: bool,
         keep: bool = True,
         wait: bool = False,
+        to_person: bytes | None = None,
     ) -> Published | Turn:
         """Send ``payload`` to the topic's neighbours, or queue it until the topic has a neighbour.
 
@@ -290,7 +291,8 @@ class Topics(Service):
         With ``wait``, returns a ``Turn`` to await in place of RateLimited.
         """
         series = Series.NEIGHBORS if neighbors_only else Series.KEPT if keep else Series.LIVE_ONLY
-        topic, message = self._topics.get(topic_id), Outgoing(payload, series, queue, queue_ttl_s, confirm)
+        topic = self._topics.get(topic_id)
+        message = Outgoing(payload, series, queue, queue_ttl_s, confirm, to_person)
         if topic is None or topic.is_leaving:
             raise UnknownTopic("this topic is not joined")
         if topic.access.name == "keeper":

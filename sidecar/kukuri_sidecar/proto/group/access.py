@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kukuri_sidecar.proto.group import private
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.keyring import EPOCH_BYTES, derive
 from kukuri_sidecar.proto.group.log import Grant
-from kukuri_sidecar.wire.access import Objection, TopicAccess
+from kukuri_sidecar.wire.access import Objection, PrivateMessage, TopicAccess
 from kukuri_sidecar.wire.envelope import FLAG_GROUP, FLAG_SEALED, Envelope, unsigned
 from kukuri_sidecar.wire.group_log import Retract
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -114,6 +115,17 @@ class GroupAccess(TopicAccess):
         associated = self.topic_id + envelope.author + payload[:_NONCE_AT]
         return _decrypt(self._key(epoch, b"read"), payload[_NONCE_AT:], associated)
 
+    def is_private(self, envelope: Envelope) -> bool:
+        """Every member can take off the outer layer."""
+        return self._inner_layer(envelope) is not None
+
+    def open_private(self, envelope: Envelope) -> PrivateMessage | None:
+        """Decrypt both layers."""
+        if (inner := self._inner_layer(envelope)) is None:
+            return None
+        binding = self.topic_id + envelope.author + envelope.payload[:_NONCE_AT]
+        return private.open_from(self._group, envelope.payload[:32], inner, binding)
+
     def retraction(self, body: Retract) -> bytes:
         """Return the row that takes a retracted message's place. Every device makes it, and none takes it."""
         grant = self._group.log.grants[body.grant]
@@ -155,14 +167,38 @@ class GroupAccess(TopicAccess):
         """Make the epoch to write under. Raises why this device is not in, or LimitReached."""
         self._epoch()
 
+    def require_receiver(self, person: bytes) -> None:
+        """Raise UnknownMember unless the person has an active device."""
+        private.devices_of(self._group, person)
+
     def _wrap(
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]
     ) -> tuple[bytes, int]:
-        epoch, own = self._epoch(), self._group.roster.active[secret.endpoint_id]
-        head = own.person.key + own.id[:GRANT_BYTES] + epoch
-        associated = self.topic_id + secret.endpoint_id + head
+        epoch, head, associated = self._head(secret.endpoint_id)
         sealed = self._encrypt(epoch, b"read", _random(random_bits), payload, associated)
         return head + sealed, flags | FLAG_SEALED | FLAG_GROUP
+
+    def _wrap_private(
+        self, person: bytes, payload: bytes, flags: int, random_bits: Callable[[int], int]
+    ) -> tuple[bytes, int]:
+        """Released members lack the outer layer's key, so they carry the message without showing it."""
+        epoch, head, associated = self._head(self._group.device.endpoint_id)
+        inner = private.seal_for(self._group, person, payload, associated, random_bits)
+        sealed = self._encrypt(epoch, b"private", _random(random_bits), inner, associated)
+        return head + sealed, flags | FLAG_SEALED | FLAG_GROUP
+
+    def _head(self, author: EndpointId) -> tuple[bytes, bytes, bytes]:
+        """Return the epoch to write under, the start of a payload, and what its text is bound to."""
+        epoch, own = self._epoch(), self._group.roster.active[author]
+        head = own.person.key + own.id[:GRANT_BYTES] + epoch
+        return epoch, head, self.topic_id + author + head
+
+    def _inner_layer(self, envelope: Envelope) -> bytes | None:
+        payload = envelope.payload
+        key = self._key(payload[_EPOCH_AT:_NONCE_AT], b"private")
+        inner = _decrypt(key, payload[_NONCE_AT:], self.topic_id + envelope.author + payload[:_NONCE_AT])
+        # A member can craft a text that opens under both keys, and that must not count as two messages.
+        return None if inner is None or self.open(envelope) is not None else inner
 
     def _epoch(self) -> bytes:
         if not self.is_admitted:

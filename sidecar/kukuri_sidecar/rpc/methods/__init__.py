@@ -80,6 +80,7 @@ _LATE = {
     "group.invitations": "groups",
     "group.withdraw": "groups",
     "group.export": "groups",
+    "group.send_private": "group_private",
     "group.replaced": "group_late",
     "group.revert": "group_late",
     "state.set": "state",

@@ -41,6 +41,7 @@ from kukuri_sidecar.rpc.registry import rpc
 if TYPE_CHECKING:
     from kukuri_sidecar.node.topics.publisher import Published
     from kukuri_sidecar.node.topics.turns import Turn
+    from kukuri_sidecar.wire.ids import TopicId
 
 
 class TopicLeaveParams(Params):
@@ -231,6 +232,13 @@ def topic_publish(
         keep=params.keep,
         wait=params.if_busy == "wait",
     )
+    return answer_publish(call, topic_id, outcome)
+
+
+def answer_publish(
+    call: Call, topic_id: TopicId, outcome: Published | Turn
+) -> TopicPublishResult | Awaitable[TopicPublishResult]:
+    """Return the result once the message has had its turn and, if it is queued, is saved."""
     secure = partial(call.server.node.history.secure, topic_id)
     if outcome.state == "waiting":
         call.after_answer(outcome.withdraw)  # The call may be cancelled before ``_in_turn`` has started.

@@ -1,0 +1,45 @@
+"""Sends a private message, and says what its sender should know."""
+
+from __future__ import annotations
+
+from kukuri_sidecar.errors import MessageTooLarge
+from kukuri_sidecar.node.groups.service import Groups
+from kukuri_sidecar.node.topics.publisher import Published
+from kukuri_sidecar.node.topics.turns import Turn
+from kukuri_sidecar.wire.capabilities import Capability
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.private_message import MAX_ADDED_BYTES
+from kukuri_sidecar.wire.room_files import tickets_in
+
+HAS_FILE = (
+    "the message names a file, which is not private: other members learn its hash when it is fetched, and "
+    "can then fetch it too"
+)
+IS_OLDER = "the receiver's device {} runs an older version, and shows the message only after an upgrade"
+
+
+def send_private(
+    groups: Groups, topic_id: TopicId, person: bytes, payload: bytes
+) -> tuple[Published | Turn, list[str]]:
+    """Return the outcome and warnings. Raises UnknownMember, and as ``Topics.publish``."""
+    membership = groups.of(topic_id)
+    # With room for all boxes, what fits today still fits when somebody links more devices.
+    limit = membership.topic.max_payload_bytes - MAX_ADDED_BYTES
+    if len(payload) > limit:
+        text = f"payload of {len(payload)} bytes, at most {limit} allowed in a private message: split it"
+        raise MessageTooLarge(text, limit=limit, size=len(payload))
+    warnings = [HAS_FILE] if tickets_in(payload, 1) else []
+    for device, grant in membership.group.roster.active.items():
+        known = groups.peers.capabilities(EndpointId(device)) if grant.person.key == person else None
+        if known and Capability.PRIVATE_MESSAGES not in known:
+            warnings.append(IS_OLDER.format(device.hex()))
+    outcome = groups.topics.publish(
+        *(topic_id, payload),
+        neighbors_only=False,
+        queue=True,
+        queue_ttl_s=None,
+        confirm=False,
+        wait=True,
+        to_person=person,
+    )
+    return outcome, warnings
