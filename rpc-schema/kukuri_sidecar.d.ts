@@ -1088,6 +1088,8 @@ export interface HistoryMessage {
   person: string | null;
   /** The receiver of a private message; null for any other message. */
   to_person: string | null;
+  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
+  delivery: "acked" | "queued" | null;
 }
 
 /** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. */
@@ -2316,6 +2318,8 @@ export interface TopicEntryEvent {
   cursor_name: string | null;
   /** The receiver of a private message; null for any other message. */
   to_person: string | null;
+  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
+  delivery: "acked" | "queued" | null;
 }
 
 /** Params of `topic.follow`. */

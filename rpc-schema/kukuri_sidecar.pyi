@@ -1009,6 +1009,8 @@ class HistoryMessage(TypedDict, total=False):
     """The person whose device that is; null outside groups."""
     to_person: Required[str | None]
     """The receiver of a private message; null for any other message."""
+    delivery: Required[Literal["acked", "queued"] | None]
+    """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
@@ -2137,6 +2139,8 @@ class TopicEntryEvent(EventHeader, total=False):
     """The `name` of the cursor, if it has one."""
     to_person: Required[str | None]
     """The receiver of a private message; null for any other message."""
+    delivery: Required[Literal["acked", "queued"] | None]
+    """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
 
 class TopicFollowParams(TypedDict, total=False):
     """Params of `topic.follow`."""

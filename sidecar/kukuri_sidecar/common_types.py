@@ -179,6 +179,13 @@ PersonHex = Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="Id of a p
 PersonOf = Annotated[
     PersonHex | None, Meta(description="The person whose device that is; null outside groups.")
 ]
+DeliveryMark = Annotated[
+    Literal["queued", "acked"] | None,
+    Meta(
+        description="`queued` until a neighbour or keeper is known to have it, then `acked`, which "
+        "`topic.published` reports. Null unless this device wrote it and stores it."
+    ),
+]
 ToPerson = Annotated[
     PersonHex | None, Meta(description="The receiver of a private message; null for any other message.")
 ]

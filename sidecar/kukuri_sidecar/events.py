@@ -13,6 +13,7 @@ from kukuri_sidecar.common_types import (
     BlobHashHex,
     CheckId,
     CheckStatus,
+    DeliveryMark,
     DoubtReason,
     EndpointIdHex,
     GroupRole,
@@ -555,6 +556,7 @@ class TopicEntryEvent(Event, tag="topic.entry"):
     keep: Annotated[bool, Meta(description="false: a signal, which was published with `keep: false`.")]
     cursor_name: Annotated[str | None, Meta(description="The `name` of the cursor, if it has one.")]
     to_person: ToPerson
+    delivery: DeliveryMark
 
 
 class TopicRetractedEvent(Event, tag="topic.retracted"):

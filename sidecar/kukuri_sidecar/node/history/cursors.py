@@ -342,9 +342,14 @@ class TopicCursors(Watcher):
             keep=not (envelope and envelope.flags & FLAG_LIVE_ONLY),
             cursor_name=None,
             to_person=hex_or_none(content.to_person),
+            delivery=None,
         )
 
     def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:
+        # The mark is read only now, as it may have changed while the event waited.
+        if event.own and event.stored and event.kind == "message" and self._history:
+            number = self._context.secret.endpoint_id, event.author_session or 0, event.author_seq or 0
+            event = replace(event, delivery=self._history.marks.of(*number))
         self._context.emit(
             replace(event, cursor=cursor.number, cursor_name=cursor.name, position=str(cursor.position))
         )

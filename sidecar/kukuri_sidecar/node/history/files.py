@@ -6,6 +6,7 @@ from kukuri_sidecar.wire.ids import TopicId
 
 SPARE_SUFFIX = ".spare"
 MAX_UNSAVED_BYTES = 16 << 20  # While the disk fails, a topic keeps this much in memory.
+MAX_IN_FLIGHT = 16_384  # Sent messages that await a verdict; a neighbour may be 10 s behind at full rate.
 
 
 def file_name(topic_id: TopicId, is_private: bool) -> str:

@@ -9,7 +9,7 @@ import anyio
 
 from kukuri_sidecar.errors import ModeMismatch, StorageError, UnknownTopic
 from kukuri_sidecar.node.disk import Disk
-from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES, file_name, other_names
+from kukuri_sidecar.node.history.files import MAX_IN_FLIGHT, MAX_UNSAVED_BYTES, file_name, other_names
 from kukuri_sidecar.node.history.following import MAX_CURSORS, Following
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.service import Replication
@@ -184,6 +184,10 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             "history_files": (
                 min(self.disk.writer.max_files, len(self.disk.writer.writing)),
                 self.disk.writer.max_files,
+            ),
+            "marks_in_flight": (
+                max((len(one.marks) for one in self.open.values()), default=0),
+                MAX_IN_FLIGHT,
             ),
             "cursors": (len(self.following), MAX_CURSORS),
             **self._inbox.fill(),

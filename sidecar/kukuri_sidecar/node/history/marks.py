@@ -12,6 +12,7 @@ from typing import Literal
 import anyio
 
 from kukuri_sidecar.events import TopicPublishedEvent
+from kukuri_sidecar.node.history.files import MAX_IN_FLIGHT
 from kukuri_sidecar.node.history.lookout import Lookout
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.topics.delivery import Delivery
@@ -27,7 +28,6 @@ AGAIN_S, LATEST_ASK_S = 0.5, 4.0  # The interval between repetitions doubles fro
 SMALL_BATCH = 8  # A larger one goes to a single neighbour at first, as one verdict is enough.
 # Delivery can supply a sent message for 2 minutes, even if the history has evicted it; the rest is transit.
 IN_FLIGHT_S = 150.0
-MAX_IN_FLIGHT = 16_384  # A neighbour may be 10 s behind at the default rate.
 
 
 class Marks:

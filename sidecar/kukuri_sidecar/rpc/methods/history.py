@@ -10,6 +10,7 @@ from msgspec.structs import asdict
 
 from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
+    DeliveryMark,
     EndpointIdHex,
     MessageIdHex,
     Params,
@@ -126,6 +127,7 @@ class HistoryMessage(Result):
     ]
     person: PersonOf
     to_person: ToPerson
+    delivery: DeliveryMark
 
 
 class TopicHistoryResult(Result):
@@ -239,10 +241,10 @@ def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHisto
         pivot = END if params.before is None else _cursor(params.before, "before")
         steps = query.page(pivot, *limits, older=True, newer=False)
     found, before, after = yield from steps
-    return TopicHistoryResult(_messages(found), hex_or_none(before), hex_or_none(after))
+    return TopicHistoryResult(_messages(history, found), hex_or_none(before), hex_or_none(after))
 
 
-def _messages(found: list[Found]) -> list[HistoryMessage]:
+def _messages(history: TopicHistory, found: list[Found]) -> list[HistoryMessage]:
     from kukuri_sidecar.wire.hashes import content_hash
 
     return [
@@ -255,6 +257,7 @@ def _messages(found: list[Found]) -> list[HistoryMessage]:
             envelope.ts_ms,
             hex_or_none(envelope.person),
             hex_or_none(content.to_person),
+            history.marks.of(envelope.author, envelope.session, envelope.seq),
         )
         for row, envelope, content in found
     ]
