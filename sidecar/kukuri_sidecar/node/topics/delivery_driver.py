@@ -12,6 +12,7 @@ from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicGapEvent, TopicInvalidEvent, TopicMessageEvent, TopicRestoredEvent
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.private_sessions import is_private_session
 from kukuri_sidecar.node.topics.receipts import PeerClocks, Receipts
 from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.node.topics.swarm import Swarm
@@ -230,6 +231,8 @@ class DeliveryDriver:
 
     def gap(self, session: Session, first: int, last: int) -> None:
         """Tell the application that these numbers are missing."""
+        if is_private_session(self.core.state, session):
+            return
         author, number = session.author.hex(), int.from_bytes(session.key[-4:])
         self._around.context.emit(
             TopicGapEvent(self._topic_hex, author, number, first, last, session.keep, last <= session.top)
