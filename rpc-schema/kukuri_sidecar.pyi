@@ -2572,14 +2572,14 @@ class TopicPublishResult(TypedDict, total=False):
     """A warning, if the history could not save a `queued` message."""
 
 class TopicPublishedEvent(EventHeader, total=False):
-    """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set."""
+    """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart."""
     type: Required[Literal["topic.published"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     message_id: Required[str]
     """Id of the message, from the result of `topic.publish`."""
     state: Required[Literal["acked", "expired", "failed", "refused", "stored"]]
-    """`acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, queued for too long, or gone from the history before anybody had it. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and nobody has acknowledged it yet; members with history will still get it."""
+    """`acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: gone from the history unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too long. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and nobody has acknowledged it yet; members with history will still get it."""
     acked_by: Required[int]
     """Number of neighbours that have acknowledged it, except those that refuse it."""
     reason: str | None
