@@ -141,8 +141,6 @@ class TopicCursors(Watcher):
     # --- live entries --------------------------------------------------------------------------------------
 
     def _heard(self, heard: Heard) -> None:
-        if heard.is_private:
-            return
         history, envelope, arrival = self._history, heard.envelope, 0
         if history and envelope:
             row = history.newest
@@ -150,8 +148,13 @@ class TopicCursors(Watcher):
                 arrival = row.arrival
             elif history.holds(envelope.session_key, envelope.seq):
                 return  # It comes with its burst, or was retracted.
-        content = Content(heard.payload)
-        self._queue(arrival, self._event(heard, "message", content, is_stored=bool(arrival)), content)
+        content = (
+            content_of(self._topic.access, envelope)
+            if envelope and heard.is_private
+            else Content(heard.payload)
+        )
+        if content:
+            self._queue(arrival, self._event(heard, "message", content, is_stored=bool(arrival)), content)
 
     def retracted(self, row: Row) -> None:
         """Pass a retraction on."""

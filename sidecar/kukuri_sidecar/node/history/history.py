@@ -82,6 +82,11 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             history.limit(self._within_memory(limits))
             for peer in topic.join.neighbors:
                 history.neighbor_up(peer)
+        fields = () if topic.access.name == "keeper" else topic.settings.index
+        if history and fields != (history.index.fields if history.index else ()):
+            from kukuri_sidecar.node.history.index import Index
+
+            history.index = Index(history, fields)
         self.following.resume(topic, history)
 
     async def erase(self, topic: Topic) -> None:

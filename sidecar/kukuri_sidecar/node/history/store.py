@@ -37,6 +37,9 @@ _ROW = "SELECT arrival, kind, position, flags, envelope, checksum FROM entries W
 _IN_RANGE = "kind = ? AND position >= ? AND position < ?"
 
 
+Sieve = Callable[[bytes], bool]
+"""Says which envelopes a read must return. It also returns the last one, which shows how far it has come."""
+
 Chore = Callable[[Ledger, Retention], bool | None]
 """A change that runs in the storage thread. It returns True if it must run again."""
 
@@ -113,6 +116,11 @@ class HistoryStore(SqlStore):
         return not (has_changes or self.database.is_committing)
 
     @property
+    def has_chores(self) -> bool:
+        """Whether a chore waits for its commit."""
+        return bool(self._chores)
+
+    @property
     def is_merging(self) -> bool:
         """Whether fetched entries wait for their commit."""
         return self.tried < self.fetched
@@ -164,9 +172,20 @@ class HistoryStore(SqlStore):
 
     # --- reading -------------------------------------------------------------------------------------------
 
-    def rows(self, kind: int, low: bytes, high: bytes, limit: int, *, ascending: bool = False) -> list[Row]:
+    def rows(
+        self,
+        kind: int,
+        low: bytes,
+        high: bytes,
+        limit: int,
+        *,
+        ascending: bool = False,
+        sieve: Sieve | None = None,
+    ) -> list[Row]:
         """Return the newest entries of a range, newest first; fewer than ``limit`` if they are large."""
-        rows = self._rows(_IN_RANGE, (kind, low, high), f"position {'ASC' if ascending else 'DESC'}", limit)
+        rows = self._rows(
+            _IN_RANGE, (kind, low, high), f"position {'ASC' if ascending else 'DESC'}", limit, sieve
+        )
         if extra := [row for row in self.unsaved.values() if row.kind == kind and low <= row.position < high]:
             merged = sorted(
                 {row.position: row for row in (*extra, *rows)}.values(),
@@ -183,6 +202,15 @@ class HistoryStore(SqlStore):
         return self._current(
             rows or [row for row in self.unsaved.values() if after < row.arrival <= until][:limit]
         )
+
+    def each(self, arrivals: Sequence[int]) -> tuple[list[Row], list[int]]:
+        """Return the saved entries with these arrival numbers, and the numbers left for another call."""
+        rows = self._rows(f"arrival IN ({','.join('?' * len(arrivals))})", arrivals, "arrival", len(arrivals))
+        return self._current(rows), [one for one in arrivals if one > rows[-1].arrival] if rows else []
+
+    def query(self, statement: str, values: Sequence[object]) -> list[Values]:
+        """Read from the tables of the index."""
+        return self._query(statement, values)
 
     def stubs(self, after: int, until: int, limit: int) -> list[tuple[int, int, bytes]]:
         """Return (arrival, flags, position) of the first entries in such a range."""
@@ -307,6 +335,10 @@ class HistoryStore(SqlStore):
         self.unsaved[position[TIME_BYTES:]] = row
         self.unsaved_bytes += len(content)
         return row
+
+    def add_chore(self, chore: Chore) -> None:
+        """Have the next commit make this change, after it has added its rows."""
+        self._chores.append(chore)
 
     def number_after(self, arrival: int) -> None:
         """Give later entries higher arrival numbers than this one."""
@@ -453,7 +485,9 @@ class HistoryStore(SqlStore):
             else rows
         )
 
-    def _rows(self, condition: str, values: Sequence[object], order: str, limit: int) -> list[Row]:
+    def _rows(
+        self, condition: str, values: Sequence[object], order: str, limit: int, sieve: Sieve | None = None
+    ) -> list[Row]:
         rows: list[Row] = []
         size = 0
         if not self.is_readable:
@@ -462,10 +496,17 @@ class HistoryStore(SqlStore):
             with self.database.cursor(
                 f"{_ROW} {condition} ORDER BY {order} LIMIT ?", (*values, limit)
             ) as found:
-                for *columns, mark in found:
-                    rows.append(row := checked_row(columns, mark))
-                    if (size := size + len(row.content)) >= READ_BYTES:
+                skipped = None
+                for one in found:
+                    if sieve and isinstance(one[4], bytes) and not sieve(one[4]):
+                        skipped = one
+                    else:
+                        skipped = None
+                        rows.append(checked_row(one[:5], one[5]))
+                    if (size := size + len(one[4])) >= READ_BYTES:
                         break
+                if skipped:
+                    rows.append(checked_row(skipped[:5], skipped[5]))
         except ERRORS as exc:
             self._fail(exc)
         self.work += WORK_PER_QUERY + 2 * len(rows) + size // BYTES_PER_WORK

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from math import inf
+from typing import TYPE_CHECKING
 
 import anyio
 
@@ -33,6 +34,9 @@ from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, encode_history, position_of
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.reconcile import Get, Kind, Outline, encode_reconcile
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.index import Index
 
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
@@ -80,6 +84,7 @@ class TopicHistory(LocalCopy):
         self.exchange.claimed = partial(store.without_unacked, context.secret.endpoint_id)
         self.exchange.on_shown = self.marks.lookout.found
         self.watcher: Watcher | None = None
+        self.index: Index | None = None
         self.on_retracting: Callable[[Row], None] | None = None  # It gets the message before it is erased.
         self.newest: Row | None = None  # The row that was recorded last.
         # Arrival numbers: the last row to be sorted, and the end of a burst.
@@ -354,6 +359,8 @@ class TopicHistory(LocalCopy):
         store, now = self.store, anyio.current_time()
         if self.is_closed:
             return
+        if self.index:
+            self.index.committed()
         if self._is_save_overdue:
             self._book_save(now)
         elif store.is_writable and store.is_untrimmed:

@@ -1,0 +1,165 @@
+"""Builds a history's index behind its entries, and says whether a query may rely on it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import TYPE_CHECKING
+
+import anyio
+
+from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.node.history import index_tables
+from kukuri_sidecar.node.history.index_keys import Keys, id_column
+from kukuri_sidecar.node.history.index_tables import State
+from kukuri_sidecar.node.history.ledger import Ledger
+from kukuri_sidecar.node.history.opening import content_of, id_of
+from kukuri_sidecar.node.storage.database import Values
+from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.reconcile import Kind
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.topic_history import TopicHistory
+
+STEP_ROWS = 256
+COMMIT_ROWS = 4_096  # Rows that are written together share most of their pages.
+LAG_ROWS = 256  # Fewer new rows wait for the next query, so that a message costs no writes of its own.
+RETRY_S = 60.0  # After a failed write, the disk's room is left to the messages for this long.
+
+
+class Index:
+    """Call ``committed`` after each commit. Without ``fields`` it deletes what the file has."""
+
+    def __init__(self, history: TopicHistory, fields: tuple[str, ...]) -> None:
+        self.fields = fields
+        self._history, self._store, self._context = history, history.store, history.topic.context
+        self._part_count = len(index_tables.definitions(len(fields)))
+        # The rows that are read but not written, the file's state before them, and that after them.
+        self._rows: list[Values] = []
+        self._base: State | None = None
+        self._next = State(b"", 0)
+        self._awaited = 0  # A query waits for the entries up to this arrival number.
+        self._is_writing = history.index is not None and history.store.has_chores
+        self._is_settled = history.index is None  # False while a commit may drop the tables under a reader.
+        self._retry_at = -inf
+        self._book()
+
+    @property
+    def is_working(self) -> bool:
+        """Whether it is worth waiting for the index."""
+        history = self._history
+        can_write = history.is_whole and self._store.is_writable and anyio.current_time() >= self._retry_at
+        return can_write and history.index is self and not history.is_closed and bool(self._keys(b""))
+
+    def covering(self, arrival: int) -> Keys | None:
+        """Return the keys if the index has all entries up to ``arrival``; otherwise have it catch up."""
+        opened = self._open() if self._is_settled else None
+        if opened and self._unlocked(opened[0]).until >= arrival:
+            return opened[1]
+        self._awaited = max(self._awaited, arrival)
+        self._book()
+        return None
+
+    def committed(self) -> None:
+        """Go on after our own write, or once enough is new."""
+        if self._is_writing and not self._store.is_writable:
+            self._retry_at = anyio.current_time() + RETRY_S
+        if self._is_writing or self._is_due:
+            self._is_writing = self._is_writing and self._store.has_chores
+            self._book()
+
+    @property
+    def _is_due(self) -> bool:
+        until, lag = self._next.until, COMMIT_ROWS if self._history.exchange.expected else LAG_ROWS
+        return until < self._awaited or self._store.last - until >= lag
+
+    def _book(self) -> None:
+        if not self._is_writing:
+            self._context.timer_queue.set(self, anyio.current_time(), self._step)
+
+    def _keys(self, salt: bytes) -> Keys | None:
+        access, device = self._history.topic.access, self._context.secret.endpoint_id
+        try:
+            return Keys(access.tag(b"\0index" + salt), self.fields, device, access.person_of(device))
+        except SidecarError:  # The group's first secret has not come yet.
+            return None
+
+    def _open(self) -> tuple[State, Keys] | None:
+        store = self._store
+        state = store.at_once(lambda: index_tables.read_state(store.query, self._part_count))
+        keys = self._keys(state.salt) if state else None
+        if not (state and keys) or keys.seal != state.seal:
+            return None
+        return (state, keys) if state.secrets <= self._history.topic.access.secret_count else None
+
+    def _unlocked(self, state: State) -> State:
+        """Go back to the first locked entry if a secret has come since."""
+        secrets = self._history.topic.access.secret_count
+        if secrets == state.secrets:
+            return state
+        until = min(state.until, state.locked - 1) if state.locked else state.until
+        return state._replace(until=until, secrets=secrets, locked=0)
+
+    def _step(self, _: float) -> None:
+        if self._is_writing or not self.is_working:
+            return
+        if (opened := self._open()) is None:
+            if self._store.is_readable:
+                self._start_anew()
+            return
+        base, keys = opened
+        self._is_settled = True
+        if base != self._base or self._unlocked(self._next) != self._next:
+            self._rows, self._base, self._next = [], base, self._unlocked(base)
+        if not (self._rows or self._is_due):
+            return
+        self._read(keys)
+        if not self._store.is_readable:
+            self._base = None
+        elif len(self._rows) < COMMIT_ROWS and self._next.until < self._store.last:
+            self._book()
+        else:
+            rows, state = self._rows, self._next
+
+            def add(ledger: Ledger) -> None:
+                if index_tables.read_state(ledger.query, self._part_count) == base:
+                    index_tables.add(ledger.sql, rows, state)
+
+            self._write(add)
+
+    def _read(self, keys: Keys) -> None:
+        store, access, state = self._store, self._history.topic.access, self._next
+        rows, locked = store.arrived(state.until, store.last, STEP_ROWS), state.locked
+        for row in rows:
+            if (envelope := parse_envelope(row.content)) is None:
+                continue
+            content = content_of(access, envelope)
+            if content is None and access.is_locked(envelope):
+                locked = min(locked or row.arrival, row.arrival)
+            name = id_of(access, row)
+            columns = keys.row(envelope, content) if content and row.kind == Kind.MESSAGE else keys.blank()
+            self._rows.append((row.arrival, id_column(name or b"", state.added), *columns))
+        until = rows[-1].arrival if rows else store.last
+        self._next = state._replace(until=until, added=state.added + len(rows), locked=locked)
+
+    def _start_anew(self) -> None:
+        salt, file = self._context.rng.randbytes(16), self._store.database.file
+        if not (self.fields or index_tables.parts(self._store.query)):
+            self._history.index = None
+        elif keys := self._keys(salt):
+
+            def renew(ledger: Ledger) -> None:
+                if names := index_tables.parts(ledger.query):
+                    file.erased()
+                if index_tables.clear(ledger.sql, names) and keys.fields:
+                    index_tables.create(ledger.sql, len(keys.fields), State(salt, keys.seal))
+
+            self._is_settled = False
+            self._write(renew)
+
+    def _write(self, change: Callable[[Ledger], None]) -> None:
+        """Try a change only once, as the messages in the same commit would fail with it again."""
+        changes = [change]
+        self._rows, self._base, self._is_writing = [], None, True
+        self._store.add_chore(lambda ledger, _: changes.pop()(ledger) if changes else None)
+        self._history.save()

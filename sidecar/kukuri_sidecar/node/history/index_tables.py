@@ -1,0 +1,99 @@
+"""The tables of a history's index, and their changes in the storage thread.
+
+They are in the history's own file, so they share its commits, backups and deletion. Triggers keep them true
+even under a release that knows no index. A repair copies only the entries, and so starts the index anew.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from sqlite3 import Connection
+from typing import NamedTuple
+
+from kukuri_sidecar.node.replication.sums import Query
+from kukuri_sidecar.node.storage.database import Values, execute_in_bulk
+from kukuri_sidecar.node.storage.sqlite_file import WRITE_CACHE_KIB
+
+# The columns by which rows are found, besides one for each field. Each is NULL where it does not apply.
+ORDINARY, PRIVATE, PERSON = "ordinary", "private", "person"
+CLEARED_ROWS = 4_096  # Dropping a full table would keep all its pages in memory.
+BUILD_CACHE_KIB = 4_096
+
+
+class State(NamedTuple):
+    """How far an index is."""
+
+    salt: bytes
+    seal: int  # Stands for the fields and for whose view this is.
+    until: int = 0  # All entries up to this arrival number are indexed.
+    added: int = 0  # Counts the rows that were ever indexed.
+    secrets: int = 0  # How many of a group's secrets we had.
+    locked: int = 0  # The first entry that these did not open, or 0.
+
+
+def columns_of(field_count: int) -> list[str]:
+    """Return the columns of the fields. Their names never reach SQL."""
+    return [f"field{at}" for at in range(field_count)]
+
+
+def definitions(field_count: int) -> list[str]:
+    """Return the statements that make an index."""
+    columns = [ORDINARY, PRIVATE, PERSON, *columns_of(field_count)]
+    index = "CREATE INDEX terms_{0}_{1} ON terms ({0}, {2}) WHERE {0} IS NOT NULL"
+    return [
+        f"CREATE TABLE terms (arrival INTEGER PRIMARY KEY, id, time, author, {', '.join(columns)})",
+        f"CREATE TABLE terms_state ({', '.join(State._fields)})",
+        "CREATE INDEX terms_id ON terms (id)",
+        *(index.format(one, "page", "time") for one in columns if one != ORDINARY),
+        *(index.format(one, "count", "author, time") for one in columns),
+        "CREATE TRIGGER terms_delete AFTER DELETE ON entries "
+        "BEGIN DELETE FROM terms WHERE arrival = old.arrival; END",
+        "CREATE TRIGGER terms_insert AFTER INSERT ON entries "
+        "BEGIN UPDATE terms_state SET until = new.arrival - 1 WHERE until >= new.arrival; END",
+    ]
+
+
+def parts(query: Query) -> list[str]:
+    """Return the names of the index's tables, indexes and triggers."""
+    return [name for (name,) in query("SELECT name FROM sqlite_master WHERE name GLOB 'terms*'", ())]
+
+
+def read_state(query: Query, part_count: int) -> State | None:
+    """Return None if the index is missing or incomplete."""
+    match query("SELECT * FROM terms_state", ()) if len(parts(query)) == part_count else []:
+        case [(bytes(), int(), int(), int(), int(), int()) as values]:
+            return State(*values)
+    return None
+
+
+def clear(sql: Connection, names: list[str]) -> bool:
+    """Take a step in deleting the index, whose ``parts`` are given; return whether it is gone."""
+    sql.execute("DROP TRIGGER IF EXISTS terms_insert")
+    sql.execute("DROP TABLE IF EXISTS terms_state")
+    delete = "DELETE FROM terms WHERE arrival IN (SELECT arrival FROM terms ORDER BY 1 LIMIT ?)"
+    if "terms" in names and sql.execute(delete, (CLEARED_ROWS,)).rowcount == CLEARED_ROWS:
+        return False
+    sql.execute("DROP TRIGGER IF EXISTS terms_delete")
+    sql.execute("DROP TABLE IF EXISTS terms")
+    return True
+
+
+def create(sql: Connection, field_count: int, state: State) -> None:
+    """Make an empty index."""
+    for statement in definitions(field_count):
+        sql.execute(statement)
+    add(sql, (), state)
+
+
+def add(sql: Connection, rows: Sequence[Values], state: State) -> None:
+    """Add rows, which ascend by arrival, unless their entries have been deleted since they were read."""
+    read = "SELECT group_concat(arrival) FROM entries WHERE arrival BETWEEN ? AND ?"
+    listed = sql.execute(read, (rows[0][0], rows[-1][0])).fetchone()[0] if rows else None
+    stored = set(map(int, listed.split(","))) if listed else set()
+    sql.execute(f"PRAGMA cache_size = -{BUILD_CACHE_KIB}")
+    try:
+        execute_in_bulk(sql, "REPLACE INTO terms VALUES {}", [row for row in rows if row[0] in stored])
+        sql.execute("DELETE FROM terms_state")
+        execute_in_bulk(sql, "INSERT INTO terms_state VALUES {}", [state])
+    finally:
+        sql.execute(f"PRAGMA cache_size = -{WRITE_CACHE_KIB}")
