@@ -4,7 +4,7 @@ import argparse
 import shutil
 import sys
 import tempfile
-from collections import defaultdict
+from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -13,6 +13,7 @@ import anyio
 from life.files import FileLife
 from life.hosts import Product
 from life.life import Outcome, live
+from life.queries import QueryLife
 from life.removals import RemovalLife
 from peers import released
 
@@ -25,6 +26,7 @@ def main() -> int:
     parser.add_argument("--at-once", type=int, default=6, help="lives side by side; each mostly waits")
     parser.add_argument("--released", choices=commits, help="try that sidecar and its clients")
     parser.add_argument("--files", action="store_true", help="only the lives of files")
+    parser.add_argument("--queries", action="store_true", help="queries beside a filter over the history")
     parser.add_argument("--removals", action="store_true", help="large groups, in which few are online")
     parser.add_argument(
         "--old", type=float, default=0, help="with --removals: the share of devices with 0.2.0"
@@ -32,14 +34,16 @@ def main() -> int:
     options = parser.parse_args()
     commit = commits.get(options.released)
     product = Product.of(commit)
-    kinds = ["removals"] if options.removals else ["files"] if options.files else ["rooms"]
+    kinds = [one for one in ("removals", "files", "queries") if getattr(options, one)] or ["rooms"]
     if kinds == ["rooms"] and commit != released.THIRD:  # That release has no groups.
         kinds.append("files")
 
-    def run(seed: int, kind: str) -> Outcome | RemovalLife | FileLife:
+    def run(seed: int, kind: str) -> Outcome | RemovalLife | FileLife | QueryLife:
         folder = Path(tempfile.mkdtemp(prefix=f"life-{seed}-"))
         if kind == "files":
             outcome = anyio.run(FileLife(seed, folder, commit).live)
+        elif kind == "queries":
+            outcome = anyio.run(QueryLife(seed, folder).live)
         elif kind == "removals":
             outcome = anyio.run(RemovalLife(seed, folder, options.old).live)
         else:
@@ -63,6 +67,8 @@ def main() -> int:
         print(f"{rule}: broken in {len(seeds)}, such as {seeds[:8]}")
     failed, steps = sum(bool(one.faults) for one in outcomes), sum(len(one.steps) for one in outcomes)
     print(f"{failed} of {len(outcomes)} lives failed; {steps} steps")
+    if seen := sum((getattr(one, "seen", Counter()) for one in outcomes), Counter()):
+        print(", ".join(f"{what}: {count}" for what, count in sorted(seen.items())))
     if options.removals:
         words = [word for one in outcomes for step in one.steps for word in step.split()]
         print(f"{words.count('removes')} removals, {words.count('confirms')} confirmations")
