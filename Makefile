@@ -319,6 +319,9 @@ bench-history: setup $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has
 bench-archive: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer far"]: a history of a million messages: memory, pages, catching up beside Hypercore
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/archive.py $(ARGS)
 
+bench-queries: setup $(BINARY) ## [ARGS="--messages 100000 --only answers"]: channels, jumps, badges and searches among a million messages; catching up with an index
+	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/queries.py $(ARGS)
+
 bench-state: setup $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--keys 10000 --only newcomer far"]: shared state of 10,000 and 100,000 keys: writes, reads, memory, a newcomer beside Hyperbee
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/state.py $(ARGS)
 
@@ -429,7 +432,7 @@ sim-delivery: setup ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contra
 disk-faults: setup ## [SEEDS=30] [ARGS="--seed 7"]: does every answered write outlast kills, a full disk and failing writes?
 	DISK_SEEDS=$(or $(SEEDS),30) $(PY) -m pytest -q tests/disk/test_random_faults.py $(ARGS)
 
-life: setup ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--removals --old 0.3"] [ARGS=--files]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
+life: setup ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--removals --old 0.3"] [ARGS=--files|--queries|--private]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
 	@build/need.sh node
 	PYTHONPATH=sidecar:tests:packages/python $(PY) -m life.report --seeds $(or $(SEEDS),20) $(ARGS)
 

@@ -280,7 +280,7 @@ def goal_row(name: str, value: float, goal: float, unit: str, digits: int) -> Ro
 def table_of(columns: dict[str, list[Row]]) -> str:
     lines = [["What", "Goal", *columns]]
     for rows in zip(*columns.values(), strict=True):
-        cells = [row.value if row.reached else f"**{row.value}**" for row in rows]
+        cells = [f"**{row.value}**" if row.reached is False else row.value for row in rows]
         lines.append([rows[0].name, rows[0].target, *cells])
     head, *body = (f"| {' | '.join(line)} |\n" for line in lines)
     return "".join([head, "|---" * len(lines[0]) + "|\n", *body])

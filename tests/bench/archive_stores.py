@@ -32,19 +32,19 @@ Lacks = Literal["none", "even", "odd"]
 
 # These modules decide what a file holds, so a change to them outdates the cache.
 _FORMAT = hashlib.sha256(b"".join(Path(str(one.__file__)).read_bytes() for one in (ledger, sums)))
-_STORES = CACHE / f"stores-{_FORMAT.hexdigest()[:12]}"
+STORES = CACHE / f"stores-{_FORMAT.hexdigest()[:12]}"
 
 
 def put_store(folder: Path, topic: int, count: int, lacks: Lacks) -> None:
     """Give the profile in ``folder`` a topic's first ``count`` messages."""
     drawn = Random(count).sample(range(count), DIFFERENCES)
-    name, base = file_name(keys_of(topic).topic_id, True), _STORES / f"{topic}-{count}"
+    name, base = file_name(keys_of(topic).topic_id, True), STORES / f"{topic}-{count}"
     if not base.exists():
-        for outdated in set(CACHE.glob("stores-*")) - {_STORES}:
+        for outdated in set(CACHE.glob("stores-*")) - {STORES}:
             shutil.rmtree(outdated)
-        _STORES.mkdir(exist_ok=True)
+        STORES.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
-            _add(
+            add_to_store(
                 Path(scratch),
                 name,
                 (one for at, one in enumerate(envelopes(topic, count)) if at not in drawn),
@@ -52,10 +52,10 @@ def put_store(folder: Path, topic: int, count: int, lacks: Lacks) -> None:
             (Path(scratch) / name).rename(base)
     shutil.copy(base, folder / name)
     added = {"none": drawn, "even": drawn[1::2], "odd": drawn[::2]}[lacks]
-    _add(folder, name, (one for at, one in enumerate(envelopes(topic, count)) if at in added))
+    add_to_store(folder, name, (one for at, one in enumerate(envelopes(topic, count)) if at in added))
 
 
-def _add(folder: Path, name: str, contents: Iterable[bytes]) -> None:
+def add_to_store(folder: Path, name: str, contents: Iterable[bytes]) -> None:
     profile = Profile.open(folder)
     store = HistoryStore(Database(inline_writer(profile), name, SCHEMA), HistoryLimits.forever(), wall_ms)
     store.database.file.create()

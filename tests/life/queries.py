@@ -146,7 +146,8 @@ class QueryLife:
         try:
             await self._call(device, "topic.retract", message_id=message["message_id"])
         except RpcError as error:  # It may just have been evicted.
-            assert error.kind == "unknown_message", error
+            if error.kind != "unknown_message":
+                raise
         self._retracted.add(message["message_id"])
 
     async def _lose_index(self, device: Device) -> None:
@@ -170,7 +171,8 @@ class QueryLife:
                 await self._ask(device, query, plain, rng, retracted)
             except (AssertionError, RpcError) as error:
                 was, plain = plain, await self._plain(device)
-                assert _ids(was) != _ids(plain), f"{device.name}, {query}: {error}"
+                if _ids(was) == _ids(plain):
+                    raise AssertionError(f"{device.name}, {query}: {error}") from error
                 self.seen["overtaken"] += 1
         now, newest = (
             dict(zip(_ids(plain), plain, strict=True)),
@@ -226,8 +228,10 @@ class QueryLife:
             return [one for one in events[start:] if one.get("cursor") == cursor and one["kind"] == "message"]
 
         with anyio.move_on_after(DEADLINE_S):
-            while len(came()) < len(due) and {*_ids(due)} <= {*_ids(await self._plain(device))}:
+            while len(came()) < len(due):
                 await anyio.sleep(0.02)
+                if {*_ids(due)} - {*_ids(await self._plain(device))}:
+                    break
         await device.host.call("topic.unfollow", cursor=cursor)
         _compare("a cursor", sorted(came(), key=oracle.order, reverse=True), due)
 
