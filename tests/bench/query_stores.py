@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 SESSION_MESSAGES = 5_000  # Of all authors together.
 CHANNELS = ["general"] * 20 + [f"channel {at}" for at in range(20)]
 QUIET = "quiet"  # It has only the very first message.
-_WORDS = "The roses by our old gate need more water than we gave them in June so please come early".split()
+_WORDS = "The roses by our old gate need more water than we gave them in June so please come early"
 _NAME = file_name(keys_of(0).topic_id, True)
 _VERSION = hashlib.sha256(Path(__file__).read_bytes()).hexdigest()[:8]
 
@@ -46,7 +46,7 @@ def _sign(numbers: range) -> list[bytes]:
     rng, written, envelopes = Random(numbers.start), [0] * AUTHORS, []
     authors = [(SecretKey(bytes([at]) * 32), SharedKeyAccess(keys_of(0))) for at in range(AUTHORS)]
     for number in numbers:
-        text = " ".join(rng.choices(_WORDS, k=20)) + " 東京で会議" * (rng.random() < 0.1)
+        text = " ".join(rng.choices(_WORDS.split(), k=20)) + " 東京で会議" * (rng.random() < 0.1)
         data = {"channel": rng.choice(CHANNELS) if number else QUIET, "text": text}
         if number and rng.random() < 0.3:
             data["thread"] = f"{number // 50:064x}"

@@ -13,6 +13,7 @@ import anyio
 from life.files import FileLife
 from life.hosts import Product
 from life.life import Outcome, live
+from life.private import PrivateLife
 from life.queries import QueryLife
 from life.removals import RemovalLife
 from peers import released
@@ -26,6 +27,7 @@ def main() -> int:
     parser.add_argument("--at-once", type=int, default=6, help="lives side by side; each mostly waits")
     parser.add_argument("--released", choices=commits, help="try that sidecar and its clients")
     parser.add_argument("--files", action="store_true", help="only the lives of files")
+    parser.add_argument("--private", action="store_true", help="only the lives of private messages")
     parser.add_argument("--queries", action="store_true", help="queries beside a filter over the history")
     parser.add_argument("--removals", action="store_true", help="large groups, in which few are online")
     parser.add_argument(
@@ -34,14 +36,16 @@ def main() -> int:
     options = parser.parse_args()
     commit = commits.get(options.released)
     product = Product.of(commit)
-    kinds = [one for one in ("removals", "files", "queries") if getattr(options, one)] or ["rooms"]
+    kinds = [one for one in ("removals", "files", "private", "queries") if getattr(options, one)] or ["rooms"]
     if kinds == ["rooms"] and commit != released.THIRD:  # That release has no groups.
-        kinds.append("files")
+        kinds += ["files"] if commit else ["files", "private"]
 
-    def run(seed: int, kind: str) -> Outcome | RemovalLife | FileLife | QueryLife:
+    def run(seed: int, kind: str) -> Outcome | RemovalLife | FileLife | PrivateLife | QueryLife:
         folder = Path(tempfile.mkdtemp(prefix=f"life-{seed}-"))
         if kind == "files":
             outcome = anyio.run(FileLife(seed, folder, commit).live)
+        elif kind == "private":
+            outcome = anyio.run(PrivateLife(seed, folder).live)
         elif kind == "queries":
             outcome = anyio.run(QueryLife(seed, folder).live)
         elif kind == "removals":

@@ -1,0 +1,275 @@
+"""A random life of private messages, in a group with two members and a keeper of 0.3.0.
+
+- `read`: a device reads exactly those of its person that were written while it was in, and not retracted.
+  That also holds if only 0.3.0 has carried them, and for `dan`, who is upgraded at the end while alone.
+- `quiet`: no host hears of one without asking, nor of a gap, nor, if it is upgraded, of an invalid message.
+- `warned`: a sender who is connected to the receiver is warned if, and only if, that runs 0.3.0.
+- `sealed`: every device stores all of them, and the keys in its profile open only those that it reads.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from collections import Counter
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+
+import anyio
+
+from e2e.groups import enter, invite, pause, say, texts
+from e2e.hosts import until
+from life.key_search import search
+from peers import released
+from peers.sidecar import Json, RpcError, Sidecar, node
+from sim.devices import b64
+
+SAVED_S = 1.0  # A history is promised to be on disk after this.
+
+
+@dataclass(eq=False)
+class Device:
+    name: str
+    is_old: bool = False
+    hosts: list[Sidecar] = field(default_factory=list)
+    person: str | None = None  # A keeper has none.
+    is_online: bool = True
+
+    @property
+    def host(self) -> Sidecar:
+        return self.hosts[-1]
+
+
+@dataclass(eq=False)
+class Letter:
+    id: str
+    text: bytes
+    sender: Device
+    to_person: str
+    readers: list[Device]
+    is_retracted: bool = False
+
+
+class PrivateLife:
+    """``seen`` counts what has really happened."""
+
+    def __init__(self, seed: int, folder: Path) -> None:
+        self.seed, self.steps, self.faults, self.meetings, self.seen = seed, [], {}, [], Counter()
+        self._rng, self._folder, self._stack = Random(seed), folder, AsyncExitStack()
+        self._new = [Device(name) for name in ("ada", "ben", "cem")]
+        self._old = [Device(name, is_old=True) for name in ("dan", "eve", "keeper")]
+        self._devices: list[Device] = []
+        self._letters: list[Letter] = []
+        self._posts: list[bytes] = []
+
+    def __str__(self) -> str:
+        return "\n  ".join([f"seed {self.seed}, private messages: {self.faults}", *self.steps])
+
+    async def live(self) -> PrivateLife:
+        acts = [(self._carry, one) for one in self._old] + [(self._talk, self._old[0])]
+        acts += [(act, self._rng.choice(self._new)) for act in (self._talk, self._link, self._kill)]
+        self._rng.shuffle(acts)
+        async with self._stack:
+            try:
+                await self._found()
+                for act, device in [*acts, (self._upgrade, self._old[0])]:
+                    self.steps.append(f"{act.__name__[1:]}: {device.name}")
+                    await act(device)
+            except (AssertionError, RpcError) as error:
+                self.faults["read"] = str(error)
+        for device in () if "read" in self.faults else self._devices:
+            self._judge_events(device)
+            self._judge_profile(device)
+        return self
+
+    # --- living --------------------------------------------------------------------------------------------
+
+    async def _found(self) -> None:
+        owner = self._new[0]
+        await self._start(owner)
+        self._topic = (await owner.host.call("group.create", name="life"))["topic_id"]
+        owner.person = (await self._call(owner, "group.members"))["person"]
+        self._devices.append(owner)
+        for device in self._new[1:] + self._old:
+            await self._bring(owner, device, "keeper" if device.name == "keeper" else "member")
+        for device in self._new + self._old[:2]:
+            await self._listen(device)
+
+    async def _bring(self, inviter: Device, device: Device, role: str) -> None:
+        await self._start(device)
+        members = await enter(device.host, await invite(inviter.host, self._topic, role=role), remember=True)
+        device.person = members["person"]
+        self._devices.append(device)
+
+        async def all_know() -> bool:
+            return all(
+                [
+                    device.host.endpoint_id in str(await self._call(one, "group.members"))
+                    for one in self._devices
+                ]
+            )
+
+        await until(all_know, f"news of {device.name}")
+
+    async def _carry(self, carrier: Device) -> None:
+        """The sender and the receiver do not meet."""
+        sender = self._rng.choice(self._new)
+        receiver = self._rng.choice([one for one in self._new if one.person != sender.person])
+        await self._fetch(sender)
+        await self._meet(sender, *[carrier] * self._rng.randrange(2))
+        await self._write(sender, receiver)
+        await self._meet(sender, carrier)
+        await self._meet(carrier, receiver)
+
+    async def _talk(self, receiver: Device) -> None:
+        sender = self._rng.choice([one for one in self._new if one.person != receiver.person])
+        await self._fetch(sender)
+        await self._meet(sender, receiver)
+        await self._meet(*self._devices)
+        warnings = await self._write(sender, receiver)
+        if bool(warnings) != receiver.is_old:
+            self.faults["warned"] = f"{sender.name} to {receiver.name}: {warnings}"
+        await self._meet(*self._devices)
+
+    async def _link(self, device: Device) -> None:
+        await self._talk(device)
+        self._new.append(Device(f"{device.name}2"))
+        await self._bring(device, self._new[-1], "device")
+        await self._talk(device)
+
+    async def _kill(self, device: Device) -> None:
+        """It dies just after writing, with the only copies."""
+        await self._fetch(device)
+        await self._meet(device)
+        await anyio.sleep(SAVED_S)
+        await self._write(device, self._rng.choice(self._old[:2]))
+        device.host.process.kill()
+        await self._start(device)
+        await self._meet(device)
+
+    async def _upgrade(self, device: Device) -> None:
+        await self._meet(*self._devices)
+        await self._meet(device)
+        await device.host.process.stdin.aclose()
+        device.is_old = False
+        await self._start(device)
+        await self._meet(device)
+
+    async def _write(self, sender: Device, receiver: Device) -> list:
+        """Write letters between posts, retract one, and return the last one's warnings."""
+        self.steps.append(f"{sender.name} writes to {receiver.name}")
+        readers = [one for one in self._devices if one.person in (sender.person, receiver.person)]
+        for number in range(self._rng.randint(2, 3)):
+            text = f'{{"text":"letter {self._rng.randbytes(8).hex()}"}}'.encode()
+            sent = await self._call(
+                sender, "group.send_private", person=receiver.person, payload_b64=b64(text)
+            )
+            self._letters.append(Letter(sent["message_id"], text, sender, receiver.person, readers))
+            if number == 0:
+                letter = self._rng.choice([one for one in self._kept if one.sender is sender])
+                await self._call(sender, "topic.retract", message_id=letter.id)
+                letter.is_retracted = True
+            self._posts.append(b"post %d" % len(self._posts))
+            await say(sender.host, self._topic, self._posts[-1])
+        return sent["warnings"]
+
+    async def _fetch(self, device: Device) -> None:
+        if not device.is_online:
+            await self._meet(next(one for one in self._devices if one.is_online), device)
+
+    async def _meet(self, *devices: Device) -> None:
+        """Have exactly these online, of which one holds everything, until all do."""
+        self.steps.append(f"online: {[one.name for one in devices]}")
+        for device in self._devices:
+            if device.is_online and device not in devices:
+                await pause(device.host, self._topic)
+            device.is_online = device in devices
+        for at, device in enumerate(devices):
+            await self._call(device, "topic.join", bootstrap=[one.host.address for one in devices[:at]])
+        for device in devices:
+            await self._catch_up(device, is_alone=len(devices) == 1)
+
+    # --- judging -------------------------------------------------------------------------------------------
+
+    @property
+    def _kept(self) -> list[Letter]:
+        return [one for one in self._letters if not one.is_retracted]
+
+    async def _catch_up(self, device: Device, *, is_alone: bool) -> None:
+        faults = []
+
+        async def is_right() -> bool:
+            faults[:] = [await self._misread(device, is_alone)]
+            return not faults[0]
+
+        try:
+            await until(is_right, "agreement", 90)
+        except AssertionError as error:
+            raise AssertionError(f"{device.name}: {faults or error}") from None
+
+    async def _misread(self, device: Device, is_alone: bool) -> str | None:
+        sync, total = await self._call(device, "topic.sync", timeout_ms=0), len(self._posts + self._kept)
+        if sync["messages"] != total or not (is_alone or sync["state"] == "synced"):
+            return f"{sync}, of {total} messages"
+        if device.person and (posts := await texts(device.host, self._topic)) != sorted(self._posts):
+            return f"the plain history is {posts}"
+        others = sorted({one.person for one in self._devices} - {None, device.person})
+        for asked in () if device.is_old else (True, *others):
+            due = sorted(
+                (one.text, one.sender.person, one.to_person)
+                for one in self._kept
+                if device in one.readers and asked in (True, one.sender.person, one.to_person)
+            )
+            page = (await self._call(device, "topic.history", with_person=asked))["messages"]
+            came = sorted((b64decode(one["payload_b64"]), one["person"], one["to_person"]) for one in page)
+            count = (await self._call(device, "topic.count", with_person=asked))["count"]
+            if (came, count) != (due, len(due)):
+                return f"with {asked} it counts {count} of {len(due)}, and differs in {set(came) ^ set(due)}"
+        return None
+
+    def _judge_events(self, device: Device) -> None:
+        ids = {one.id for one in self._letters}
+        for host in device.hosts:
+            for event in host.events:
+                is_shown = event.get("message_id") in ids and event.get("payload_b64")
+                if is_shown or event["type"] in ("topic.gap", host.is_ours and "topic.invalid"):
+                    self.faults["quiet"] = f"{device.name}: {event}"
+
+    def _judge_profile(self, device: Device) -> None:
+        """That the readers' profiles open shows that the search works."""
+        folder = self._folder / device.name
+        raw = b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
+        raw += "".join(line for host in device.hosts for line in host.log).encode()
+        found = search(folder, self._topic)
+        for letter in self._letters:
+            layers, is_reader = found.get(letter.id), device in letter.readers
+            came = None if layers is None else [letter.text in one for one in layers]
+            due = None if letter.is_retracted else [False] * bool(device.person) + [True] * is_reader
+            if came != due or letter.text in raw or b64(letter.text).encode() in raw:
+                self.faults["sealed"] = (
+                    f"{device.name}, {letter.text}: layers with the text {came}, not {due}"
+                )
+            elif not letter.is_retracted:
+                self.seen["opened by a reader's keys" if is_reader else "closed to another's keys"] += 1
+
+    # --- processes -----------------------------------------------------------------------------------------
+
+    async def _call(self, device: Device, method: str, **params) -> Json:
+        return await device.host.call(method, topic_id=self._topic, **params)
+
+    async def _start(self, device: Device) -> None:
+        if device.hosts:
+            await device.host.process.wait()
+        folder = str(self._folder / device.name)
+        run = (
+            released.node(commit=released.FIFTH, data_dir=folder) if device.is_old else node(data_dir=folder)
+        )
+        device.hosts.append(await self._stack.enter_async_context(run))
+        if device in self._devices:
+            await self._listen(device)
+
+    async def _listen(self, device: Device) -> None:
+        """A cursor without a filter must pass no letter either."""
+        await device.host.call("events.subscribe", types=["topic.entry"])
+        await self._call(device, "topic.follow", past=True)
