@@ -3,9 +3,11 @@
  *
  * The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored messages with
  * a cursor of its own until both have the same position. That one stops while the loop is full, so it holds nobody up.
+ * A filtered loop keeps its own cursor for good, and gets nothing from the room's.
  */
 import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
+import { explainOlder } from "./queries.mjs";
 import { costOf, iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
 import { Seen } from "./seen.mjs";
 
@@ -25,6 +27,8 @@ export class Loops {
   #cursor = null; // the room's, as { run, cursor }; null while it is being replaced
   #cursors = []; // that one and those before it, whose entries may still be on their way
   #position = null;
+  #joined = null; // the position at the join
+  #begun = new Set(); // whether "ordinary" and "private" messages have had their first loop
   #early = { entries: [], bytes: 0, dropped: 0, droppedUnstored: 0 }; // until the first loop begins
   #sent = new Map(); // own session → its latest number
   #retracted = new Map(); // id → whether a listener was told
@@ -51,6 +55,7 @@ export class Loops {
   followed(run, { cursor, position }, isInStep = true) {
     this.#cursors = [...this.#cursors.slice(-FORMER_CURSORS), { run, cursor }];
     if (isInStep) [this.#cursor, this.#position] = [{ run, cursor }, position];
+    this.#joined ??= position;
   }
 
   /** Entries were lost, so the later ones of the present cursors must not move a position past them. */
@@ -64,10 +69,18 @@ export class Loops {
     for (const loop of this.#loops) if (loop.isBehind && !loop.isPaused) this.#catchUp(loop);
   }
 
+  /** Waits for the cursors of new filtered loops, so that none misses what is sent, or comes after a page. */
+  async begun() {
+    for (const loop of Array.from(this.#loops)) {
+      if (loop.filter && loop.held && !loop.opening) this.#catchUp(loop);
+      if (loop.filter && loop.opening) await loop.opening;
+    }
+  }
+
   /** The entry of a message can come after the answer, and is no news to a loop that begins between the two. */
   sent({ message_id, author_session, author_seq }) {
     this.#sent.set(author_session, author_seq);
-    for (const loop of this.#loops) loop.lastSent = message_id;
+    for (const loop of this.#loops) if (!loop.filter) loop.lastSent = message_id;
   }
 
   /** Waits briefly for the entry of the last own message, so that a room's end does not overtake it. */
@@ -78,14 +91,23 @@ export class Loops {
     }
   }
 
-  open({ past, after }) {
-    const early = this.#early;
-    this.#early = null;
-    const isBehind = !this.#room.isKeeper && (past || after !== null);
+  open({ past, after, filter, fromNow }) {
+    const early = filter ? null : this.#early;
+    if (!filter) this.#early = null;
+    const kind = filter?.with_person ? "private" : "ordinary";
+    const isFirst = !fromNow && !this.#begun.has(kind);
+    if (!fromNow) this.#begun.add(kind);
+    const hasStart = past || after !== null;
+    const isBehind = !this.#room.isKeeper && (hasStart || filter !== null);
+    // The room's position does not move with private messages, so from there they would come again.
+    const present = filter && isFirst ? this.#joined : fromNow || kind === "private" ? null : this.#position;
     const loop = {
+      filter,
+      past,
+      opening: null,
       seen: this.#node.hasProfile && !this.#node.isOlder ? null : new Seen(),
-      sent: early || isBehind ? null : new Map(this.#sent),
-      position: isBehind ? after : this.#position,
+      sent: early || isFirst || hasStart ? null : new Map(this.#sent),
+      position: hasStart ? after : present,
       isBehind,
       isPaused: false,
       lastSent: null, // ids of own messages: the last that was sent during this loop, and the last that it got
@@ -110,7 +132,7 @@ export class Loops {
   /** Takes a `topic.entry` of the process `run`, and resolves when the loops have room for the next. */
   async hear(entry, run) {
     const from = { run, cursor: entry.cursor };
-    for (const loop of this.#loops) if (isSame(loop.cursor, from)) return this.#hearStored(loop, entry);
+    for (const loop of this.#loops) if (isSame(loop.cursor, from)) return this.#hearOwn(loop, entry);
     const isCurrent = isSame(this.#cursor, from);
     if (isCurrent) this.#position = entry.position;
     else if (!this.#cursors.some((one) => isSame(one, from))) return;
@@ -125,6 +147,7 @@ export class Loops {
     const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
     if (message && this.#early) this.#keepEarly(message, stored);
     for (const loop of this.#loops) {
+      if (loop.filter) continue;
       // A history that forgets nothing can keep the messages for a full loop, while the other rooms go on.
       if (stored && this.isForever && loop.reader.bytes > MAX_UNREAD_BYTES && !loop.isBehind) loop.isBehind = loop.isPaused = true;
       if (!loop.isBehind) loop.position = this.#position;
@@ -132,12 +155,12 @@ export class Loops {
       this.#meet(loop);
     }
     const mostBytes = (this.isForever ? 2 : 1) * MAX_UNREAD_BYTES;
-    for (const { reader } of this.#loops) if (reader.bytes > mostBytes) await reader.hasRoom(mostBytes);
+    for (const { reader, filter } of this.#loops) if (!filter && reader.bytes > mostBytes) await reader.hasRoom(mostBytes);
   }
 
   /** Hands a message to this member alone to the loops, as `pass` does. Returns null if no loop will get it. */
   passDirect(entry) {
-    if (this.#isOver || !(this.#early || this.#loops.size)) return null;
+    if (this.#isOver || !(this.#early || [...this.#loops].some((loop) => !loop.filter))) return null;
     return this.pass(entry);
   }
 
@@ -148,12 +171,13 @@ export class Loops {
     this.#cursor = null;
   }
 
-  #hearStored(loop, entry) {
+  #hearOwn(loop, entry) {
     loop.position = entry.position;
     if (entry.kind === "retraction") this.#retract(entry);
-    else if (entry.stored) this.#give(loop, this.#room.message(entry, entry.position), true);
+    else if (entry.stored || loop.filter) this.#give(loop, this.#room.message(entry, entry.position), entry.stored);
     this.#meet(loop);
     if (!loop.isBehind || loop.reader.bytes <= MAX_UNREAD_BYTES) return;
+    if (loop.filter && !entry.stored) return loop.reader.hasRoom(); // A later cursor could not make up for these.
     loop.isPaused = true;
     this.#stop(loop);
   }
@@ -173,27 +197,30 @@ export class Loops {
   }
 
   #meet(loop) {
-    if (!loop.isBehind || loop.held || loop.position === null || loop.position !== this.#position) return;
+    if (loop.filter || !loop.isBehind || loop.held || loop.position === null || loop.position !== this.#position) return;
     loop.isBehind = loop.isPaused = false;
     this.#stop(loop);
   }
 
   #catchUp(loop) {
     loop.isPaused = false;
-    if (this.#node.isOlder) return void this.#readPages(loop).catch((error) => this.#end(loop, error));
+    if (this.#node.isOlder && !loop.filter) return void this.#readPages(loop).catch((error) => this.#end(loop, error));
     const follow = async (run, call) => {
       if (!this.#loops.has(loop) || !loop.isBehind || loop.isPaused || loop.cursor?.run === run) return;
       const taken = new Set(Array.from(this.#loops, ({ index }) => index));
       for (let index = 1; loop.index === null; index++) if (!taken.has(index)) loop.index = index;
       loop.cursor = null;
-      const { cursor, position } = await call(loop.index, loop.position === null ? { past: true } : { after: loop.position });
+      const start = loop.position === null ? { past: Boolean(loop.past) } : { after: loop.position };
+      const { cursor, position } = await call(loop.index, { ...start, ...loop.filter }).catch(explainOlder);
       Object.assign(loop, { cursor: { run, cursor }, position });
       if (!this.#loops.has(loop)) return this.#stop(loop);
       this.#release(loop);
       this.#meet(loop);
     };
     // After a death, `resume` brings us here again.
-    this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || this.#end(loop, error));
+    const opening = this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || this.#end(loop, error));
+    loop.opening = opening;
+    void opening.then(() => loop.opening === opening && (loop.opening = null));
   }
 
   /** An older sidecar has no cursors, and stores at most 10,000 messages. */

@@ -25,7 +25,7 @@ const MAX_FRAME_BYTES = 1 << 20;
 const MESSAGE = { field: "payload_b64", limit: 786_048, kind: "message_too_large", advice: "offer it with `share` or `blob.add`" };
 const BLOB = { field: "data_b64", limit: 750 * 1024, kind: "blob_too_large", advice: "write it to a file and pass its path" };
 /** @type {Record<string, typeof MESSAGE>} */
-const CARRIES = { "topic.publish": MESSAGE, "peer.send": MESSAGE, "topic.request": MESSAGE, "topic.respond": MESSAGE, "topic.send": MESSAGE, "state.set": { ...MESSAGE, field: "value_b64" }, "blob.add": BLOB };
+const CARRIES = { "topic.publish": MESSAGE, "group.send_private": MESSAGE, "peer.send": MESSAGE, "topic.request": MESSAGE, "topic.respond": MESSAGE, "topic.send": MESSAGE, "state.set": { ...MESSAGE, field: "value_b64" }, "blob.add": BLOB };
 
 /**
  * The sidecar cannot read a request above its frame limit, so only the client can say what was too large.

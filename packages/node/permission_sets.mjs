@@ -30,6 +30,7 @@ export const SETS = {
       "rpc.discover",
       "state.get",
       "state.list",
+      "topic.count",
       "topic.follow",
       "topic.history",
       "topic.list",
@@ -51,6 +52,7 @@ export const SETS = {
     ],
     "methods": [
       "discovery.publish",
+      "group.send_private",
       "node.set_offline",
       "peer.connect",
       "peer.disconnect",
@@ -172,6 +174,7 @@ export const SETS = {
       "rpc.discover",
       "state.get",
       "state.list",
+      "topic.count",
       "topic.follow",
       "topic.history",
       "topic.list",

@@ -6,13 +6,14 @@ import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
 import { addBlob, isBlob, urlOf } from "./page_files.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
+import { checkPrivacy, countOptionsOf, explainOlder, filtersOf, FROM_NOW, paramsOf, readPages, SCAN_MS } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
-const PAGE_MESSAGES = 64; // as many as `topic.history` gives
+const TO_ALL = "it would reach every member, so use sendPrivate(person, data)";
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` and `blob.kept` take
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 
@@ -56,7 +57,7 @@ export class Room {
       message: (entry, position) => this.#message(entry, position),
       emit: (name, value) => this.#emit(name, value),
       hears: (name) => this.#listeners.get(name).size > 0,
-      history: (options) => this.#history(options, (message) => message),
+      history: (options) => this.#history(options, {}, (message) => message),
     });
     this.#requests = new Requests(node, { maxPayloadBytes: max_payload_bytes, checks: this.#checks, take: (event) => this.#takeDirect(event) });
     this.state = new State(node, {
@@ -161,18 +162,36 @@ export class Room {
   }
 
   async send(data, options = {}) {
-    checkOptions("send", options, ["keep", "to"]);
+    checkPrivacy("send", options, ["keep", "to"], TO_ALL);
     if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
     const payload = encode(data, "a message");
-    // One at a time keeps the order through a restart, and through Tauri, which runs commands side by side.
-    const sent = this.#sending.then(() => this.#publish(payload, keep));
+    return await this.#inOrder(payload, () => this.#publish(payload, keep));
+  }
+
+  async sendPrivate(person, data, options) {
+    checkOptions("sendPrivate", options, []);
+    if (typeof person !== "string" || !person) throw new TypeError("sendPrivate takes a person's id, as in `room.people`, and then the data");
+    const payload = encode(data, "a message");
+    return await this.#inOrder(payload, async () => {
+      const { message_id: id, state, note, warnings } = await this.#node.inTopic("group.send_private", { person, payload_b64: toBase64(payload) }).catch(explainOlder);
+      for (const text of note ? [note, ...warnings] : warnings) warn(text);
+      return { id, state, warnings };
+    });
+  }
+
+  /** One at a time keeps the order through a restart, and through Tauri, which runs commands side by side. */
+  #inOrder(payload, send) {
+    const sent = this.#sending.then(async () => {
+      await this.#checks.require(payload);
+      await this.#loops.begun();
+      return await send();
+    });
     this.#sending = sent.catch(() => {});
-    return await sent;
+    return sent;
   }
 
   async #publish(payload, keep) {
-    await this.#checks.require(payload);
     const how = { if_busy: "wait", if_isolated: keep ? "queue" : "error", keep };
     const confirm = keep && this.#listeners.get("delivery").size > 0;
     try {
@@ -199,28 +218,33 @@ export class Room {
   }
 
   messages(options = {}) {
-    checkOptions("messages", options, ["past", "after"]);
+    const params = paramsOf(filtersOf("messages", options, ["past", "after"]));
     const { past = false, after = null } = options;
     if (after !== null && typeof after !== "string") throw new TypeError("`after` must be the `position` of a message");
-    return this.#loops.open({ past, after });
+    const fromNow = Boolean(options[FROM_NOW]);
+    return this.#loops.open({ past, after, fromNow, filter: fromNow || Object.keys(params).length > 0 ? params : null });
   }
 
   async history(options = {}) {
-    checkOptions("history", options, ["before", "limit"]);
-    return await this.#history(options, (message) => this.#checks.message(message));
+    const filter = paramsOf(filtersOf("history", options, ["before", "after", "around", "limit", "signal"]));
+    return await this.#history(options, filter, (message) => this.#checks.message(message));
   }
 
-  async #history(options, check) {
-    const { limit = 50 } = options;
-    if (!(limit >= 1) || Math.floor(limit) !== limit) throw new TypeError("limit must be a whole number of messages, at least 1");
-    const messages = [];
-    let { before = null } = options;
-    do {
-      const page = await this.#node.inTopic("topic.history", { before, limit: Math.min(PAGE_MESSAGES, limit - messages.length) });
-      messages.push(...(await Promise.all(page.messages.map((told) => check(this.#message(told, null))))).filter(Boolean));
-      before = page.before;
-    } while (before !== null && messages.length < limit);
-    return { messages, before };
+  #history(options, filter, check) {
+    return readPages(async (params) => {
+      const { messages, before, after = null } = await this.#ask("topic.history", { ...filter, ...params }, options.signal);
+      return { messages: (await Promise.all(messages.map((told) => check(this.#message(told, null))))).filter(Boolean), before, after };
+    }, options);
+  }
+
+  async count({ signal, ...options } = {}) {
+    return (await this.#ask("topic.count", paramsOf(countOptionsOf("count", options)), signal)).count;
+  }
+
+  async #ask(method, params, signal) {
+    await this.#loops.begun();
+    signal?.throwIfAborted();
+    return await this.#node.inTopic(method, params, { signal, timeoutMs: SCAN_MS }).catch(explainOlder);
   }
 
   async synced(options = {}) {
@@ -250,7 +274,7 @@ export class Room {
   }
 
   async share(source, options = {}) {
-    checkOptions("share", options, ["name", "fields", "copy", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
+    checkPrivacy("share", options, ["name", "fields", "copy", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])], "every member can fetch a room's files");
     const { name, fields, copy, onProgress, signal } = options;
     const file = await this.add(source, isBlob(source) ? { name, onProgress, signal } : { name, copy });
     const { copied: _, ...sent } = file;
@@ -425,6 +449,8 @@ export class Room {
       size: payload.length,
       author: told.author,
       ...personOf(told),
+      toPerson: told.to_person ?? null,
+      delivery: told.delivery ?? null,
       own: told.own ?? told.author === this.#node.id(),
       time: told.author_time_ms ?? told.ts_ms,
       late: told.late ?? false,

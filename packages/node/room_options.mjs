@@ -27,6 +27,7 @@ const OPTIONS = {
   state: { calls: ALL, params: (state) => state && { state: stateParams(state) } },
   mirror: { calls: ALL, params: mirrorParams },
   freeFiles: { calls: ALL, params: (free_files) => (free_files === null ? {} : { free_files }) },
+  index: { calls: ALL, params: (index) => index && { index } },
   me: { calls: ALL, params: (state) => ({ presence: { state } }) },
   schema: { calls: ALL },
   names: { calls: ALL },

@@ -57,6 +57,8 @@ export interface JoinOptions<Data = any, Value = any, DataIn = any, ValueIn = an
   mirror?: boolean | { maxBytes?: number };
   /** Deletes the store's copies of files whose messages were retracted, and of replaced entries when space is needed. `"expired"`: also of expired messages. */
   freeFiles?: boolean | "expired";
+  /** Top-level fields of messages for which `where` is fast. It is local and remembered, and never changes a result. */
+  index?: readonly string[];
   /** If you leave this out, the earlier value is kept. */
   me?: MemberState;
   /** Join again at the next start, where `remembered` returns the room. */
@@ -142,6 +144,10 @@ export interface RoomMessage<Data = any> {
   author: string;
   /** Only in a group: the author's person. It equals `room.person` for all devices of this node's person. */
   person?: string;
+  /** The receiver of a private message; null for all others. */
+  toPerson: string | null;
+  /** Of a stored message that this device has sent: `acked` once another node has it. Otherwise null. */
+  delivery: "queued" | "acked" | null;
   /** This device has sent it. */
   own: boolean;
   /** Unix time in milliseconds, by the author's clock; the same for all members. */
@@ -164,7 +170,41 @@ export interface RoomMessage<Data = any> {
   position: string | null;
 }
 
-export interface MessagesOptions {
+export type WhereValue = string | number | boolean | null;
+
+/** A message must pass all that are given. */
+export interface MessageFilters {
+  /** Values of top-level fields. `null` matches an absent field, a list any of its values. `undefined` is an error. */
+  where?: Record<string, WhereValue | readonly WhereValue[]>;
+  /** Words that the message's strings must all contain, whatever their case or width. Blank text filters nothing. */
+  search?: string;
+  /** The top-level fields to search; by default all. */
+  searchFields?: readonly string[];
+  /** Only private messages: those with this person, or with `true` all. Without it, none. `undefined` is an error. */
+  withPerson?: string | true;
+}
+
+export interface HistoryOptions extends MessageFilters {
+  /** The `before` of a page, for older messages. */
+  before?: string | null;
+  /** The `after` of a page, for newer messages. */
+  after?: string | null;
+  /** The id of a message, also of a retracted one, for those on both sides of it. */
+  around?: string | null;
+  /** Default 50. */
+  limit?: number;
+  /** Cancels a long search. */
+  signal?: AbortSignal;
+}
+
+export interface CountOptions extends MessageFilters {
+  /** For each `author`, the `time` up to which its messages do not count. */
+  read?: Record<string, number>;
+  /** Leaves out the messages of this device, and in a group those of its person. */
+  othersOnly?: boolean;
+}
+
+export interface MessagesOptions extends MessageFilters {
   /** The stored messages come first, oldest first. */
   past?: boolean;
   /** Continue after the message with this `position`, also in a later run. It overrides `past`, unless it is null. */
@@ -176,6 +216,8 @@ export interface HistoryPage<Data = any> {
   messages: RoomMessage<Data>[];
   /** For the next, older page; null after the oldest message. */
   before: string | null;
+  /** For the next, newer page; null after the newest message. */
+  after: string | null;
 }
 
 export interface SyncedOptions {
@@ -390,14 +432,18 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
     data: Written<Data, DataIn>,
     options?: { keep?: boolean },
   ): Promise<{ id: string; state: "accepted" | "queued" } | { id: null; state: "alone" }>;
+  /** Sends a stored message that only this person and yours can read, with `withPerson`. It needs a group. `warnings` are in English. */
+  sendPrivate(person: string, data: Written<Data, DataIn>): Promise<{ id: string; state: "accepted" | "queued"; warnings: string[] }>;
   /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
   handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
   /** Returns what a member's handler answers. Fails with `no_handler`, `handler_failed`, `member_absent`, `request_timeout` or `cancelled`. */
   request<Answer = any>(memberId: string, name: string, data?: unknown, options?: RequestOptions): Promise<Answer>;
   /** Each message once, including your own. With `past`, the stored ones come first. It ends with the room. */
   messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
-  /** Returns the newest `limit` stored messages, by default 50, or those before an earlier page. */
-  history(options?: { before?: string | null; limit?: number }): Promise<HistoryPage<Data>>;
+  /** Returns a page of the stored messages that match, by default the newest. */
+  history(options?: HistoryOptions): Promise<HistoryPage<Data>>;
+  /** Counts the stored messages that match, including any that the `schema` leaves out. */
+  count(options?: CountOptions & { signal?: AbortSignal }): Promise<number>;
   /** Waits until this node has caught up with its neighbours. A time-out is no error: see `state`. */
   synced(options?: SyncedOptions): Promise<Synced>;
   /** Says why nobody is found or data does not pass. `findings` has the likeliest cause first, and is empty if all is well. */

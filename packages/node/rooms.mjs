@@ -13,6 +13,7 @@ const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch",
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const NO_CURSOR = 2 ** 31 - 1;
+const OPTIONAL = { free_files: "frees no files", index: "keeps no index" }; // params without which a room still works
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
 
 /** Returns the subscription that the rooms of the host `name` need of this sidecar. An older one has no cursors. */
@@ -295,9 +296,10 @@ export class Rooms {
   /** Calls `topic.join`, also at an older sidecar, which neither takes `access` nor returns the settings. */
   async #ask(attempt, follow) {
     const joined = await this.call("topic.join", { ...attempt, follow }).catch((error) => {
-      if (isUnknown(error, "free_files")) {
-        if (attempt.free_files) warn("the sidecar is older than this client, so it frees no files: update it");
-        return this.#ask({ ...attempt, free_files: undefined }, follow);
+      for (const [name, lack] of Object.entries(OPTIONAL)) {
+        if (!isUnknown(error, name)) continue;
+        if (attempt[name]) warn(`the sidecar is older than this client, so it ${lack}: update it`);
+        return this.#ask({ ...attempt, [name]: undefined }, follow);
       }
       explainJoin(error);
       if (!isUnknown(error, "access")) throw error;

@@ -33,6 +33,7 @@ from kukuri_client.rooms.values import (
     Progress,
     Retracted,
     Sent,
+    SentPrivate,
     Synced,
 )
 from kukuri_client.session import TIMEOUT_S as TIMEOUT_S
@@ -63,6 +64,7 @@ __all__ = [
     "Room",
     "RpcError",
     "Sent",
+    "SentPrivate",
     "Settings",
     "Sidecar",
     "SidecarClosed",

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 MAX_FRAME_BYTES = 1 << 20
 _MESSAGE = ("payload_b64", 786_048, "message_too_large", 1301, "offer it with `share` or `blob.add`")
 _BLOB = ("data_b64", 750 * 1024, "blob_too_large", 1501, "write it to a file and pass its path")
-_SENDS = ("topic.publish", "peer.send", "topic.request", "topic.respond", "topic.send")
+_SENDS = ("topic.publish", "group.send_private", "peer.send", "topic.request", "topic.respond", "topic.send")
 _CARRIES = {**dict.fromkeys(_SENDS, _MESSAGE), "blob.add": _BLOB}
 _CARRIES["state.set"] = ("value_b64", *_MESSAGE[1:])
 

@@ -3,18 +3,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Literal, Protocol, TypeVar, overload
 
 from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.diagnosis import Diagnosis
 from kukuri_client.rooms.group import Invitation
 from kukuri_client.rooms.node import NodeState
+from kukuri_client.rooms.queries import NOT_PRIVATE, Where, WithPerson, filters_of
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler, Signal
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Steps
-from kukuri_client.rooms.values import Fetched, Message, Page, Sent, Synced
+from kukuri_client.rooms.values import Fetched, Message, Page, Sent, SentPrivate, Synced
 from kukuri_client.session import Json
 from kukuri_client.state import State
 
@@ -67,6 +68,10 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.send(data, keep, to))
 
+    def send_private(self, person: str, data: object) -> SentPrivate:
+        """Send a stored message that only this person of the group and yours can read, by ``with_person``."""
+        return self._node._run(self._state.send_private(person, data))
+
     def handle(self, name: str, handler: Handler | None) -> None:
         """Answer the members' requests of this name with ``handler(data, member_id)``; None removes it.
 
@@ -92,16 +97,60 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.requests.request(member_id, name, data, timeout_s, signal))
 
-    def messages(self, *, past: bool = False, after: str | None = None) -> Messages:
+    def messages(
+        self,
+        *,
+        past: bool = False,
+        after: str | None = None,
+        where: Where | None = None,
+        search: str | None = None,
+        search_fields: Sequence[str] | None = None,
+        with_person: WithPerson = NOT_PRIVATE,
+    ) -> Messages:
         """Iterate each message once, including your own.
 
         With ``past``, the stored ones come first. With ``after``, it continues from that ``position``.
+        The filters are those of ``history``.
         """
-        return Messages(self._node._now(lambda: self._state.messages(past, after)), self._node)
+        filters = filters_of(where, search, search_fields, with_person)
+        return Messages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
-    def history(self, *, before: str | None = None, limit: int = 50) -> Page:
-        """Return the newest stored messages, or those before an earlier page."""
-        return self._node._run(self._state.history(before, limit))
+    def history(
+        self,
+        *,
+        before: str | None = None,
+        after: str | None = None,
+        around: str | None = None,
+        limit: int = 50,
+        where: Where | None = None,
+        search: str | None = None,
+        search_fields: Sequence[str] | None = None,
+        with_person: WithPerson = NOT_PRIVATE,
+    ) -> Page:
+        """Return the newest stored messages, those before or after a page, or those around a message's id.
+
+        ``where`` has values of top-level fields: None matches an absent one, a list any of its values.
+        ``search`` has words that must all occur. ``with_person``, an id or True, gives only private messages.
+        """
+        filters = filters_of(where, search, search_fields, with_person)
+        return self._node._run(self._state.history(limit, filters, before=before, after=after, around=around))
+
+    def count(
+        self,
+        *,
+        read: Mapping[str, int] | None = None,
+        others_only: bool = False,
+        where: Where | None = None,
+        search: str | None = None,
+        search_fields: Sequence[str] | None = None,
+        with_person: WithPerson = NOT_PRIVATE,
+    ) -> int:
+        """Count the stored messages that pass the filters of ``history``.
+
+        ``read`` has for each ``author`` the ``time`` up to which its messages do not count.
+        """
+        filters = filters_of(where, search, search_fields, with_person)
+        return self._node._run(self._state.count(filters, read, others_only))
 
     def synced(self, *, timeout_s: float = 30.0, on_progress: Listener | None = None) -> Synced:
         """Wait until this node has caught up with its neighbours. A time-out is no error: see ``state``."""

@@ -2,7 +2,7 @@
 
 The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored
 messages with a cursor of its own until both have the same position. That one stops while the loop is full,
-so it holds nobody up.
+so it holds nobody up. A filtered loop keeps its own cursor for good, and gets nothing from the room's.
 """
 
 from __future__ import annotations
@@ -44,6 +44,8 @@ class Loop:
     seen: Seen | None
     sent: dict[int | None, int]  # own messages up to these numbers were sent before the loop began
     held: list[Message] | None  # messages that wait until the loop has a position
+    filters: Json
+    past: bool
     is_paused: bool = False
     cursor: Cursor | None = None
     last_sent: str | None = None  # the id of the last message that was sent during this loop
@@ -78,6 +80,8 @@ class Loops:
         self._cursor: Cursor | None = None  # the room's; None while it is being replaced
         self._cursors: deque[Cursor] = deque(maxlen=FORMER_CURSORS)  # their entries may still be on their way
         self._position: str | None = None
+        self._joined: str | None = None  # the position at the join
+        self._begun: set[str] = set()  # whether "ordinary" and "private" messages have had their first loop
         self._early: deque[tuple[Message, bool]] | None = deque()  # until the first loop begins
         self._early_bytes = self._dropped = self._dropped_unstored = 0
         self._sent: dict[int | None, int] = {}  # the latest number of each own session
@@ -88,7 +92,7 @@ class Loops:
     def has_room(self) -> bool:
         """Whether every loop has caught up far enough for the next entry of the room's cursor."""
         most_bytes = (2 if self.is_forever else 1) * MAX_UNREAD_BYTES
-        return all(loop.bytes <= most_bytes for loop in self.all)
+        return all(loop.bytes <= most_bytes or (loop.filters and loop.is_paused) for loop in self.all)
 
     @property
     def is_settled(self) -> bool:
@@ -107,6 +111,7 @@ class Loops:
     def followed(self, run: int, followed: Json) -> None:
         """Take a new cursor of the room."""
         self._cursor, self._position = (run, followed["cursor"]), followed["position"]
+        self._joined = self._joined or self._position
         self._cursors.append(self._cursor)
 
     def catches_up(self, loop: Loop, run: int, followed: Json) -> None:
@@ -130,21 +135,30 @@ class Loops:
     def sent(self, published: Json) -> None:
         """Note an own message, whose entry may still come, and is no news to a loop that begins now."""
         for loop in self.all:
-            loop.last_sent = published["message_id"]
+            loop.last_sent = None if loop.filters else published["message_id"]
         if "author_seq" in published:
             self._sent[published["author_session"]] = published["author_seq"]
 
-    def open(self, past: bool, after: str | None) -> Reader:
+    def open(self, past: bool, after: str | None, filters: Json) -> Reader:
         """Begin a loop."""
-        early, self._early = self._early, None
-        is_behind = not self._is_keeper and (past or after is not None)
+        early = None
+        if not filters:
+            early, self._early = self._early, None
+        kind = "private" if "with_person" in filters else "ordinary"
+        is_first, has_start = kind not in self._begun, past or after is not None
+        self._begun.add(kind)
+        is_behind = not self._is_keeper and (has_start or bool(filters))
+        # The room's position does not move with private messages, so from there they would come again.
+        present = self._joined if filters and is_first else None if kind == "private" else self._position
         reader = Reader(self._retracted)
         loop = Loop(
             reader=weakref.ref(reader),
-            position=after if is_behind else self._position,
+            position=after if has_start else present,
+            filters=filters,
+            past=bool(past),
             is_behind=is_behind,
             seen=None if self._host.has_profile and not self._host.is_older else Seen(),
-            sent={} if early is not None or is_behind else dict(self._sent),
+            sent={} if early is not None or is_first or has_start else dict(self._sent),
             held=[] if is_behind else None,
         )
         self._forget_ended()
@@ -159,13 +173,13 @@ class Loops:
         return reader
 
     def hear(self, entry: Json, run: int) -> bool:
-        """Take a ``topic.entry`` of the process ``run``. Return whether it is of the room's cursor."""
+        """Take a ``topic.entry`` of the process ``run``. Return whether the next must wait for room."""
         self._forget_ended()
         cursor = (run, entry["cursor"])
         for loop in self.all:
             if loop.cursor == cursor:
-                self._hear_stored(loop, entry)
-                return False
+                self._hear_own(loop, entry)
+                return bool(loop.filters) and not entry["stored"]
         if cursor == self._cursor:
             self._position = entry["position"]
         elif cursor not in self._cursors:
@@ -186,6 +200,8 @@ class Loops:
             message = message_of(entry, self._host.id, self._position)
             self._keep_early(message, is_stored)
         for loop in self.all:
+            if loop.filters:
+                continue
             # A history that forgets nothing can keep the messages for a full loop, while other rooms go on.
             if is_stored and self.is_forever and loop.bytes > MAX_UNREAD_BYTES and not loop.is_behind:
                 loop.is_behind = loop.is_paused = True
@@ -199,7 +215,7 @@ class Loops:
     def pass_direct(self, event: Json) -> bool:
         """Hand a ``topic.direct`` to the loops. Return False if none will get it."""
         self._forget_ended()
-        if self._is_over or (self._early is None and not self.all):
+        if self._is_over or (self._early is None and all(loop.filters for loop in self.all)):
             return False
         self.pass_on({**event, "author": event["endpoint_id"], "direct": True})
         return True
@@ -223,14 +239,14 @@ class Loops:
             if loop.has_ended:
                 self.end_loop(loop)
 
-    def _hear_stored(self, loop: Loop, entry: Json) -> None:
+    def _hear_own(self, loop: Loop, entry: Json) -> None:
         loop.position = entry["position"]
         if entry["kind"] == "retraction":
             self._retract(entry)
-        elif entry["stored"]:
-            self._give(loop, message_of(entry, self._host.id, loop.position), is_stored=True)
+        elif entry["stored"] or loop.filters:
+            self._give(loop, message_of(entry, self._host.id, loop.position), entry["stored"])
         self._meet(loop)
-        if loop.is_behind and loop.bytes > MAX_UNREAD_BYTES:
+        if loop.is_behind and loop.bytes > MAX_UNREAD_BYTES and (entry["stored"] or not loop.filters):
             loop.is_paused = True
             self._stop(loop)
 
@@ -250,6 +266,8 @@ class Loops:
             reader.push(message)
 
     def _meet(self, loop: Loop) -> None:
+        if loop.filters:
+            return
         if loop.is_behind and loop.held is None and loop.position and loop.position == self._position:
             loop.is_behind = loop.is_paused = False
             self._stop(loop)

@@ -21,6 +21,7 @@ from kukuri_client.rooms.options import (
     join_params,
     settings,
 )
+from kukuri_client.rooms.queries import explaining_older
 from kukuri_client.rooms.requests import REQUEST_TYPES
 from kukuri_client.rooms.room import Listener, RoomState
 from kukuri_client.rooms.settings import settings_of
@@ -39,6 +40,7 @@ NO_CURSOR = 2**31 - 1
 PREFIX = "rooms "  # The names of our cursors begin with it.
 CLOSED = "this sidecar was closed"
 OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it"
+OPTIONAL = {"free_files": "frees no files", "index": "keeps no index"}  # A room works without these params.
 PUBLIC = (  # The name is left out, as it may be a part of a secret.
     "join was given no invitation, so it has entered a public room of that name: "
     "pass invitation_only=True to refuse such text, or False if you mean it"
@@ -161,6 +163,13 @@ class NodeState:
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join a room again, with changed params."""
         yield from self._turn.take(self._enter_again(room, changes))
+
+    def begin_loops(self, room: RoomState) -> Steps[None]:
+        """Give the filtered loops their cursors, so that none misses what is sent, or comes after a page."""
+        for loop in list(room.loops.all):
+            while loop.filters and loop.needs_cursor and not self._is_closed:
+                yield from self.current_run()  # It raises if the sidecar does not come back.
+                yield from self._follow(room, loop)
 
     def leave(self, room: RoomState, remove_files: bool) -> Steps[None]:
         """Leave a room for good."""
@@ -354,14 +363,18 @@ class NodeState:
             if not room.loops.follows(run):
                 yield from self._enter_again(room, {})
             if loop.needs_cursor:
-                start = {"past": True} if loop.position is None else {"after": loop.position}
+                start = {"past": loop.past} if loop.position is None else {"after": loop.position}
                 followed = yield Call(
-                    "topic.follow", {"topic_id": room.id, "name": f"{PREFIX}loop {id(loop)}", **start}
+                    "topic.follow",
+                    {"topic_id": room.id, "name": f"{PREFIX}loop {id(loop)}", **start, **loop.filters},
                 )
                 room.loops.catches_up(loop, run, followed)
 
         try:
-            yield from _read_pages(room, loop) if self.is_older else self._turn.take(work())
+            if self.is_older and not loop.filters:
+                yield from _read_pages(room, loop)
+            else:
+                yield from self._turn.take(explaining_older(work()))
         except (SidecarExit, TimeoutError):
             return  # The loop still needs a cursor, so the next process is asked.
         except (RpcError, RuntimeError) as error:
@@ -433,7 +446,7 @@ def _read_pages(room: RoomState, loop: Loop) -> Steps[None]:
     """Read the past from an older sidecar, which stores at most 10,000 messages."""
     stored = []
     try:
-        stored = (yield from room.history(None, sys.maxsize)).messages
+        stored = (yield from room.history(sys.maxsize, {})).messages
     except RpcError as error:
         if error.kind != "mode_mismatch":  # That is a room without history.
             raise
@@ -461,10 +474,10 @@ def _ask(params: Json) -> Steps[Json]:
     except RpcError as error:
         explain_join(error)
         path = error.details.get("path")
-        if path not in ("access", "free_files") or "unknown" not in error.details["reason"].lower():
+        if path not in ("access", *OPTIONAL) or "unknown" not in error.details["reason"].lower():
             raise
-        if path == "free_files" and params[path]:
-            LOG.warning("the sidecar is older than this client, so it frees no files: update it")
+        if path in OPTIONAL and params[path]:
+            LOG.warning("the sidecar is older than this client, so it %s: update it", OPTIONAL[path])
         return (yield from _ask({name: params[name] for name in params if name != path}))
     if "presence" in joined:
         return joined

@@ -45,6 +45,8 @@ class RememberedOptions(TypedDict, total=False):
     """Fetch and serve the room's newest files: ``True`` up to 1 GiB. It needs ``history`` or ``state``."""
     free_files: bool | Literal["expired"]
     """Delete the store's copies of files that the room no longer names."""
+    index: Sequence[str]
+    """Top-level fields of messages for which ``where`` is fast. It is local and remembered."""
     me: Mapping[str, Any]
     """What the others see of this member, up to 256 bytes as JSON. By default the earlier value is kept."""
     schema: Schema
@@ -138,6 +140,8 @@ def settings(options: CreateOptions) -> Json:
         params["mirror"] = {} if mirror is True else {"max_bytes": 0} if mirror is False else dict(mirror)
     if (free_files := options.get("free_files")) is not None:
         params["free_files"] = free_files
+    if (index := options.get("index")) is not None:
+        params["index"] = index
     return {**params, **options.get("params", {})}
 
 

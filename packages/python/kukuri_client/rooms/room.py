@@ -21,6 +21,7 @@ from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Host, Loops
 from kukuri_client.rooms.options import CreateOptions
+from kukuri_client.rooms.queries import SCAN_S, explaining_older, read_pages
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, Requests
 from kukuri_client.rooms.settings import Settings
@@ -34,6 +35,7 @@ from kukuri_client.rooms.values import (
     Page,
     Progress,
     Sent,
+    SentPrivate,
     Synced,
     encode,
     message_of,
@@ -57,7 +59,6 @@ EVENTS = (
     "name",
 )
 LONGEST_SYNC_S = 300.0  # what `topic.sync` and `blob.kept` take
-PAGE_MESSAGES = 64  # as many as `topic.history` gives
 
 Listener = Callable[[Any], object]
 FilePath = Union[str, "os.PathLike[str]"]
@@ -73,6 +74,9 @@ class Node(Host, Protocol):
 
     def current_run(self) -> Steps[int]:
         """Wait for a process, and return what tells it from the others."""
+
+    def begin_loops(self, room: RoomState) -> Steps[None]:
+        """Give the filtered loops their cursors."""
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join the room again, with changed params."""
@@ -134,9 +138,9 @@ class RoomState:
             self.shared.reload()
         self.names.is_on |= bool(options.get("names")) and self.access != "keeper"
 
-    def messages(self, past: bool, after: str | None) -> Reader:
+    def messages(self, past: bool, after: str | None, filters: Json) -> Reader:
         """Begin a loop."""
-        reader = self.loops.open(past, after)
+        reader = self.loops.open(past, after, filters)
         reader.passes = self.checks.passes
         return reader
 
@@ -152,19 +156,32 @@ class RoomState:
             return (yield from self.requests.send(to, payload))
         return (yield from self.sending.take(self._publish(payload, keep)))
 
-    def history(self, before: str | None, limit: int) -> Steps[Page]:
-        """Read stored messages backwards."""
-        if limit < 1:
-            raise ValueError("limit must be a number of messages, at least 1")
-        messages: list[Message] = []
-        while True:
-            count = min(PAGE_MESSAGES, limit - len(messages))
-            page = yield from self.call("topic.history", before=before, limit=count)
-            messages += filter(
-                self.checks.passes, [message_of(told, self._node.id, None) for told in page["messages"]]
-            )
-            if (before := page["before"]) is None or len(messages) >= limit:
-                return Page(messages, before)
+    def send_private(self, person: str, data: object) -> Steps[SentPrivate]:
+        """Send to one person, in order with the other messages."""
+        if not isinstance(person, str) or not person:
+            raise TypeError("send_private takes a person's id, as in room.people, and then the data")
+        payload_b64 = b64encode(self.checks.require(encode(data, "a message"))).decode()
+        sent = yield from self.sending.take(
+            self._ask("group.send_private", person=person, payload_b64=payload_b64)
+        )
+        for text in filter(None, (sent.get("note"), *sent["warnings"])):
+            LOG.warning("%s", text)
+        return SentPrivate(sent["message_id"], sent["state"], tuple(sent["warnings"]))
+
+    def history(self, limit: int, filters: Json, **starts: str | None) -> Steps[Page]:
+        """Read stored messages."""
+
+        def read(**params: Any) -> Steps[Page]:
+            page = yield from self._ask("topic.history", **filters, **params, timeout_s=SCAN_S)
+            messages = (message_of(told, self._node.id, None) for told in page["messages"])
+            return Page([*filter(self.checks.passes, messages)], page["before"], page.get("after"))
+
+        return read_pages(read, limit, starts)
+
+    def count(self, filters: Json, read: Mapping[str, int] | None, others_only: bool) -> Steps[int]:
+        """Count stored messages."""
+        params = {**filters, "read": dict(read or {}), "others_only": others_only}
+        return int((yield from self._ask("topic.count", **params, timeout_s=SCAN_S))["count"])
 
     def synced(self, timeout_s: float, on_progress: Listener | None) -> Steps[Synced]:
         """Wait until this node has caught up with its neighbours."""
@@ -340,7 +357,12 @@ class RoomState:
         self.requests.end()
         self.shared.end(error)
 
+    def _ask(self, method: str, **params: Any) -> Steps[Any]:
+        yield from self._node.begin_loops(self)
+        return (yield from explaining_older(self.call(method, **params)))
+
     def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
+        yield from self._node.begin_loops(self)
         payload_b64 = b64encode(payload).decode()
         try:
             sent = yield from self.call(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Generic, NoReturn, TypeVar
 
@@ -38,6 +38,10 @@ class Message:
     """It was sent to this node alone and is stored nowhere; ``time`` is that of its arrival."""
     person: str | None = None
     """The author's, in a group."""
+    to_person: str | None = None
+    """The receiver of a private message."""
+    delivery: str | None = field(default=None, compare=False)
+    """Of a stored message that this device has sent: ``queued``, or ``acked`` once another node has it."""
 
 
 @dataclass(frozen=True)
@@ -57,6 +61,14 @@ class Sent:
 
     id: str | None
     state: str
+
+
+@dataclass(frozen=True)
+class SentPrivate(Sent):
+    """The result of ``send_private``, with the sidecar's warnings in English."""
+
+    id: str
+    warnings: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -82,6 +94,8 @@ class Page:
 
     messages: list[Message]
     before: str | None
+    after: str | None = None
+    """Leads to the next, newer page; None after the newest."""
 
 
 @dataclass(frozen=True)
@@ -148,6 +162,8 @@ def message_of(told: Json, own_id: str, position: str | None) -> Message:
         position=position,
         direct=told.get("direct", False),
         person=told.get("person"),
+        to_person=told.get("to_person"),
+        delivery=told.get("delivery"),
     )
 
 
