@@ -26,12 +26,13 @@ WORDS += ["a_c", "abc", "c:\\new", "two\nlines", "🐕"]
 # Also parts of words, patterns, and what stands in a message's bytes but in none of its strings.
 SOUGHT = [*WORDS, "会議", "üBER", "os", "%", "_", ".*", "\\", "\\n", "u6771", "channel", "true", "1", "{"]
 _FOLDED = {wide: code for code, wide in _WIDE.items()} | str.maketrans("ｶﾒﾗ", "カメラ")
-_NO_OBJECTS = [b"\xff\x00", b"7", b"null", b"[]", b"plain"]
+# Payloads without fields, and the text in each.
+_NO_OBJECTS = {b"\xffrose": "", b"1": "", b"null": "", b'["abc"]': "abc", b'"rose"': "rose", b"{rose": "{rose"}
 
 
 def payload(rng: Random) -> bytes:
     if rng.random() < 0.06:
-        return rng.choice(_NO_OBJECTS)
+        return rng.choice([*_NO_OBJECTS])
     data: Json = {_field(rng): _value(rng) for _ in range(rng.randrange(6))}
     data["text"] = " ".join(rng.sample(WORDS, rng.randrange(5)))
     if rng.random() < 0.2:
@@ -73,6 +74,8 @@ def matches(message: Json, query: Json, own_person: str | None) -> bool:
         if not any(_same(data.get(name), one) for one in (wanted if isinstance(wanted, list) else [wanted])):
             return False
     texts = _strings([data.get(name) for name in query.get("search_fields", data)])
+    if raw in _NO_OBJECTS and "search_fields" not in query:
+        texts = [_NO_OBJECTS[raw]]
     return all(any(word in _fold(text) for text in texts) for word in _fold(query.get("search", "")).split())
 
 
