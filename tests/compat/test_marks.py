@@ -7,7 +7,7 @@ import pytest
 from compat.rooms_kit import stored
 from e2e.hosts import are_neighbors
 from peers import released
-from peers.sidecar import Sidecar, node
+from peers.sidecar import Sidecar, named, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
@@ -61,7 +61,7 @@ async def test_marks_outlast_a_downgrade_and_its_messages_get_theirs(tmp_path: P
 async def test_a_private_message_is_marked_when_its_receiver_is_back(tmp_path: Path) -> None:
     async with node() as ada:
         topic = (await ada.call("group.create", name="garden"))["topic_id"]
-        invitation = (await ada.call("group.invite", topic_id=topic))["invitation"]
+        invitation = (await ada.call("topic.invite", topic_id=topic))["invitation"]
         async with node(data_dir=str(tmp_path)) as ben:
             await ben.call("topic.join", invitation=invitation)
             await are_neighbors(topic, ada, ben)
@@ -74,3 +74,22 @@ async def test_a_private_message_is_marked_when_its_receiver_is_back(tmp_path: P
             await ben.call("topic.join", invitation=invitation)
             await is_acked(ada, sent)
         assert await marks(ada, topic, with_person=True) == ["acked"]
+
+
+async def test_a_backup_keeps_marks_and_later_ones_heal(tmp_path: Path) -> None:
+    backup, restored = named(tmp_path / "backup"), str(tmp_path / "restored")
+    async with node() as friend:
+        async with node(data_dir=str(tmp_path / "first")) as ours:
+            await friend.join(TOPIC, **ROOM)
+            await ours.join(TOPIC, friend.address, **ROOM)
+            await is_acked(ours, await ours.publish(TOPIC, b"1", if_isolated="queue"))
+            await friend.call("topic.leave", topic_id=TOPIC)
+            sent = await ours.publish(TOPIC, b"2", if_isolated="queue")
+            await ours.call("profile.backup", path=backup)
+        async with sidecar() as helper:
+            await helper.call("profile.restore", path=backup, data_dir=restored)
+        async with node(data_dir=restored) as ours:
+            await ours.join(TOPIC, **ROOM)
+            assert await marks(ours) == ["acked", "queued"]
+            await friend.join(TOPIC, ours.address, **ROOM)
+            await is_acked(ours, sent)
