@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.events import TopicEntryEvent
-from kukuri_sidecar.node.history.ledger import HEARD, LATE, SORTED
+from kukuri_sidecar.node.history.ledger import HEARD, LATE, PRIVATE, SORTED
 from kukuri_sidecar.node.history.matching import Content, Filter
 from kukuri_sidecar.node.history.opening import content_of
 from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
@@ -141,8 +141,6 @@ class TopicCursors(Watcher):
     # --- live entries --------------------------------------------------------------------------------------
 
     def _heard(self, heard: Heard) -> None:
-        if heard.is_private:
-            return
         history, envelope, arrival = self._history, heard.envelope, 0
         if history and envelope:
             row = history.newest
@@ -151,16 +149,20 @@ class TopicCursors(Watcher):
             elif history.holds(envelope.session_key, envelope.seq):
                 return  # It comes with its burst, or was retracted.
         content = Content(heard.payload)
+        if heard.is_private:
+            if not (envelope and (opened := self._topic.access.open_private(envelope))):
+                return
+            content = Content(*opened)
         self._queue(arrival, self._event(heard, "message", content, is_stored=bool(arrival)), content)
 
     def retracted(self, row: Row) -> None:
         """Pass a retraction on."""
         if read := self._read(row):
-            self._queue(row.arrival, *read)
+            self._queue(row.arrival, *read, row.flags)
 
-    def _queue(self, arrival: int, event: TopicEntryEvent, content: Content) -> None:
+    def _queue(self, arrival: int, event: TopicEntryEvent, content: Content, flags: int = 0) -> None:
         for cursor in self.cursors.values():
-            if not _wants(cursor, event, content):
+            if not _wants(cursor, event, content, flags):
                 continue
             cursor.waiting.append((arrival, event))
             cursor.waiting_bytes += len(event.payload_b64) + ENTRY_BYTES
@@ -302,7 +304,7 @@ class TopicCursors(Watcher):
         return envelope is not None and self._topic.access.is_locked(envelope)
 
     def _pass_row(self, cursor: Cursor, row: Row) -> None:
-        if (read := self._read(row)) and _wants(cursor, *read):
+        if (read := self._read(row)) and _wants(cursor, *read, row.flags):
             self._emit(cursor, read[0])
 
     # --- events --------------------------------------------------------------------------------------------
@@ -350,8 +352,10 @@ class TopicCursors(Watcher):
         )
 
 
-def _wants(cursor: Cursor, event: TopicEntryEvent, content: Content) -> bool:
+def _wants(cursor: Cursor, event: TopicEntryEvent, content: Content, flags: int) -> bool:
     """A retracted message is erased, so nothing tells whether it had matched."""
+    if flags & PRIVATE:
+        return bool(cursor.wanted.with_person)
     return event.kind == "retraction" or cursor.wanted.matches(content)
 
 

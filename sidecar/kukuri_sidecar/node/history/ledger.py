@@ -45,6 +45,7 @@ LATE = 2
 ALONE = 4  # It is ours, and no neighbour has been sent it. Released versions report the loss of only these.
 HEARD = 8  # Only a cursor's past has it: it was passed before it was stored, or retracts nothing that we had.
 OURS = 16  # We wrote it and have watched for its mark, so its deletion without one is a loss.
+PRIVATE = 128  # It retracts a private message. With ``HEARD``, that was not for us.
 
 STUB = "SELECT arrival, kind, position, flags, rank, length(envelope) FROM entries"
 KINDS_OF = "SELECT substr(position, 7), kind FROM entries WHERE substr(position, 7) IN ({})"

@@ -13,7 +13,7 @@ from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicRetractedEvent
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES
-from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, OURS, SORTED
+from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, OURS, PRIVATE, SORTED
 from kukuri_sidecar.node.history.marks import Marks
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.catch_up import CatchUp
@@ -164,21 +164,24 @@ class TopicHistory(LocalCopy):
         self.wake()
 
     def add_retraction(self, envelope: Envelope, content: bytes) -> bytes | None:
-        """Replace a message by its verified retraction; return the message's id if the host is to be told.
+        """Replace a message by its verified retraction; return the message's id if it was stored.
 
         Only the stored message shows that the id is the author's own, and not that of somebody else's.
         """
         name = self.topic.access.open(envelope)
         stored = self.store.numbered(envelope.session_key, envelope.seq, envelope.seq)
-        is_known = any(old and message_id(old) == name for _, old in stored)
+        known = next((parse_envelope(old) for _, old in stored if old and message_id(old) == name), None)
+        flags = 0 if known else HEARD
+        if known and self.topic.access.is_private(known):
+            flags = PRIVATE if self.topic.access.open_private(known) else PRIVATE | HEARD
         if self.on_retracting:
             position = position_of(envelope)
             for message in self.store.rows(Kind.MESSAGE, position, position + b"\0", 1):
                 self.on_retracting(message)
-        row = self._add(Kind.RETRACTION, envelope, content, 0 if is_known else HEARD)
-        if row and is_known and self.watcher:
+        row = self._add(Kind.RETRACTION, envelope, content, flags)
+        if row and not flags & HEARD and self.watcher:
             self.watcher.retracted(row)
-        return name if row and is_known else None
+        return name if row and known else None
 
     def replace(self, retraction: bytes, *, tells_host: bool) -> None:
         """Add a retraction that this node has made."""
@@ -199,6 +202,11 @@ class TopicHistory(LocalCopy):
         return is_stored
 
     def _report_retracted(self, envelope: Envelope, name: bytes) -> None:
+        position = position_of(envelope)
+        if any(
+            row.flags & PRIVATE for row in self.store.rows(Kind.RETRACTION, position, position + b"\0", 1)
+        ):
+            return
         author = (envelope.author.hex(), envelope.session, envelope.seq, hex_or_none(envelope.person))
         self._context.emit(TopicRetractedEvent(self.topic.topic_id.hex(), name.hex(), *author))
 
