@@ -24,7 +24,8 @@ def test_only_gaps_that_are_known_to_be_private_are_left_out(seen, role, is_stor
         content = envelopes.seal(
             GroupAccess(ada), b"", series, is_logged=series is not Series.NEIGHBORS, to_person=to
         )
-        assert access.admit(envelope := parse_envelope(content))
+        envelope = parse_envelope(content)
+        assert access.admit(envelope)
         session = sessions[series] = log.session(access.topic_id, envelope.session_key)
         session.keep = series is not Series.LIVE_ONLY
         if series is seen and is_stored:
