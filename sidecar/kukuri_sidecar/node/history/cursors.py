@@ -148,12 +148,13 @@ class TopicCursors(Watcher):
                 arrival = row.arrival
             elif history.holds(envelope.session_key, envelope.seq):
                 return  # It comes with its burst, or was retracted.
-        content = Content(heard.payload)
-        if heard.is_private:
-            if not (envelope and (opened := self._topic.access.open_private(envelope))):
-                return
-            content = Content(*opened)
-        self._queue(arrival, self._event(heard, "message", content, is_stored=bool(arrival)), content)
+        content = (
+            content_of(self._topic.access, envelope)
+            if envelope and heard.is_private
+            else Content(heard.payload)
+        )
+        if content:
+            self._queue(arrival, self._event(heard, "message", content, is_stored=bool(arrival)), content)
 
     def retracted(self, row: Row) -> None:
         """Pass a retraction on."""
