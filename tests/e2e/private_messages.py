@@ -18,8 +18,12 @@ async def whisper(host, topic, to, text):
 
 async def has_private(host, topic, *wanted, with_person=True):
     async def is_so():
-        page = await host.call("topic.history", topic_id=topic, with_person=with_person, limit=500)
-        return sorted(b64decode(one["payload_b64"]) for one in page["messages"]) == sorted(wanted)
+        texts, before = [], None
+        while True:
+            page = await host.call("topic.history", topic_id=topic, with_person=with_person, before=before)
+            texts += [b64decode(one["payload_b64"]) for one in page["messages"]]
+            if (before := page["before"]) is None:
+                return sorted(texts) == sorted(wanted)
 
     await until(is_so, f"{len(wanted)} private messages")
 
