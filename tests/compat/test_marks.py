@@ -67,6 +67,7 @@ async def test_a_private_message_is_marked_when_its_receiver_is_back(tmp_path: P
             await are_neighbors(topic, ada, ben)
             await ben.publish(topic, b"hello", if_isolated="queue", if_busy="wait")
             person = (await ada.wait("topic.message"))["person"]
+        await ada.call("events.subscribe", types=["topic.entry"])
         await ada.call("topic.follow", topic_id=topic, with_person=True)
         sent = await ada.call("group.send_private", topic_id=topic, person=person, payload_b64="aGk=")
         await ada.wait("topic.entry", message_id=sent["message_id"], delivery="queued")

@@ -38,6 +38,7 @@ LATER = {
     "neighbors": ["author_session", "author_seq", "author_time_ms"],
     "payload_b64": ["roles"],
     "reason": ["role"],
+    "cursor_name": ["to_person", "delivery"],
     "keepers": ["in_doubt", "doubt", "is_last_admin"],
 }
 OF_GROUPS = ("person", "standing")  # It may leave these out where null.
