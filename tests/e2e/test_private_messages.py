@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from e2e.groups import bring, create, enter, invite, lists, pause, reads, say
-from e2e.hosts import refused
+from e2e.hosts import refused, until
 from e2e.kept_files import add, becomes, fetch, kept, naming, share
 from e2e.private_messages import has_private, person, stores, told, whisper
 from e2e.test_free_files import SMALL, goes, keeps_only, picture, retract
@@ -22,11 +22,14 @@ async def follow(host, topic, **options):
     return await host.call("topic.follow", topic_id=topic, **options)
 
 
-async def passed(host, opened, last):
-    """Return what a cursor has passed, once it has come to the message ``last``."""
-    await host.wait("topic.entry", cursor=opened["cursor"], message_id=last["message_id"])
-    events = (one for one in host.events if one["type"] == "topic.entry")
-    return [(one["kind"], one["message_id"]) for one in events if one["cursor"] == opened["cursor"]]
+async def passes(host, opened, wanted):
+    """Expect just these entries of a cursor. Those that the history has fetched may come out of turn."""
+
+    async def is_so():
+        events = (one for one in host.events if one.get("cursor") == opened["cursor"])
+        return sorted((one["kind"], one["message_id"]) for one in events) == sorted(wanted)
+
+    await until(is_so, f"the entries {wanted}")
 
 
 def as_(kind, *messages):
@@ -38,6 +41,8 @@ async def test_only_the_readers_who_ask_get_a_message_and_its_retraction():
         topic, hosts = await create(ada), (ada, ben, cy)
         to_ben, to_cy = [(await bring(ada, topic, one))["person"] for one in (ben, cy)]
         await lists(ben, topic, {ada: "owner", ben: "member", cy: "member"})
+        for host in hosts:
+            await host.call("events.subscribe", types=["topic.entry"])
         plain = {one: await follow(one, topic) for one in hosts}
         asking = {one: await follow(one, topic, with_person=True) for one in hosts}
         with_ben = await follow(cy, topic, with_person=to_ben)
@@ -62,13 +67,13 @@ async def test_only_the_readers_who_ask_get_a_message_and_its_retraction():
         story = as_("message", *sent) + as_("retraction", *sent)
         for host in hosts:
             note = await whisper(host, topic, await person(host, topic), b"to myself")
-            assert await passed(host, asking[host], note) == story * (host is not ada) + as_("message", note)
-            assert await passed(host, plain[host], last) == as_("message", first, last)
+            await passes(host, asking[host], story * (host is not ada) + as_("message", note))
+            await passes(host, plain[host], as_("message", first, last))
             again = await follow(host, topic, after=plain[host]["position"])
-            assert await passed(host, again, last) == as_("message", first, last)
+            await passes(host, again, as_("message", first, last))
             assert told(host) == ["topic.message"] * (0 if host is ben else 2)
         end = await whisper(ben, topic, to_cy, b"end")
-        assert await passed(cy, with_ben, end) == story + as_("message", end)
+        await passes(cy, with_ben, story + as_("message", end))
 
 
 @pytest.mark.long
@@ -92,6 +97,7 @@ async def test_it_reaches_somebody_who_is_away_through_a_kill_and_a_keeper(tmp_p
             await meet(keeper, topic, ada)
             await stores(keeper, topic, 1)
         await meet(ben, topic, keeper)
+        await ben.call("events.subscribe", types=["topic.entry"])
         await follow(ben, topic, with_person=True, past=True)
         await ben.wait("topic.entry", payload_b64=b64(b"a secret text"))
         async with node(data_dir=str(copy)) as ada:
