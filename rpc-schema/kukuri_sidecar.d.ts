@@ -706,6 +706,14 @@ export interface Finding {
 
 /** Where a cursor begins. Without `past` and `after` it begins now. */
 export interface FollowParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -793,6 +801,8 @@ export interface GroupConfirmParams {
 export interface GroupCreateParams {
   /** A label, which invitations carry. It is no secret. */
   name: string;
+  /** Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting. Default: null. */
+  index?: Array<string> | null;
 }
 
 /** Result of `group.create`. */
@@ -981,6 +991,36 @@ export interface GroupRevertResult {
   skipped: number;
 }
 
+/** Params of `group.send_private`. */
+export interface GroupSendPrivateParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** The receiver: a `person` of `group.members`, or our own. */
+  person: string;
+  /** The message, in standard base64 with padding. */
+  payload_b64: string;
+}
+
+/** Result of `group.send_private`: that of `topic.publish`, with warnings. */
+export interface GroupSendPrivateResult {
+  /** Id of the message, the same for all members. `topic.published` events refer to it. Only a repeated payload that is queued in mode `auto` reaches the members under another id. */
+  message_id: string;
+  /** `accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour. */
+  state: "accepted" | "queued";
+  /** Number of neighbours that the message was handed to. */
+  neighbors: number;
+  /** As the members see it in `topic.message`; null: it is not signed. */
+  author_session: number | null;
+  /** Likewise, the message's number in that session. */
+  author_seq: number | null;
+  /** Likewise, the signed Unix time in milliseconds. */
+  author_time_ms: number | null;
+  /** A warning, if the history could not save a `queued` message. */
+  note?: string;
+  /** In English: the message names a file, which is not private, or a device of the receiver is known to run a version that cannot show it yet. */
+  warnings: Array<string>;
+}
+
 /** Params of `group.set_role`. */
 export interface GroupSetRoleParams {
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
@@ -1046,6 +1086,10 @@ export interface HistoryMessage {
   author_time_ms: number;
   /** The person whose device that is; null outside groups. */
   person: string | null;
+  /** The receiver of a private message; null for any other message. */
+  to_person: string | null;
+  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
+  delivery: "acked" | "queued" | null;
 }
 
 /** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. */
@@ -2160,6 +2204,30 @@ export interface TopicCancelResult {
   was_open: boolean;
 }
 
+/** Params of `topic.count`. */
+export interface TopicCountParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** An `author_time_ms` for each `author`: only that author's later messages count. Of other authors, all count. Default: null. */
+  read?: Record<string, number> | null;
+  /** true: leave out the messages of this node, and in a group of its person. Default: false. */
+  others_only?: boolean;
+}
+
+/** Result of `topic.count`. */
+export interface TopicCountResult {
+  /** Number of stored messages that match. */
+  count: number;
+}
+
 /** Params of `topic.diagnose`. */
 export interface TopicDiagnoseParams {
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
@@ -2248,10 +2316,22 @@ export interface TopicEntryEvent {
   keep: boolean;
   /** The `name` of the cursor, if it has one. */
   cursor_name: string | null;
+  /** The receiver of a private message; null for any other message. */
+  to_person: string | null;
+  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
+  delivery: "acked" | "queued" | null;
 }
 
 /** Params of `topic.follow`. */
 export interface TopicFollowParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -2318,12 +2398,24 @@ export interface TopicHealth {
 
 /** Params of `topic.history`. */
 export interface TopicHistoryParams {
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  search?: string | null;
+  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  search_fields?: Array<string> | null;
+  /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
+  with_person?: string | boolean | null;
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** `before` of the previous page; null: start with the newest message. Default: null. */
   before?: string | null;
   /** Maximum number of messages in the page. Default: 64. */
   limit?: number;
+  /** `after` of a page, to get the next newer one. Default: null. */
+  after?: string | null;
+  /** Id of a stored or retracted message, whose place is to be the middle of the page. Default: null. */
+  around?: string | null;
 }
 
 /** One page of messages, newest first. */
@@ -2332,6 +2424,8 @@ export interface TopicHistoryResult {
   messages: Array<HistoryMessage>;
   /** Opaque cursor for the next, older page; null: this is the last page. */
   before: string | null;
+  /** Opaque cursor for the next newer page; null: there is none yet. */
+  after: string | null;
 }
 
 /** A joined or paused topic, as listed by `topic.list`. */
@@ -2390,6 +2484,8 @@ export interface TopicInfo {
   mirror: MirrorParams | null;
   /** The setting in use, see `topic.join`. */
   free_files: boolean | "expired";
+  /** The indexed fields, see `topic.join`. */
+  index: Array<string>;
   /** The size in use, see `topic.join`. */
   max_message_bytes: number;
   /** The setting in use, see `topic.join`. */
@@ -2469,6 +2565,8 @@ export interface TopicJoinParams {
   state?: StateParams | null;
   /** Fetch and serve the files whose tickets appear in the topic's stored messages and state. Needs `history` or `state`. null: keep the setting, which is off for a new topic. Default: null. */
   mirror?: MirrorParams | null;
+  /** Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting. Default: null. */
+  index?: Array<string> | null;
   /** true: delete the store's copy of a file that the topic's stored messages and state no longer name: soon after a retraction, and when space is needed after its entry was replaced or deleted. `expired`: files of expired messages may also be deleted when space is needed. null: keep the setting, which is false for a new topic. Default: null. */
   free_files?: boolean | "expired" | null;
   /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
@@ -2680,14 +2778,14 @@ export interface TopicPublishResult {
   note?: string;
 }
 
-/** The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. */
+/** The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart. */
 export interface TopicPublishedEvent {
   type: "topic.published";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
   /** Id of the message, from the result of `topic.publish`. */
   message_id: string;
-  /** `acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, queued for too long, or gone from the history before anybody had it. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and nobody has acknowledged it yet; members with history will still get it. */
+  /** `acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: gone from the history unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too long. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and nobody has acknowledged it yet; members with history will still get it. */
   state: "acked" | "expired" | "failed" | "refused" | "stored";
   /** Number of neighbours that have acknowledged it, except those that refuse it. */
   acked_by: number;
@@ -3042,6 +3140,8 @@ export interface Methods {
   "topic.members": { params: TopicMembersParams; result: TopicMembersResult };
   /** Read the stored messages of a joined or paused topic, including those that this node sent. */
   "topic.history": { params: TopicHistoryParams; result: TopicHistoryResult };
+  /** Count the stored messages that `topic.history` would return with the same filters. */
+  "topic.count": { params: TopicCountParams; result: TopicCountResult };
   /** Open a cursor, which sends a topic's stored and then its live messages as `topic.entry` events. */
   "topic.follow": { params: TopicFollowParams; result: TopicFollowResult };
   /** End a cursor. Events that were queued before still arrive. */
@@ -3072,6 +3172,8 @@ export interface Methods {
   "group.withdraw": { params: GroupWithdrawParams; result: GroupChangeResult };
   /** Export the key of this node's person; the owner's is the key of the group. */
   "group.export": { params: GroupExportParams; result: GroupExportResult };
+  /** Send a message that only one person and our own devices can read. Nobody needs to be online. */
+  "group.send_private": { params: GroupSendPrivateParams; result: GroupSendPrivateResult };
   /** List the values of the state that late writes have replaced or deleted here, see `group.late`. */
   "group.replaced": { params: GroupReplacedParams; result: GroupReplacedResult };
   /** Write back the values that `group.replaced` lists for a device or person, as this node's own writes. */

@@ -9,7 +9,7 @@ import anyio
 
 from kukuri_sidecar.errors import ModeMismatch, StorageError, UnknownTopic
 from kukuri_sidecar.node.disk import Disk
-from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES, file_name, other_names
+from kukuri_sidecar.node.history.files import MAX_IN_FLIGHT, MAX_UNSAVED_BYTES, file_name, other_names
 from kukuri_sidecar.node.history.following import MAX_CURSORS, Following
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.service import Replication
@@ -47,6 +47,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> None:
         super().__init__(context, peers, topics, disk, sender)
         self.following = Following()
+        self.turn = anyio.Lock()  # Queries take turns, so many delay the network no more than one.
         self._profile = disk.profile
 
     @property
@@ -81,6 +82,11 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             history.limit(self._within_memory(limits))
             for peer in topic.join.neighbors:
                 history.neighbor_up(peer)
+        fields = () if topic.access.name == "keeper" else topic.settings.index
+        if history and fields != (history.index.fields if history.index else ()):
+            from kukuri_sidecar.node.history.index import Index
+
+            history.index = Index(history, fields)
         self.following.resume(topic, history)
 
     async def erase(self, topic: Topic) -> None:
@@ -183,6 +189,10 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             "history_files": (
                 min(self.disk.writer.max_files, len(self.disk.writer.writing)),
                 self.disk.writer.max_files,
+            ),
+            "marks_in_flight": (
+                max((len(one.marks) for one in self.open.values()), default=0),
+                MAX_IN_FLIGHT,
             ),
             "cursors": (len(self.following), MAX_CURSORS),
             **self._inbox.fill(),

@@ -12,6 +12,7 @@ from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicGapEvent, TopicInvalidEvent, TopicMessageEvent, TopicRestoredEvent
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.private_sessions import is_private_session
 from kukuri_sidecar.node.topics.receipts import PeerClocks, Receipts
 from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.node.topics.swarm import Swarm
@@ -158,6 +159,8 @@ class DeliveryDriver:
             return
         payload = self._open(envelope) if envelope else message.content
         if payload is None:
+            if envelope:
+                self._deliver_private(envelope, message)
             return
         self._count()
         if topic.latest is not None and not message.is_late:
@@ -182,6 +185,14 @@ class DeliveryDriver:
                 hex_or_none(envelope.person) if envelope else None,
             )
         )
+
+    def _deliver_private(self, envelope: Envelope, message: Logged) -> None:
+        """Only cursors can ask for private messages, and they read the stored ones by themselves."""
+        topic = self.topic
+        if topic.on_heard and not message.is_stored and (opened := topic.access.open_private(envelope)):
+            name, hops = message.id or message_id(message.content), None if message.is_late else message.round
+            way = (message.is_late, message.sender, hops)
+            topic.on_heard(Heard(name, opened.payload, envelope, False, *way, is_private=True))
 
     def skip_stored(self, count: int) -> bool:
         """Return whether nobody would get the events of stored messages; if so, count them as delivered."""
@@ -210,12 +221,18 @@ class DeliveryDriver:
     def _open(self, envelope: Envelope) -> bytes | None:
         """Return a message's plaintext, or None if we cannot read it."""
         payload = self.topic.access.open(envelope)
-        if payload is None and self.topic.access.name != "keeper":
+        if (
+            payload is None
+            and self.topic.access.name != "keeper"
+            and not self.topic.access.is_private(envelope)
+        ):
             self.reject(envelope.author, Flaw.MALFORMED)
         return payload
 
     def gap(self, session: Session, first: int, last: int) -> None:
         """Tell the application that these numbers are missing."""
+        if is_private_session(self.core.state, session):
+            return
         author, number = session.author.hex(), int.from_bytes(session.key[-4:])
         self._around.context.emit(
             TopicGapEvent(self._topic_hex, author, number, first, last, session.keep, last <= session.top)

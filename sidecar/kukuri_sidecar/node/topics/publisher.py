@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from math import inf
 from typing import Literal
 
@@ -16,7 +17,7 @@ from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Series
 from kukuri_sidecar.node.topics.publish_queue import QueuedMessage
-from kukuri_sidecar.node.topics.receipts import Receipts
+from kukuri_sidecar.node.topics.receipts import Mark, Receipts
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.buckets import TokenBucket
@@ -48,6 +49,7 @@ class Outgoing(Struct, frozen=True):
     queue: bool
     queue_ttl_s: float | None
     confirm: bool
+    to_person: bytes | None = None
 
 
 class Published(Struct, frozen=True):
@@ -96,6 +98,8 @@ class Publisher:
         now, payload = anyio.current_time(), message.payload
         check_size(topic, payload)
         topic.access.require_writer()
+        if message.to_person is not None:
+            topic.access.require_receiver(message.to_person)
         if topic.access.awaits_disk():
             raise _rate_limited("the group's new key is being saved", 0.005)
         if not topic.join.neighbors:
@@ -115,14 +119,17 @@ class Publisher:
         # All checks come before signing, which uses up a number that receivers would wait for.
         content, envelope = payload, None
         if is_signed:
-            content = self._seal(topic, payload, message.series)
+            content = self._seal(topic, payload, message.series, message.to_person)
             name, envelope = message_id(content), parse_envelope(content)
-        if message.confirm:
-            self._receipts.open(topic.topic_id, name, envelope.ts_ms if envelope else None)
         if envelope and topic.recorder and message.series is Series.KEPT:
-            topic.recorder.record(content, envelope)
+            topic.recorder.record_own(content, envelope)
+        mark = _watch(topic, name, envelope)
+        # Only a receipt learns what a neighbour without verdicts has received.
+        if message.confirm or (mark and not any(map(self._streams.speaks, topic.join.neighbors))):
+            signed_ms = envelope.ts_ms if envelope else None
+            self._receipts.open(topic.topic_id, name, signed_ms, mark=mark, is_asked_for=message.confirm)
         if topic.on_heard:
-            topic.on_heard(Heard(name, payload, envelope, is_own=True))
+            topic.on_heard(Heard(name, payload, envelope, is_own=True, is_private=bool(message.to_person)))
         self._broadcast(topic, name, content, envelope, message.series, now)
         return Published(name, "accepted", takers, envelope)
 
@@ -178,7 +185,7 @@ class Publisher:
         expires_at = now + (QUEUE_TTL_S if message.queue_ttl_s is None else message.queue_ttl_s)
         if is_signed:
             content, expires_at = (
-                self._seal(topic, content, message.series),
+                self._seal(topic, content, message.series, message.to_person),
                 min(expires_at, now + MAX_WAIT_S),
             )
         name, envelope = message_id(content), parse_envelope(content) if is_signed else None
@@ -186,7 +193,7 @@ class Publisher:
             recorder.record_alone(content, envelope)
             expires_at = inf  # The history says when it is gone.
         if topic.on_heard:
-            topic.on_heard(Heard(name, message.payload, envelope, is_own=True))
+            topic.on_heard(Heard(name, message.payload, envelope, True, is_private=bool(message.to_person)))
         topic.queue.add(
             QueuedMessage(name, content, message.series, expires_at, is_stored=recorder is not None)
         )
@@ -206,14 +213,14 @@ class Publisher:
             content = self._seal(topic, content, message.series)
             name, envelope = message_id(content), parse_envelope(content)
         signed_ms = envelope.ts_ms if envelope else None
-        self._receipts.open(
-            topic.topic_id, name, signed_ms, queued_as=message.message_id, is_stored=message.is_stored
-        )
-        if message.is_stored and signed_ms and self._context.wall_ms() - signed_ms > 1000 * MAX_WAIT_S:
+        is_old = message.is_stored and signed_ms and self._context.wall_ms() - signed_ms > 1000 * MAX_WAIT_S
+        if envelope and topic.recorder and message.series is Series.KEPT and not is_old:
+            topic.recorder.record_sent(content, envelope)
+        mark = _watch(topic, name, envelope)
+        self._receipts.open(topic.topic_id, name, signed_ms, queued_as=message.message_id, mark=mark)
+        if is_old:
             topic.messages_out += 1  # It is too old to go live, so the neighbours fetch it as history.
             return
-        if envelope and topic.recorder and message.series is Series.KEPT:
-            topic.recorder.record_sent(content, envelope)
         self._broadcast(topic, name, content, envelope, message.series, now)
 
     def _takers(self, topic: Topic, now: float) -> int:
@@ -239,11 +246,11 @@ class Publisher:
         is_limited = is_signed and all(map(self._streams.is_released, topic.join.neighbors))
         return [self._released_rate] if is_limited else []
 
-    def _seal(self, topic: Topic, payload: bytes, series: Series) -> bytes:
+    def _seal(self, topic: Topic, payload: bytes, series: Series, to_person: bytes | None = None) -> bytes:
         is_logged = (
             topic.settings.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._streams.announces
         )
-        return self.envelopes.seal(topic.access, payload, series, is_logged=is_logged)
+        return self.envelopes.seal(topic.access, payload, series, is_logged=is_logged, to_person=to_person)
 
     def _broadcast(
         self,
@@ -273,6 +280,14 @@ def check_size(topic: Topic, payload: bytes) -> None:
         advice = "join with a larger `max_message_bytes` on all members, or share it with `blob.add`"
         text = f"payload of {len(payload)} bytes, at most {limit} allowed: {advice}"
         raise MessageTooLarge(text, limit=limit, size=len(payload))
+
+
+def _watch(topic: Topic, name: MessageId, envelope: Envelope | None) -> Mark | None:
+    """Have a message that is leaving marked when it arrives, if it is stored."""
+    if not (envelope and topic.recorder and topic.recorder.holds(envelope.session_key, envelope.seq)):
+        return None
+    topic.recorder.marks.sent(name, envelope)
+    return partial(topic.recorder.marks.settled, name, envelope)
 
 
 def _take(rates: list[TokenBucket], now: float) -> None:
