@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from sqlite3 import Connection
 from typing import NamedTuple
 
@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import astuple
 
+from kukuri_sidecar.node.history.acked import Acked
 from kukuri_sidecar.node.replication.sums import Query, update_blocks
 from kukuri_sidecar.node.storage.database import Values, execute_in_bulk
 from kukuri_sidecar.proto.history.store import Row
@@ -116,9 +117,9 @@ def checksum(kind: int, position: bytes, content: bytes) -> bytes:
 class Ledger:
     """The changes of one transaction. Call ``settle`` before reading a summary table, and ``close`` last."""
 
-    def __init__(self, sql: Connection, totals: Totals, acked: Container[bytes] = ()) -> None:
+    def __init__(self, sql: Connection, totals: Totals, acked: Acked | None = None) -> None:
         self.sql = sql
-        self._acked = acked
+        self._acked = acked or Acked()
         self.totals = totals
         self.sources: dict[bytes, Source] = {}  # Those that have changed.
         self.lost: dict[bytes, bytes] = {}  # Our deleted messages that nobody else has, by number.

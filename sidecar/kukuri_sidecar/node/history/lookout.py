@@ -144,7 +144,7 @@ class Lookout:
         has_asked, rest_s = bool(look.asked or look.holdings), REST_S * look.idle_steps
         look.batches, look.holdings, look.rest_until = None, None, now + rest_s
         if look.asked and look.tries > 1:
-            self._exchange.fetch_again(peer, now)
+            self._exchange.fetch_from(peer, now)
             self._wake()
         is_over = look.tries >= len(PAUSES_S) or (look.tries and not has_asked)
         return inf if is_over else max(rest_s, PAUSES_S[look.tries])

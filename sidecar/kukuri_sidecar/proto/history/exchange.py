@@ -175,7 +175,7 @@ class HistoryExchange(Struct):
             if partner.result and partner.result.complete:
                 partner.result = None
 
-    def fetch_again(self, peer: EndpointId, now: float) -> None:
+    def fetch_from(self, peer: EndpointId, now: float) -> None:
         """Schedule a fetch from a neighbour, if it keeps history."""
         if (partner := self.partners.get(peer)) and partner.has_history:
             partner.fetch_at = min(partner.fetch_at, max(now, partner.rest_until))
