@@ -231,9 +231,10 @@ def test_messages_are_found_by_number_whether_saved_or_not():
         settle(store)
 
 
-def test_only_a_deleted_message_that_nobody_was_sent_is_lost():
+def test_only_a_deleted_message_without_a_mark_is_lost():
     store = new_store(HistoryLimits(1, 1, 99))
     store.shared(store.add(Kind.MESSAGE, position(1, 1), b"sent", ALONE))
+    store.acked.add(position(1, 1)[6:])
     for seq, content in ((2, b"unsent"), (3, b"kept")):
         store.add(Kind.MESSAGE, position(1, seq), content, ALONE)
     settle(store)
