@@ -128,7 +128,7 @@ $(JS_TOOLS): packages/package-lock.json
 YJS := host-example/yjs/node_modules/.package-lock.json
 NODE_TESTS := $(wildcard packages/node/test/*.test.mjs host-example/*/test/*.test.mjs)
 LONG_NODE_TESTS := host-example/% %/bridge.test.mjs %/pages.test.mjs %/groups.test.mjs %/lasting_rooms.test.mjs %/loops.test.mjs %/slow_reader.test.mjs %/values.test.mjs
-LONG_NODE_TESTS += %/page_files.test.mjs %/hooks.test.mjs %/pasted.test.mjs %/types.test.mjs
+LONG_NODE_TESTS += %/page_files.test.mjs %/hooks.test.mjs %/pasted.test.mjs %/queries.test.mjs %/types.test.mjs
 LONG_NODE_TESTS += %/writes.test.mjs %/pace.test.mjs %/templates.test.mjs %/vite_channel.test.mjs
 test: NODE_TESTS := $(filter-out $(LONG_NODE_TESTS),$(NODE_TESTS))
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)

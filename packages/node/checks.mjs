@@ -72,7 +72,9 @@ export class Checks {
     if (!this.#schemas.messages) return message;
     const { value: data, issues } = await validate(this.#schemas.messages, message.data);
     if (!issues) return { ...message, data };
-    this.#report(message.id, message, { id: message.id, value: message.data, reason: reasonOf(issues) });
+    // The listeners have not asked for private messages, and a reason may quote the value.
+    const what = message.toPerson ? { value: undefined, reason: "a private message does not fit the schema" } : { value: message.data, reason: reasonOf(issues) };
+    this.#report(message.id, message, { id: message.id, ...what });
     return null;
   }
 

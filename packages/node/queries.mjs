@@ -1,9 +1,10 @@
 /** Turns the options of `history`, `messages` and `count` into calls. Only the sidecar decides what matches. */
+import { isUnknown } from "./files.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 /** @import { CountOptions, HistoryOptions, HistoryPage, MessageFilters } from "./rooms.d.cts" */
 
-export const FILTERS = ["where", "search", "searchFields", "withPerson"];
+const FILTERS = ["where", "search", "searchFields", "withPerson"];
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
 /** An option of `messages` for stores, which read the past in pages: a cursor of its own that begins now. */
 export const FROM_NOW = Symbol("from now");
@@ -69,8 +70,7 @@ export const paramsOf = (checked) => Object.fromEntries(Object.entries(checked).
 
 /** @param {any} error @returns {never} */
 export function explainOlder(error) {
-  const isUnknown = NEW_PARAMS.includes(error?.details?.path) && /^unknown|unknown field/i.test(error.details.reason);
-  if (isUnknown || error?.kind === "method_not_found") error.message = OLDER;
+  if (error && (error.kind === "method_not_found" || NEW_PARAMS.some((name) => isUnknown(error, name)))) error.message = OLDER;
   throw error;
 }
 

@@ -2,8 +2,8 @@
  * `kukuri-sidecar/react`: the stores as hooks, for React 18 and later. A hook whose room is null stays `loading`.
  * @module
  */
-import type { Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
-import type { FileProgress, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo } from "./stores.d.mts";
+import type { CountOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
+import type { FileProgress, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, WindowOptions } from "./stores.d.mts";
 
 export type { RoomInfo, Snapshot, Status, SyncInfo } from "./stores.d.mts";
 
@@ -14,7 +14,9 @@ export declare function useOffline(node: NodeSource): Snapshot<boolean, OfflineS
 /** The room's name, and this device's place in it. */
 export declare function useRoom(room: MaybeRoom): Snapshot<RoomInfo | undefined>;
 /** The newest `pageSize` messages (50) and those that follow, oldest first. */
-export declare function useMessages<Data = any>(room: MaybeRoom<Data>, options?: { pageSize?: number }): Snapshot<readonly RoomMessage<Data>[], Paging>;
+export declare function useMessages<Data = any>(room: MaybeRoom<Data>, options?: WindowOptions): Snapshot<readonly RoomMessage<Data>[], Paging>;
+/** How many stored messages match. It follows new and retracted ones. */
+export declare function useCount(room: MaybeRoom, options?: CountOptions): Snapshot<number>;
 /** The entries of the state whose keys begin with `prefix`, in key order. An unchanged entry stays the same object. */
 export declare function useEntries<Value = any>(room: MaybeRoom<any, Value>, prefix?: string): Snapshot<readonly RoomEntry<Value>[]>;
 /** One entry of the state, or undefined if the key has no value. */

@@ -16,6 +16,8 @@ export const useOffline = (node) => useStore(stores.offlineStore(node));
 export const useRoom = (room) => useStore(stores.roomStore(room));
 /** @type {typeof Api.useMessages} */
 export const useMessages = (room, options) => useStore(stores.messagesStore(room, options));
+/** @type {typeof Api.useCount} */
+export const useCount = (room, options) => useStore(stores.countStore(room, options));
 /** @type {typeof Api.useEntries} */
 export const useEntries = (room, prefix) => useStore(stores.entriesStore(room, prefix));
 /** @type {typeof Api.useEntry} */

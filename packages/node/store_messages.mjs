@@ -1,11 +1,14 @@
-/** The newest messages of a room as one list without holes, from pages of the history and a live loop. */
+/** The newest messages of a room, or those around one, as one list without holes, from pages of the history and a live loop. */
+import { FROM_NOW } from "./queries.mjs";
 import { patiently, reuseItems } from "./store_core.mjs";
 
-/** @import { HistoryPage, Room, RoomMessage } from "./rooms.d.cts" */
+/** @import { HistoryOptions, HistoryPage, MessageFilters, Room, RoomMessage } from "./rooms.d.cts" */
 /** @typedef {{ data: readonly RoomMessage[] } & import("./stores.d.mts").Paging} Fields */
 
 export const MAX_APPENDED = 1000; // A window that stays open for weeks must not grow for ever.
 export const MAX_UNSTORED = 1000; // Signals and direct messages each have so many places, so that they push nothing else out.
+const MAX_EARLY_MARKS = 10_000; // more messages than a loop can be behind
+const IDLE = { isLoadingOlder: false, isLoadingNewer: false };
 
 /** @param {RoomMessage} message */
 const isSignal = (message) => message.keep === false;
@@ -22,6 +25,8 @@ export class MessageWindow {
   #run;
   #room;
   #pageSize;
+  #filters;
+  #around;
   /** @type {Map<string, RoomMessage>} */
   #messages = new Map();
   #paged = 0; // how many messages were asked for
@@ -29,81 +34,143 @@ export class MessageWindow {
   #hasHistory = true;
   /** Where the list begins, if older messages are stored. A cut has no cursor. @type {{ oldest: RoomMessage, before: string | null } | null} */
   #edge = null;
-  /** @type {Promise<void> | null} */
-  #loading = null;
+  /** Where the list ends, until it has reached the newest message. @type {{ newest: RoomMessage, after: string } | null} */
+  #end = null;
+  /** The pages that are on their way, one after the other. @type {Map<string, Promise<void>>} */
+  #loading = new Map();
+  #acked = new Set(); // A mark can overtake its message.
   #retracted = new Set(); // while a page is on its way
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
 
-  /** @param {import("./store_core.mjs").Run<Fields>} run @param {Room} room @param {number} pageSize */
-  constructor(run, room, pageSize) {
+  /** @param {import("./store_core.mjs").Run<Fields>} run @param {Room} room @param {MessageFilters & { pageSize: number, around: string | null }} options */
+  constructor(run, room, { pageSize, around, ...filters }) {
     this.#run = run;
     this.#room = room;
     this.#pageSize = pageSize;
+    this.#around = around;
+    this.#filters = filters;
   }
 
   async follow() {
-    const { defer, set } = this.#run;
-    const live = this.#room.messages(); // It begins before the first page, so nothing falls between the two.
+    const { defer, set, fail } = this.#run;
+    const options = { ...this.#filters, [FROM_NOW]: Object.keys(this.#filters).length > 0 };
+    const live = this.#room.messages(options); // It begins before the first page, so nothing falls between the two.
     defer(() => live.return?.());
     defer(() => clearTimeout(this.#timer));
     defer(this.#room.on("retracted", ({ id }) => this.#retract(id)));
-    set({ loadOlder: async () => (this.#edge ? await this.#load() : undefined) });
-    void this.#load();
+    defer(this.#room.on("delivery", ({ id, state }) => state === "acked" && this.#ack(id)));
+    defer(this.#room.on("rejoin", () => this.#readMarks().catch(fail)));
+    defer(this.#room.on("gap", ({ author }) => author === null && this.#readMarks().catch(fail)));
+    set({
+      loadOlder: async () => (this.#edge ? await this.#load("older") : undefined),
+      loadNewer: async () => (this.#end ? await this.#load("newer") : undefined),
+    });
+    void this.#load("first");
     for await (const message of live) {
-      if (this.#messages.has(message.id)) continue;
-      this.#messages.set(message.id, message);
-      // A newcomer fetches the whole history, of which it wants to see one page.
-      if (isKept(message) && !message.late && this.#appended < MAX_APPENDED) this.#appended++;
+      if (!this.#add(message)) continue;
+      // A newcomer fetches the whole history, of which it wants to see one page. A jump must keep its target, though.
+      const needsPlace = this.#around ? this.#loading.size > 0 || this.#isInside(message) : !message.late;
+      if (isKept(message) && needsPlace && this.#appended < MAX_APPENDED) this.#appended++;
       this.#showSoon();
     }
   }
 
+  /** Returns whether the message is new. @param {RoomMessage} message */
+  #add(message) {
+    const isNew = !this.#messages.has(message.id);
+    if (isNew) this.#messages.set(message.id, message);
+    if (this.#acked.delete(message.id) || message.delivery === "acked") this.#ack(message.id);
+    return isNew;
+  }
+
   /** @param {string} id */
   #retract(id) {
-    if (this.#loading) this.#retracted.add(id);
+    if (this.#loading.size > 0) this.#retracted.add(id);
     if (this.#messages.delete(id)) this.#showSoon();
   }
 
-  #load() {
-    return (this.#loading ??= this.#addPage().catch((error) => {
-      this.#run.set({ isLoadingOlder: false });
-      this.#run.fail(error);
-    }));
+  /** @param {string} id */
+  #ack(id) {
+    const message = this.#messages.get(id);
+    if (!message) this.#acked.add(id);
+    if (this.#acked.size > MAX_EARLY_MARKS) this.#acked.delete(this.#acked.values().next().value);
+    if (message?.delivery !== "queued") return;
+    this.#messages.set(id, { ...message, delivery: "acked" });
+    this.#showSoon();
   }
 
-  async #addPage() {
-    const { get, set, signal } = this.#run;
-    set({ isLoadingOlder: this.#edge !== null });
-    const wanted = get().data.filter(isKept).length + this.#pageSize;
-    const options = this.#edge?.before ? { before: this.#edge.before, limit: this.#pageSize } : { limit: wanted };
-    [this.#paged, this.#appended] = [wanted, 0];
-    /** @type {HistoryPage} */
-    const { messages, before } = await patiently(signal, () => this.#room.history(options)).catch((error) => {
+  /** No cursor repeats the marks whose events were lost. */
+  async #readMarks() {
+    await Promise.all(this.#loading.values());
+    const queued = new Set([...this.#messages.values()].filter(({ delivery }) => delivery === "queued").map(({ id }) => id));
+    for (const around of queued) {
+      const page = await this.#read({ around }).catch((error) => (error.kind === "unknown_message" ? null : Promise.reject(error)));
+      for (const { id, delivery } of page?.messages ?? []) if (queued.delete(id) && delivery === "acked") this.#ack(id);
+    }
+  }
+
+  /** @param {"first" | "older" | "newer"} side */
+  #load(side) {
+    const add = () => this.#addPage(side);
+    const known = this.#loading.get(side);
+    if (known) return known;
+    const loading = (this.#loading.size > 0 ? Promise.all(this.#loading.values()).then(add) : add()).catch((error) => {
+      this.#run.set(IDLE);
+      this.#run.fail(error);
+    });
+    this.#loading.set(side, loading);
+    return loading;
+  }
+
+  /** @param {HistoryOptions} options @returns {Promise<HistoryPage>} */
+  #read(options) {
+    const { signal } = this.#run;
+    return patiently(signal, () => this.#room.history({ ...this.#filters, ...options, signal })).catch((error) => {
       if (error.kind !== "mode_mismatch") throw error;
       this.#hasHistory = false;
-      return { messages: [], before: null };
+      return { messages: [], before: null, after: null };
     });
-    for (const message of messages) {
-      if (!this.#messages.has(message.id) && !this.#retracted.has(message.id)) this.#messages.set(message.id, message);
-    }
-    this.#edge = before === null ? null : { oldest: messages[messages.length - 1], before };
+  }
+
+  /** @param {"first" | "older" | "newer"} side @returns {HistoryOptions} */
+  #nextPage(side) {
+    const limit = this.#pageSize;
+    if (side === "first") return { around: this.#around, limit: this.#paged };
+    if (side === "newer") return { after: this.#end?.after, limit };
+    if (this.#edge?.before) return { before: this.#edge.before, limit };
+    return this.#end ? { around: this.#edge?.oldest.id, limit: 2 * limit + 1 } : { limit: this.#paged };
+  }
+
+  /** @param {"first" | "older" | "newer"} side */
+  async #addPage(side) {
+    const { get, set } = this.#run;
+    set({ isLoadingOlder: side === "older", isLoadingNewer: side === "newer" });
+    [this.#paged, this.#appended] = [get().data.filter(isKept).length + this.#pageSize, 0];
+    const { messages, before, after } = await this.#read(this.#nextPage(side));
+    for (const message of messages) if (!this.#retracted.has(message.id)) this.#add(message);
+    if (side !== "newer") this.#edge = before === null ? null : { oldest: messages[messages.length - 1], before };
+    if (side !== "older") this.#end = after === null ? null : { newest: messages[0], after };
     this.#retracted.clear();
-    this.#loading = null;
+    this.#loading.delete(side);
     this.#show();
+  }
+
+  /** @param {RoomMessage} message */
+  #isInside(message) {
+    return (!this.#edge || compare(message, this.#edge.oldest) >= 0) && (!this.#end || compare(message, this.#end.newest) <= 0);
   }
 
   /** A burst of messages is sorted and rendered once. */
   #showSoon() {
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;
-      if (!this.#loading) this.#show();
+      if (this.#loading.size === 0) this.#show();
     });
   }
 
   #show() {
-    const edge = this.#edge;
-    const all = [...this.#messages.values()].filter((message) => !edge || compare(message, edge.oldest) >= 0).sort(compare);
+    const all = [...this.#messages.values()].filter((message) => this.#isInside(message)).sort(compare);
     const kept = all.filter(isKept);
     const newest = kept.slice(-(this.#paged + this.#appended));
     const isCut = newest.length < kept.length;
@@ -111,6 +178,6 @@ export class MessageWindow {
     const fitting = new Set([newest, all.filter(isSignal).slice(-MAX_UNSTORED), all.filter(isDirect).slice(-MAX_UNSTORED)].flat());
     const shown = all.slice(isCut ? all.indexOf(newest[0]) : 0).filter((message) => fitting.has(message));
     this.#messages = new Map(shown.map((message) => [message.id, message]));
-    this.#run.set({ data: reuseItems(this.#run.get().data, shown, "id"), hasOlder: this.#edge !== null, isLoadingOlder: false });
+    this.#run.set({ data: reuseItems(this.#run.get().data, shown, "id"), hasOlder: this.#edge !== null, hasNewer: this.#end !== null, ...IDLE });
   }
 }

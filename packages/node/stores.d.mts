@@ -3,7 +3,7 @@
  * Equal arguments give the same store. A store of a room that is null stays `loading`.
  * @module
  */
-import type { JoinOptions, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
+import type { CountOptions, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
 
 /** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
@@ -23,11 +23,22 @@ export type MaybeRoom<Data = any, Value = any> = Room<Data, Value> | null | unde
 export type NodeSource = Rooms | Promise<Rooms>;
 export type RoomsOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = (RememberedOptions<Data, Value, DataIn, ValueIn> & Pick<JoinOptions, "invitationOnly">) | undefined;
 
+export interface WindowOptions extends MessageFilters {
+  /** Default 50. */
+  pageSize?: number;
+  /** Begin with the page around the message with this id, instead of the newest. */
+  around?: string | null;
+}
+
 export interface Paging {
   hasOlder: boolean;
   isLoadingOlder: boolean;
   /** Adds a page of older messages. A failure shows in `status`. */
   loadOlder: () => Promise<void>;
+  /** Only with `around`. New messages are appended once this is false. */
+  hasNewer: boolean;
+  isLoadingNewer: boolean;
+  loadNewer: () => Promise<void>;
 }
 
 export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = any> {
@@ -50,7 +61,9 @@ export declare function offlineStore(node: NodeSource): Store<Snapshot<boolean, 
 /** The room's name, and this device's place in it. */
 export declare function roomStore(room: MaybeRoom): Store<Snapshot<RoomInfo | undefined>>;
 /** The newest `pageSize` messages (50) and those that follow, oldest first. */
-export declare function messagesStore<Data = any>(room: MaybeRoom<Data>, options?: { pageSize?: number }): Store<Snapshot<readonly RoomMessage<Data>[], Paging>>;
+export declare function messagesStore<Data = any>(room: MaybeRoom<Data>, options?: WindowOptions): Store<Snapshot<readonly RoomMessage<Data>[], Paging>>;
+/** How many stored messages match. It follows new and retracted ones. */
+export declare function countStore(room: MaybeRoom, options?: CountOptions): Store<Snapshot<number>>;
 /** The entries of the state whose keys begin with `prefix`, in key order. An unchanged entry stays the same object. */
 export declare function entriesStore<Value = any>(room: MaybeRoom<any, Value>, prefix?: string): Store<Snapshot<readonly RoomEntry<Value>[]>>;
 /** One entry of the state, or undefined if the key has no value. */

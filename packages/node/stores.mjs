@@ -1,9 +1,10 @@
 /** What a room holds, as values that any UI framework can subscribe to. Types are in stores.d.mts. */
+import { countOptionsOf, filtersOf } from "./queries.mjs";
 import { warnIfPublic } from "./room_options.mjs";
 import { createStore, patiently, pause, reuse, reuseItems, shared, storeOf } from "./store_core.mjs";
+import { followCount } from "./store_count.mjs";
 import { Keys } from "./store_keys.mjs";
 import { MessageWindow } from "./store_messages.mjs";
-import { checkOptions } from "./warnings.mjs";
 
 /** @import { JoinOptions, Room, RoomEntry } from "./rooms.d.cts" */
 /** @import * as Api from "./stores.d.mts" */
@@ -66,12 +67,20 @@ export function roomStore(given) {
 
 /** @type {typeof Api.messagesStore} */
 export function messagesStore(given, options = {}) {
-  checkOptions("messagesStore", options, ["pageSize"]);
-  const { pageSize = 50 } = options;
+  // Without a room, the filters may still lack their values.
+  const filters = given ? filtersOf("messagesStore", options, ["pageSize", "around"]) : {};
+  const { pageSize = 50, around = null } = options;
   if (!(pageSize >= 1) || Math.floor(pageSize) !== pageSize) throw new TypeError("pageSize is a whole number of messages, at least 1");
   /** @type {import("./store_messages.mjs").Fields} */
-  const empty = { ...NO_ITEMS, hasOlder: false, isLoadingOlder: false, loadOlder: async () => {} };
-  return storeOf(given, `messages ${pageSize}`, empty, (run, room) => new MessageWindow(run, room, pageSize).follow());
+  const empty = { ...NO_ITEMS, hasOlder: false, isLoadingOlder: false, loadOlder: async () => {}, hasNewer: false, isLoadingNewer: false, loadNewer: async () => {} };
+  const wanted = { ...filters, pageSize, around };
+  return storeOf(given, `messages ${JSON.stringify(wanted)}`, empty, (run, room) => new MessageWindow(run, room, wanted).follow());
+}
+
+/** @type {typeof Api.countStore} */
+export function countStore(given, options = {}) {
+  const wanted = given ? countOptionsOf("countStore", options) : {};
+  return storeOf(given, `count ${JSON.stringify(wanted)}`, { data: 0 }, (run, room) => followCount(run, room, wanted));
 }
 
 /** @type {typeof Api.entriesStore} */

@@ -77,6 +77,8 @@ class Checks:
         """Return whether the application gets a message."""
         if self._messages and (reason := _fault(self._messages, message.data)):
             invalid = Invalid(message.id, None, message.author, message.person, message.data, reason)
+            if message.to_person:  # The listeners have not asked for it, and a reason may quote the value.
+                invalid = replace(invalid, value=None, reason="a private message does not fit the schema")
             self._report(message.id, invalid)
             return False
         return True
