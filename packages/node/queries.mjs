@@ -8,6 +8,8 @@ const FILTERS = ["where", "search", "searchFields", "withPerson"];
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
 /** An option of `messages` for stores, which read the past in pages: a cursor of its own that begins now. */
 export const FROM_NOW = Symbol("from now");
+/** Marks a listener of `delivery` that needs only what the sidecar tells unasked, and so costs no receipts. */
+export const UNASKED = Symbol("unasked");
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
 const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after"];
 const OLDER = "the sidecar is older than this client, and has no filters, jumps, counts or private messages: update it";

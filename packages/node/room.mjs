@@ -6,7 +6,7 @@ import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
 import { addBlob, isBlob, urlOf } from "./page_files.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
-import { checkPrivacy, countOptionsOf, explainOlder, filtersOf, FROM_NOW, paramsOf, readPages, SCAN_MS } from "./queries.mjs";
+import { checkPrivacy, countOptionsOf, explainOlder, filtersOf, FROM_NOW, paramsOf, readPages, SCAN_MS, UNASKED } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
@@ -193,7 +193,7 @@ export class Room {
 
   async #publish(payload, keep) {
     const how = { if_busy: "wait", if_isolated: keep ? "queue" : "error", keep };
-    const confirm = keep && this.#listeners.get("delivery").size > 0;
+    const confirm = keep && [...this.#listeners.get("delivery")].some((listener) => !listener[UNASKED]);
     try {
       const params = { payload_b64: toBase64(payload), confirm, ...how };
       const sent = await this.#node.inTopic("topic.publish", params);

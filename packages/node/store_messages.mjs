@@ -1,5 +1,5 @@
 /** The newest messages of a room, or those around one, as one list without holes, from pages of the history and a live loop. */
-import { FROM_NOW } from "./queries.mjs";
+import { FROM_NOW, UNASKED } from "./queries.mjs";
 import { patiently, reuseItems } from "./store_core.mjs";
 
 /** @import { HistoryOptions, HistoryPage, MessageFilters, Room, RoomMessage } from "./rooms.d.cts" */
@@ -59,7 +59,8 @@ export class MessageWindow {
     defer(() => live.return?.());
     defer(() => clearTimeout(this.#timer));
     defer(this.#room.on("retracted", ({ id }) => this.#retract(id)));
-    defer(this.#room.on("delivery", ({ id, state }) => state === "acked" && this.#ack(id)));
+    const mark = (/** @type {{ id: string, state: string }} */ { id, state }) => state === "acked" && this.#ack(id);
+    defer(this.#room.on("delivery", Object.assign(mark, { [UNASKED]: true })));
     defer(this.#room.on("rejoin", () => this.#readMarks().catch(fail)));
     defer(this.#room.on("gap", ({ author }) => author === null && this.#readMarks().catch(fail)));
     set({
