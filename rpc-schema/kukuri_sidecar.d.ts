@@ -991,6 +991,36 @@ export interface GroupRevertResult {
   skipped: number;
 }
 
+/** Params of `group.send_private`. */
+export interface GroupSendPrivateParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** The receiver: a `person` of `group.members`, or our own. */
+  person: string;
+  /** The message, in standard base64 with padding. */
+  payload_b64: string;
+}
+
+/** Result of `group.send_private`: that of `topic.publish`, with warnings. */
+export interface GroupSendPrivateResult {
+  /** Id of the message, the same for all members. `topic.published` events refer to it. Only a repeated payload that is queued in mode `auto` reaches the members under another id. */
+  message_id: string;
+  /** `accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour. */
+  state: "accepted" | "queued";
+  /** Number of neighbours that the message was handed to. */
+  neighbors: number;
+  /** As the members see it in `topic.message`; null: it is not signed. */
+  author_session: number | null;
+  /** Likewise, the message's number in that session. */
+  author_seq: number | null;
+  /** Likewise, the signed Unix time in milliseconds. */
+  author_time_ms: number | null;
+  /** A warning, if the history could not save a `queued` message. */
+  note?: string;
+  /** In English: the message names a file, which is not private, or a device of the receiver is known to run a version that cannot show it yet. */
+  warnings: Array<string>;
+}
+
 /** Params of `group.set_role`. */
 export interface GroupSetRoleParams {
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
@@ -2744,14 +2774,14 @@ export interface TopicPublishResult {
   note?: string;
 }
 
-/** The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. */
+/** The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart. */
 export interface TopicPublishedEvent {
   type: "topic.published";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
   /** Id of the message, from the result of `topic.publish`. */
   message_id: string;
-  /** `acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, queued for too long, or gone from the history before anybody had it. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and nobody has acknowledged it yet; members with history will still get it. */
+  /** `acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or an early sidecar of version 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: gone from the history unacknowledged; or it was never in it, and was not acknowledged within 30 s or queued for too long. `failed`: it was retracted or the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it is in the history and nobody has acknowledged it yet; members with history will still get it. */
   state: "acked" | "expired" | "failed" | "refused" | "stored";
   /** Number of neighbours that have acknowledged it, except those that refuse it. */
   acked_by: number;
@@ -3138,6 +3168,8 @@ export interface Methods {
   "group.withdraw": { params: GroupWithdrawParams; result: GroupChangeResult };
   /** Export the key of this node's person; the owner's is the key of the group. */
   "group.export": { params: GroupExportParams; result: GroupExportResult };
+  /** Send a message that only one person and our own devices can read. Nobody needs to be online. */
+  "group.send_private": { params: GroupSendPrivateParams; result: GroupSendPrivateResult };
   /** List the values of the state that late writes have replaced or deleted here, see `group.late`. */
   "group.replaced": { params: GroupReplacedParams; result: GroupReplacedResult };
   /** Write back the values that `group.replaced` lists for a device or person, as this node's own writes. */
