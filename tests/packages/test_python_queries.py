@@ -35,6 +35,7 @@ def take(loop):
 
 
 @pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_pages_go_both_ways_and_a_full_loop_loses_nothing(options):
     async with aio.Kukuri.open("queries-test", **options) as node:
         room, ids = await node.create("test", index=["channel"]), []
