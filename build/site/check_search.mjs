@@ -13,6 +13,9 @@ const GUIDES = {
   troubleshooting: "troubleshooting",
   unread: "unread",
   permissions: "permissions",
+  channels: "channels",
+  search: "search",
+  "private messages": "private-messages",
 };
 // What the theme's search dialog sends to its worker.
 const [SETUP, QUERY] = [0, 2];
