@@ -27,7 +27,14 @@ WORDS += ["a_c", "abc", "c:\\new", "two\nlines", "🐕"]
 SOUGHT = [*WORDS, "会議", "üBER", "os", "%", "_", ".*", "\\", "\\n", "u6771", "channel", "true", "1", "{"]
 _FOLDED = {wide: code for code, wide in _WIDE.items()} | str.maketrans("ｶﾒﾗ", "カメラ")
 # Payloads without fields, and the text in each.
-_NO_OBJECTS = {b"\xffrose": "", b"1": "", b"null": "", b'["abc"]': "abc", b'"rose"': "rose", b"{rose": "{rose"}
+_NO_OBJECTS = {
+    b"\xffrose": "",
+    b"1": "",
+    b"null": "",
+    b'["abc"]': "abc",
+    b'"rose"': "rose",
+    b"{rose": "{rose",
+}
 
 
 def payload(rng: Random) -> bytes:

@@ -108,7 +108,9 @@ def parse_envelope(content: bytes) -> Envelope | None:
         raise DecodeError("envelope", len(MAGIC), f"unknown flags {flags:#04x}")
     signed = content[:-SIGNATURE_BYTES]
     ts_ms, payload, signature = ts_high << 32 | ts_low, signed[_HEADER.size :], content[-SIGNATURE_BYTES:]
-    return Envelope(flags, EndpointId(author), ts_ms, session, seq, payload, signed, signature)
+    # The header has fixed the author's length, and the usual constructors would double the time.
+    author = bytes.__new__(EndpointId, author)
+    return tuple.__new__(Envelope, (flags, author, ts_ms, session, seq, payload, signed, signature))
 
 
 def verify_envelope(envelope: Envelope, topic_id: TopicId) -> bool:

@@ -31,7 +31,6 @@ from kukuri_client.rooms.values import (
     Fetched,
     Gap,
     Member,
-    Message,
     Page,
     Progress,
     Sent,

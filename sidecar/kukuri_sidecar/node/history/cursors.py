@@ -21,12 +21,13 @@ from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history.ledger import HEARD, LATE, SORTED
 from kukuri_sidecar.node.history.matching import Content, Filter
 from kukuri_sidecar.node.history.opening import content_of
+from kukuri_sidecar.node.history.query import Query, beside
 from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
 from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.history.store import END, Row
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
-from kukuri_sidecar.wire.reconcile import Kind
+from kukuri_sidecar.wire.reconcile import POSITION_BYTES, Kind
 
 STEP_ROWS = 64
 SORTED_ROWS = 10_000  # A burst is sorted in portions of this size.
@@ -92,6 +93,9 @@ class TopicCursors(Watcher):
         self._context = topic.context
         self._has_room = has_room
         self._history: TopicHistory | None = None
+        # The cursors of many badges pass the same burst together, so within a step they share their reads.
+        self._bursts: dict[tuple[int, int, bytes], tuple[int, list[tuple[bytes, int]]]] = {}
+        self._opened: dict[int, tuple[Row, tuple[TopicEntryEvent, Content] | None] | None] = {}
         topic.on_heard = self._heard
         if history:
             self.watch(history)
@@ -164,6 +168,7 @@ class TopicCursors(Watcher):
     def _queue(self, arrival: int, event: TopicEntryEvent, content: Content) -> None:
         for cursor in self.cursors.values():
             if not _wants(cursor, event, content):
+                self._skip_sorted(cursor.position, arrival)
                 continue
             cursor.waiting.append((arrival, event))
             cursor.waiting_bytes += len(event.payload_b64) + ENTRY_BYTES
@@ -188,9 +193,13 @@ class TopicCursors(Watcher):
                 continue
             if arrival:
                 position.live = arrival
-                if history and history.last_sorted <= position.sorted and not position.until:
-                    position.sorted = arrival
+                self._skip_sorted(position, arrival)
             self._emit(cursor, event)
+
+    def _skip_sorted(self, position: Position, arrival: int) -> None:
+        """Spare the next burst the live rows up to ``arrival``."""
+        if self._history and self._history.last_sorted <= position.sorted and not position.until:
+            position.sorted = max(position.sorted, arrival)
 
     def _falls_behind(self, cursor: Cursor) -> bool:
         """Leave entries in the store for a full reader, unless they could expire there without a notice."""
@@ -234,6 +243,8 @@ class TopicCursors(Watcher):
                     self._pass_stored(cursor, history)
             if not self._is_behind(cursor):
                 self._pass_waiting(cursor)
+        self._bursts.clear()
+        self._opened.clear()
         if behind := list(filter(self._has_stored, self.cursors.values())):
             is_locked = all(one.awaits_secret for one in behind)
             self._book(SECRET_POLL_S if is_locked else HOST_POLL_S if is_blocked else PAUSE_S)
@@ -245,16 +256,7 @@ class TopicCursors(Watcher):
         """Take one step. A read that has found damage moves nothing, and is repeated after the repair."""
         position, store = cursor.position, history.store
         if position.is_past:
-            low = max(position.at + b"\0", store.start())
-            rows = store.rows(Kind.MESSAGE, low, END, STEP_ROWS, ascending=True)
-            for row in rows if history.is_whole else ():
-                if self._stops_at(row, cursor, history):
-                    return
-                position.at = row.position
-                if row.arrival <= position.until:
-                    self._pass_row(cursor, row)
-            if not rows and history.is_whole:
-                _end_burst(cursor)
+            self._pass_past(cursor, history)
         elif position.live < cursor.stored_until:
             rows = store.arrived(position.live, cursor.stored_until, STEP_ROWS)
             for row in rows if history.is_whole else ():
@@ -266,39 +268,72 @@ class TopicCursors(Watcher):
             if not rows and history.is_whole:
                 position.live = cursor.stored_until
         elif cursor.burst is None:
-            stubs = store.stubs(position.sorted, position.until or history.burst_end, SORTED_ROWS)
-            if history.is_whole:
-                position.until = position.until or (stubs[-1][0] if stubs else history.burst_end)
-                rest = ((at, arrival) for arrival, flags, at in stubs if flags & SORTED and at > position.at)
-                cursor.burst = sorted(rest, reverse=True)
+            self._begin_burst(cursor, history)
         else:
             self._pass_burst(cursor, cursor.burst, history)
 
+    def _pass_past(self, cursor: Cursor, history: TopicHistory) -> None:
+        position = cursor.position
+        # The index would leap over the locked rows for which we wait.
+        wanted = Filter() if history.index and self._is_newest_locked(history) else cursor.wanted
+        low = max(position.at + b"\0", history.store.start())
+        rows, edge = Query(history, wanted, until=position.until).step(low, END, STEP_ROWS, ascending=True)
+        if not history.is_whole:
+            return
+        for row in rows:
+            if self._stops_at(row, cursor, history):
+                return
+            position.at = row.position
+            if row.arrival <= position.until:
+                self._pass_row(cursor, row)
+        if edge == END:
+            _end_burst(cursor)
+        elif len(edge) < POSITION_BYTES:
+            position.at = beside(edge.ljust(POSITION_BYTES, b"\0"), -1)
+
+    def _begin_burst(self, cursor: Cursor, history: TopicHistory) -> None:
+        position = cursor.position
+        key = (position.sorted, position.until, position.at)
+        if key not in self._bursts:
+            stubs = history.store.stubs(position.sorted, position.until or history.burst_end, SORTED_ROWS)
+            until = position.until or (stubs[-1][0] if stubs else history.burst_end)
+            rest = ((at, arrival) for arrival, flags, at in stubs if flags & SORTED and at > position.at)
+            self._bursts[key] = until, sorted(rest, reverse=True)
+        if history.is_whole:
+            position.until, cursor.burst = self._bursts[key][0], self._bursts[key][1][:]
+
     def _pass_burst(self, cursor: Cursor, burst: list[tuple[bytes, int]], history: TopicHistory) -> None:
+        start = history.store.start()
+        if burst and burst[-1][1] not in self._opened:
+            self._opened.clear()
         for _ in range(STEP_ROWS):
             if not burst:
                 _end_burst(cursor)
                 return
             at, arrival = burst[-1]
-            rows = history.store.arrived(arrival - 1, arrival, 1)
-            if not self._may_read(cursor, history):
-                return
-            if rows and self._stops_at(rows[0], cursor, history):
-                return
-            cursor.position.at = at
+            if arrival not in self._opened:
+                rows = history.store.arrived(arrival - 1, arrival, 1)
+                if not history.is_whole:
+                    return
+                self._opened[arrival] = (rows[0], self._read(rows[0])) if rows else None
+            row, read = self._opened[arrival] or (None, None)
+            if row and (read is None or _wants(cursor, *read)):
+                if not self._may_read(cursor, history) or self._stops_at(row, cursor, history):
+                    return
+                cursor.position.at = at
+                if read and row.kind == Kind.MESSAGE and at >= start:
+                    self._emit(cursor, read[0])
+            else:
+                cursor.position.at, cursor.awaits_secret = at, False
             burst.pop()
-            for row in rows:
-                if row.kind == Kind.MESSAGE and row.position >= history.store.start():
-                    self._pass_row(cursor, row)
 
     def _stops_at(self, row: Row, cursor: Cursor, history: TopicHistory) -> bool:
         """Wait for a row's secret. As that may be lost for good, it must not hold up newer messages."""
-        cursor.awaits_secret = (
-            self._is_locked(row)
-            and not cursor.waiting
-            and all(map(self._is_locked, history.store.rows(Kind.MESSAGE, b"", END, 1)))
-        )
+        cursor.awaits_secret = self._is_locked(row) and not cursor.waiting and self._is_newest_locked(history)
         return cursor.awaits_secret
+
+    def _is_newest_locked(self, history: TopicHistory) -> bool:
+        return all(map(self._is_locked, history.store.rows(Kind.MESSAGE, b"", END, 1)))
 
     def _is_locked(self, row: Row) -> bool:
         envelope = parse_envelope(row.content) if self._topic.access.has_persons else None

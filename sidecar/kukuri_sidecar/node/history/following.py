@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.history.matching import Filter
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
-MAX_CURSORS = 2_048  # A room takes two, and hosts can raise ``limits.topics``.
+MAX_CURSORS = 2_048  # A room takes two, and one for each filtered reader.
 
 
 class Following:

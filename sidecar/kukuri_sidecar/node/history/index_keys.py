@@ -20,11 +20,13 @@ class Keys:
     def __init__(self, key: bytes, fields: tuple[str, ...], device: bytes, person: bytes | None) -> None:
         self.fields = fields
         self._key, self._device, self._person = key, device, person
+        self._heads = {name: (b"o%c" % at, b"p%c" % at) for at, name in enumerate(fields)}
+        self._known: dict[bytes, int] = {}  # It stays small, as keys serve only one step or query.
         self.seal = self._hash(b"s" + ascii((fields, device.hex(), person and person.hex())).encode())
 
-    def term(self, at: int, term: bytes | None, *, is_private: bool) -> int | None:
-        """Return what stands for a value of the field with this number."""
-        return None if term is None else self._hash(b"f%c%c%b" % (at, is_private, term))
+    def term(self, field: str, term: bytes | None, *, is_private: bool) -> int | None:
+        """Return what stands for a value of a field."""
+        return None if term is None else self._hash(self._heads[field][is_private] + term)
 
     def name(self, key: bytes) -> int:
         """Return what stands for an author or a person. It is even; our own messages have the next number."""
@@ -33,22 +35,24 @@ class Keys:
     def row(self, envelope: Envelope, content: Content) -> Values:
         """Return a message's columns from ``time`` on."""
         other = content.other_person
-        return (
-            envelope.ts_ms,
-            self.name(envelope.author) | is_ours(envelope, self._device, self._person),
-            *((None, 1, self.name(other)) if other else (1, None, None)),
-            *[
-                self.term(at, term_of(content.field(name)), is_private=bool(other))
-                for at, name in enumerate(self.fields)
-            ],
+        author = self.name(envelope.author) | is_ours(envelope, self._device, self._person)
+        row: Values = (
+            (envelope.ts_ms, author, None, 1, self.name(other))
+            if other
+            else (envelope.ts_ms, author, 1, None, None)
         )
+        for name in self.fields:
+            row += (self.term(name, term_of(content.field(name)), is_private=other is not None),)
+        return row
 
     def blank(self) -> Values:
         """Return those columns for a retraction, or a message that we cannot read."""
         return (None,) * (5 + len(self.fields))
 
     def _hash(self, data: bytes) -> int:
-        return int.from_bytes(blake3(data, key=self._key).digest(8), signed=True)
+        if (known := self._known.get(data)) is None:
+            known = self._known[data] = int.from_bytes(blake3(data, key=self._key).digest(8), signed=True)
+        return known
 
 
 def id_column(name: bytes, added: int = 0) -> int:

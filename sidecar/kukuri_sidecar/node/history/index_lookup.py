@@ -22,9 +22,9 @@ class Lookup:
         self.is_exact = not wanted.words and wanted.where.keys() <= set(keys.fields)
         self._values: dict[str, list[int]] = {}
         person = wanted.with_person
-        for at, column in enumerate(columns_of(len(keys.fields))):
-            if (terms := wanted.where.get(keys.fields[at])) is not None:
-                hashes = (keys.term(at, one, is_private=bool(person)) for one in terms)
+        for field, column in zip(keys.fields, columns_of(len(keys.fields)), strict=True):
+            if (terms := wanted.where.get(field)) is not None:
+                hashes = (keys.term(field, one, is_private=bool(person)) for one in terms)
                 self._values[column] = sorted(one for one in hashes if one is not None)
         if isinstance(person, bytes):
             self._values[PERSON] = [keys.name(person)]

@@ -66,7 +66,11 @@ class Filter(Struct, frozen=True):
     def may_have_words(self, payload: bytes) -> bool:
         """Rule a payload out without parsing it. That is sound only if it has no escapes."""
         text = payload.decode("utf-8", "replace")
-        return "\\" in text or all(map(fold(text).__contains__, self.words))
+        folded = fold(text)
+        for word in self.words:
+            if word not in folded:
+                return "\\" in text
+        return True
 
 
 def fold(text: str) -> str:

@@ -47,10 +47,12 @@ class Page(NamedTuple):
 class Query:
     """One question. It covers all that was stored when it was made, or raises StorageError."""
 
-    def __init__(self, history: TopicHistory, wanted: Filter, *, allows_holes: bool = False) -> None:
+    def __init__(
+        self, history: TopicHistory, wanted: Filter, *, allows_holes: bool = False, until: int | None = None
+    ) -> None:
         self._history, self._store, self._access = history, history.store, history.topic.access
         self._wanted, self._allows_holes = wanted, allows_holes
-        self._last = history.store.last
+        self._last = history.store.last if until is None else min(until, history.store.last)
         self._is_impossible = not all(wanted.where.values()) or bool(
             wanted.with_person and not self._access.has_persons
         )
@@ -166,16 +168,21 @@ class Query:
             yield rows
 
     def _matches(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> Iterator[Found | float]:
-        """Yield the messages of a range, and pauses. The first step reads ``size`` rows."""
+        """Yield the messages of a range, and pauses. The caller expects to take ``size``."""
+        needed = size
         while low < high and not self._is_impossible:
             yield from self._breathe()
-            rows, edge = self._step(low, high, size, ascending=ascending)
+            rows, edge = self.step(low, high, size, ascending=ascending)
             self._require_whole()
-            yield from filter(None, map(self._match, rows))
+            hits = 0
+            for found in filter(None, map(self._match, rows)):
+                hits += 1
+                yield found
             low, high = (edge, high) if ascending else (low, edge)
-            size = min(STEP_ROWS, 2 * size)
+            needed -= hits
+            size = min(STEP_ROWS, needed * size // hits + 1 if hits and needed > 0 else 2 * size)
 
-    def _step(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> tuple[list[Row], bytes]:
+    def step(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> tuple[list[Row], bytes]:
         """Return rows that may match, and the bound of the rest of the range."""
         index, wanted = self._history.index, self._wanted
         is_indexed = index and (wanted.with_person or not wanted.where.keys().isdisjoint(index.fields))

@@ -515,9 +515,15 @@ class HistoryStore(SqlStore):
 
 def checked_row(columns: Sequence[object], mark: object) -> Row:
     """Return a row. Raises DatabaseError if it is damaged, as peers would ban us for sending it."""
-    match columns:
-        case (int(arrival), int(kind), bytes(position), int(flags), bytes(content)) if (
-            0 <= kind < 256 and mark == checksum(kind, position, content)
-        ):
-            return Row(arrival, kind, position, flags, content)
+    arrival, kind, position, flags, content = columns
+    if (
+        type(arrival) is int
+        and type(kind) is int
+        and type(flags) is int
+        and type(position) is bytes
+        and type(content) is bytes
+        and 0 <= kind < 256
+        and mark == checksum(kind, position, content)
+    ):
+        return Row(arrival, kind, position, flags, content)
     raise sqlite3.DatabaseError("wrong checksum")
