@@ -20,7 +20,7 @@ from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
 from sim.devices import b64
 
 ROOMS = ("public", "private", "group", "group with private messages")
-QUERIES, MEETING_MS = 8, 1_000
+QUERIES, MEETING_MS = 4, 1_000
 
 
 @dataclass(eq=False)

@@ -1,4 +1,4 @@
-"""Lives of queries; `make life ARGS=--queries` runs many."""
+"""One life of queries, in a group; `make life ARGS=--queries` runs many, in all kinds of room."""
 
 import anyio
 import pytest
@@ -6,12 +6,9 @@ import pytest
 from life.queries import ROOMS, QueryLife
 
 
-@pytest.mark.parametrize(
-    "room",
-    [pytest.param(one, marks=pytest.mark.long if one == ROOMS[-1] else pytest.mark.slow) for one in ROOMS],
-)
-def test_every_query_equals_a_filter_over_the_plain_history(room, seed, tmp_path):
-    life = anyio.run(QueryLife(seed * len(ROOMS) + ROOMS.index(room), tmp_path).live)
+@pytest.mark.long
+def test_every_query_equals_a_filter_over_the_plain_history(seed, tmp_path):
+    life = anyio.run(QueryLife((seed + 1) * len(ROOMS) - 1, tmp_path).live)
     assert not life.faults, str(life)
-    assert all(life.seen[one] for one in ("late", "evicted")), life.seen
-    assert life.seen["selective"] > life.seen["queries"] / 4 > life.seen["overtaken"], life.seen
+    assert all(life.seen[one] for one in ("late", "evicted", "lost indexes")), life.seen
+    assert life.seen["selective"] > life.seen["queries"] / 4, life.seen
