@@ -5,8 +5,9 @@ Of three devices, `d1` never has an index. In a group, `d0` and `d2` are one per
 
 from __future__ import annotations
 
+import sqlite3
 from collections import Counter
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -101,6 +102,8 @@ class QueryLife:
 
     async def _retract(self, device: Device) -> None:
         await self._write(device)
+        if self._rng.random() < 0.7 and device.host.is_ours:
+            await self._call(device, "topic.count")  # The index takes in new messages only when asked.
         own = [one for one in await self._plain(device) if one["author"] == device.host.endpoint_id]
         for message in Random(self._rng.random()).sample(own[:10], 3):
             await self._call(device, "topic.retract", message_id=message["message_id"])
@@ -152,9 +155,14 @@ class QueryLife:
 
     async def _lose_index(self, device: Device) -> None:
         await self._stop(device)
-        for path in (self._folder / device.name).glob("*index*"):
-            path.unlink()
-            self.seen["lost indexes"] += 1
+        (path,) = (self._folder / device.name).glob("history-*.sqlite2")
+        with closing(sqlite3.connect(path)) as sql:
+            parts = sql.execute("SELECT type, name FROM sqlite_master WHERE name GLOB 'terms*'").fetchall()
+            assert parts, f"{device.name} has no index"
+            for kind, name in self._rng.choice([parts, [self._rng.choice(parts)]]):
+                self.steps.append(f"{device.name} loses {name}")
+                sql.execute(f"DROP {kind} IF EXISTS {name}")
+        self.seen["lost indexes"] += 1
         await self._start(device)
 
     # --- judging -------------------------------------------------------------------------------------------
