@@ -49,7 +49,7 @@ class Bench:
             start = time.perf_counter()
             await _join(host, index=INDEX, remember=True)
             await _find_quiet(host)
-            rows = [Row("Indexing, up to the first quick answer", f"{time.perf_counter() - start:.1f} s")]
+            rows = [Row("Indexing, up to the first answer", f"{time.perf_counter() - start:.1f} s")]
             rows += await _pages(host)
             search_s, page = await _timed(host, "topic.history", search="roses tulips")
             while page["before"] and not page["messages"]:
@@ -163,13 +163,9 @@ async def _all(host: Sidecar, where: Json, enough: int = sys.maxsize) -> list[Js
 
 
 async def _find_quiet(host: Sidecar) -> None:
-    """Ask for the oldest message until that is too quick for a scan, which shows that the index is ready."""
-    with anyio.fail_after(PATIENCE_S):
-        while True:
-            seconds, result = await _timed(host, "topic.count", where={"channel": QUIET})
-            assert result["count"] == 1, result
-            if seconds < 0.03:
-                return
+    """Count the oldest message, which waits until the index has everything."""
+    _, result = await _timed(host, "topic.count", where={"channel": QUIET})
+    assert result["count"] == 1, result
 
 
 async def _join(host: Sidecar, **options: Any) -> None:
