@@ -57,6 +57,9 @@ class Room(Device):
         self.history.record(content, parse_envelope(content), flags)
         return message_id(content).hex()
 
+    async def retract(self, name: str) -> None:
+        await self.member.history.retract(self.history, bytes.fromhex(name))
+
     async def count(self, **params) -> int:
         return (await self.call("topic.count", **params))["count"]
 
@@ -102,7 +105,7 @@ async def test_pages_lead_both_ways_from_any_message(village, monkeypatch, index
     for n in range(1, count + 1):
         ids.append(room.write({"channel": n % 3, "odd": n % 2, "pad": "x" * size}, at=n // per_ms))
         assert n % 12 or await room.count() == n
-    await room.call("topic.retract", message_id=ids[10])
+    await room.retract(ids[10])
     where = {"channel": [1, 2], FIELDS[1]: None, "odd": 1}
     due = [n for n in range(1, count + 1) if n % 3 and n % 2 and n != 11]
     assert await room.count(where=where) == len(due)
@@ -163,7 +166,7 @@ async def test_many_filtered_cursors_read_a_burst_once(room):
     room.history.wake()
     await anyio.sleep(3)
     assert room.history.store.work - work < 10 * len(ids)
-    await room.call("topic.retract", message_id=ids[0])
+    await room.retract(ids[0])
     room.member.topics.publish(
         room.topic_id,
         b'{"n":0,"channel":7}',

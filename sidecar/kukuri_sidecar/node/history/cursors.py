@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.events import TopicEntryEvent
-from kukuri_sidecar.node.history.ledger import HEARD, LATE, SORTED
+from kukuri_sidecar.node.history.ledger import HEARD, LATE, PRIVATE, SORTED
 from kukuri_sidecar.node.history.matching import Content, Filter
 from kukuri_sidecar.node.history.opening import content_of
 from kukuri_sidecar.node.history.query import Query, beside
@@ -163,11 +163,11 @@ class TopicCursors(Watcher):
     def retracted(self, row: Row) -> None:
         """Pass a retraction on."""
         if read := self._read(row):
-            self._queue(row.arrival, *read)
+            self._queue(row.arrival, *read, row.flags)
 
-    def _queue(self, arrival: int, event: TopicEntryEvent, content: Content) -> None:
+    def _queue(self, arrival: int, event: TopicEntryEvent, content: Content, flags: int = 0) -> None:
         for cursor in self.cursors.values():
-            if not _wants(cursor, event, content):
+            if not _wants(cursor, event, content, flags):
                 self._skip_sorted(cursor.position, arrival)
                 continue
             cursor.waiting.append((arrival, event))
@@ -317,7 +317,7 @@ class TopicCursors(Watcher):
                     return
                 self._opened[arrival] = (rows[0], self._read(rows[0])) if rows else None
             row, read = self._opened[arrival] or (None, None)
-            if row and (read is None or _wants(cursor, *read)):
+            if row and (read is None or _wants(cursor, *read, row.flags)):
                 if not self._may_read(cursor, history) or self._stops_at(row, cursor, history):
                     return
                 cursor.position.at = at
@@ -340,7 +340,7 @@ class TopicCursors(Watcher):
         return envelope is not None and self._topic.access.is_locked(envelope)
 
     def _pass_row(self, cursor: Cursor, row: Row) -> None:
-        if (read := self._read(row)) and _wants(cursor, *read):
+        if (read := self._read(row)) and _wants(cursor, *read, row.flags):
             self._emit(cursor, read[0])
 
     # --- events --------------------------------------------------------------------------------------------
@@ -380,16 +380,23 @@ class TopicCursors(Watcher):
             keep=not (envelope and envelope.flags & FLAG_LIVE_ONLY),
             cursor_name=None,
             to_person=hex_or_none(content.to_person),
+            delivery=None,
         )
 
     def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:
+        # The mark is read only now, as it may have changed while the event waited.
+        if event.own and event.stored and event.kind == "message" and self._history:
+            number = self._context.secret.endpoint_id, event.author_session or 0, event.author_seq or 0
+            event = replace(event, delivery=self._history.marks.of(*number))
         self._context.emit(
             replace(event, cursor=cursor.number, cursor_name=cursor.name, position=str(cursor.position))
         )
 
 
-def _wants(cursor: Cursor, event: TopicEntryEvent, content: Content) -> bool:
+def _wants(cursor: Cursor, event: TopicEntryEvent, content: Content, flags: int) -> bool:
     """A retracted message is erased, so nothing tells whether it had matched."""
+    if flags & PRIVATE:
+        return bool(cursor.wanted.with_person)
     return event.kind == "retraction" or cursor.wanted.matches(content)
 
 
