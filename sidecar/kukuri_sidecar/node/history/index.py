@@ -143,7 +143,7 @@ class Index:
         self._next = state._replace(until=until, added=state.added + len(rows), locked=locked)
 
     def _start_anew(self) -> None:
-        salt, file = self._context.rng.randbytes(16), self._store.database.file
+        salt, file = self._context.rng.getrandbits(128).to_bytes(16), self._store.database.file
         if not (self.fields or index_tables.parts(self._store.query)):
             self._history.index = None
         elif keys := self._keys(salt):
