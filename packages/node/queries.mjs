@@ -13,19 +13,6 @@ export const UNASKED = Symbol("unasked");
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
 const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after"];
 const OLDER = "the sidecar is older than this client, and has no filters, jumps, counts or private messages: update it";
-const MEANS_PRIVATE = /priv|person|people|recipient|receiver|whisper|secret|^(to|for|with|only|dm|direct)$|^(to|for|with|only)?(user|member|peer|device)s?(id)?s?$|^(toid|(send|only|visible)to)$/;
-
-/**
- * Like `checkOptions`, but throws for an unknown option by which the caller may expect privacy.
- * @param {string} what @param {unknown} options @param {string[]} names @param {string} advice
- */
-export function checkPrivacy(what, options, names, advice) {
-  if (typeof options === "string" && /^[0-9a-f]{64}$/i.test(options)) throw new TypeError(`${what} takes no id: ${advice}`);
-  const given = typeof options === "object" ? Object.keys(options ?? {}) : [];
-  const mistaken = given.find((name) => !names.includes(name) && MEANS_PRIVATE.test(name.toLowerCase().replaceAll("_", "")));
-  if (mistaken) throw new TypeError(`${what} has no option "${mistaken}": ${advice}`);
-  checkOptions(what, options, names);
-}
 
 /** @param {unknown} value */
 const isScalar = (value) => value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
@@ -41,7 +28,7 @@ function sorted(name, table) {
  * @param {string} what @param {MessageFilters} options @param {string[]} others the names of the call's other options
  */
 export function filtersOf(what, options, others) {
-  checkPrivacy(what, options, [...others, ...FILTERS], "private messages are read with withPerson");
+  checkOptions(what, options, [...others, ...FILTERS]);
   const { where, search, searchFields, withPerson } = options;
   /** @type {MessageFilters} */
   const filters = {};

@@ -6,14 +6,13 @@ import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
 import { addBlob, isBlob, urlOf } from "./page_files.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
-import { checkPrivacy, countOptionsOf, explainOlder, filtersOf, FROM_NOW, paramsOf, readPages, SCAN_MS, UNASKED } from "./queries.mjs";
+import { countOptionsOf, explainOlder, filtersOf, FROM_NOW, paramsOf, readPages, SCAN_MS, UNASKED } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
-const TO_ALL = "it would reach every member, so use sendPrivate(person, data)";
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` and `blob.kept` take
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 
@@ -162,7 +161,7 @@ export class Room {
   }
 
   async send(data, options = {}) {
-    checkPrivacy("send", options, ["keep", "to"], TO_ALL);
+    checkOptions("send", options, ["keep", "to"]);
     if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
     const payload = encode(data, "a message");
@@ -274,7 +273,7 @@ export class Room {
   }
 
   async share(source, options = {}) {
-    checkPrivacy("share", options, ["name", "fields", "copy", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])], "every member can fetch a room's files");
+    checkOptions("share", options, ["name", "fields", "copy", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
     const { name, fields, copy, onProgress, signal } = options;
     const file = await this.add(source, isBlob(source) ? { name, onProgress, signal } : { name, copy });
     const { copied: _, ...sent } = file;

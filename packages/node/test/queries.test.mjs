@@ -175,19 +175,16 @@ test("private and ordinary messages never mix", LIMIT, async (t) => {
   assert.deepEqual([warnings.length, warned.mock.calls[0].arguments[0], await next(later)], [1, warnings[0], 5]);
 });
 
-test("a mistake neither widens a filter nor sends to everybody", LIMIT, async (t) => {
+test("an undefined value does not widen a filter, and a page that only reads cannot send", LIMIT, async (t) => {
   const room = await group(t);
   const wheres = [{ channel: undefined }, { channel: [undefined] }, { n: NaN }, new Map([["n", 1]])].map((where) => ({ where }));
-  for (const options of [...wheres, ...[undefined, null, false, ""].map((withPerson) => ({ withPerson })), { with_person: true }]) {
+  for (const options of [...wheres, ...[undefined, null, false, ""].map((withPerson) => ({ withPerson }))]) {
     for (const method of ["history", "count", "messages"]) await assert.rejects(async () => room[method](options), TypeError);
     for (const store of [messagesStore, countStore]) {
       assert.throws(() => store(room, options), TypeError);
       assert.equal(store(null, options).getSnapshot().status, "loading");
     }
   }
-  for (const name of ["private", "toPerson", "to_person", "withPerson", "recipients", "To"]) await assert.rejects(room.send("x", { [name]: room.person }), /sendPrivate/);
-  await assert.rejects(room.send("x", room.person), /sendPrivate/);
-  await assert.rejects(room.share(new Uint8Array(1), { to: room.person }), TypeError);
   const reader = await page(t, ["default"]);
   await assert.rejects(reader.call("group.send_private", { topic_id: room.id, person: room.person, payload_b64: "MQ==" }), { kind: "not_allowed" });
   assert.deepEqual(await reader.call("topic.count", { topic_id: room.id }), { count: 0 });
