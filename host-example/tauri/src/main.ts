@@ -10,6 +10,7 @@ import { Talks } from "./talks.ts";
 import { app } from "./view/app.ts";
 import { isRestored } from "./view/backup.ts";
 import { keepingPlace } from "./view/scroll.ts";
+import { searchShortcut } from "./view/search.ts";
 import { claimedNames, emptyWorld, restore, save } from "./world.ts";
 
 const world = emptyWorld();
@@ -20,14 +21,14 @@ let drawing = 0;
 shell.draw = () => {
   drawing ||= requestAnimationFrame(() => {
     drawing = 0;
-    shell.talks.display(shell.openTopic);
-    shell.names = claimedNames(world, shell.talks.pages?.messages);
+    shell.talks.display(shell.openTopic, shell.openPerson);
+    shell.names = claimedNames(world, [...(shell.talks.search?.hits ?? []), ...(shell.talks.pages?.messages ?? [])]);
     document.documentElement.lang = shell.choices.language;
     document.documentElement.dataset.theme = shell.choices.theme;
     keepingPlace(shell, () => render(app(shell), document.querySelector("#app") as HTMLElement));
   });
 };
-shell.talks = new Talks(world, shell.draw, () => (document.hidden ? null : shell.openTopic), () => shell.ownName);
+shell.talks = new Talks(world, shell.draw, () => (document.hidden ? null : shell.openConversation), () => shell.ownName);
 shell.live = new Live(world, shell.draw, () => shell.talks.resume(), (id) => shell.talks.refreshSoon(id));
 
 // Before the first look no topic is known to be public, and saving would drop what was restored.
@@ -35,6 +36,7 @@ const keep = () => world.info && !isRestored() && localStorage.setItem("world", 
 addEventListener("pagehide", keep);
 setInterval(keep, 5000);
 addEventListener("hashchange", shell.followAddress);
+addEventListener("keydown", searchShortcut);
 document.addEventListener("visibilitychange", shell.read);
 shell.followAddress();
 shell.live.run();

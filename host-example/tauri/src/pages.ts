@@ -6,25 +6,30 @@ import { indexFor, type Message, messageOf } from "./world.ts";
 export const PAGE_MESSAGES = 50;
 export const MAX_PAGES = 10;
 
-/** A page is read `from` the `before` of the next newer one. `messages` are oldest first. */
+export type History = Pick<Room, "history">;
+
+/** `messages` are oldest first. */
 interface Page {
-  from: string | null;
   before: string | null;
+  after: string | null;
   messages: Message[];
 }
 
-const reaches = ({ before, messages }: Page, ts_ms: number) => before === null || (messages[0]?.ts_ms ?? Infinity) < ts_ms;
+/** Whether a call has failed because its message has left the history. */
+export const isGone = (error: unknown) => (error as { kind?: string }).kind === "unknown_message";
 
 export class Pages {
   /** The reader is at the newest message, and moves on with the next. */
   isFollowing = true;
+  /** The message that the reader has jumped to, and whether it has yet to be scrolled into view. */
+  hit: string | null = null;
+  isJumping = false;
   #pages: Page[] = []; // newest first
-  #newer: Page["from"][] = []; // History is read backwards only, so the way forward is remembered.
   #retracted = new Set<string>(); // while a page is on its way
   #turn = Promise.resolve();
   #waiting = 0;
 
-  constructor(private readonly room: Pick<Room, "history">) {}
+  constructor(private readonly room: History) {}
 
   get isBusy(): boolean {
     return this.#waiting > 0;
@@ -35,7 +40,7 @@ export class Pages {
   }
 
   get hasNewer(): boolean {
-    return this.#newer.length > 0;
+    return Boolean(this.#pages[0]?.after);
   }
 
   get messages(): Message[] {
@@ -47,7 +52,10 @@ export class Pages {
     const stored = this.messages;
     const from = this.hasOlder ? (stored[0]?.ts_ms ?? 0) : -Infinity;
     const until = this.hasNewer ? (stored.at(-1)?.ts_ms ?? 0) : Infinity;
-    const shown = heard.filter(({ ts_ms }) => from <= ts_ms && ts_ms <= until);
+    const marks = new Map(stored.map(({ id, delivery }) => [id, delivery]));
+    const shown = heard
+      .filter(({ id, ts_ms }) => marks.has(id) || (from < ts_ms && ts_ms < until))
+      .map((one) => (marks.get(one.id) && one.delivery !== "acked" ? { ...one, delivery: marks.get(one.id) } : one));
     const ids = new Set(shown.map(({ id }) => id));
     for (const message of stored) {
       if (!ids.has(message.id)) shown.splice(indexFor(message, shown), 0, message);
@@ -59,37 +67,32 @@ export class Pages {
   older(): Promise<void> {
     return this.#inTurn(async () => {
       const before = this.#pages.at(-1)?.before;
-      if (!before) return;
-      this.#pages.push(await this.#read(before));
-      if (this.#pages.length > MAX_PAGES) this.#newer.push(this.#pages.shift()!.from);
+      if (before) this.#pages = [...this.#pages, await this.#read({ before })].slice(-MAX_PAGES);
     });
   }
 
   newer(): Promise<void> {
     return this.#inTurn(async () => {
-      if (!this.hasNewer) return;
-      const [newer, newest] = [this.#newer.slice(0, -1), this.messages.at(-1)?.ts_ms ?? Infinity];
-      let page = await this.#read(this.#newer.at(-1)!);
-      // What has come meanwhile lies between that page and ours.
-      while (page.before !== this.#pages[0]?.from && !reaches(page, newest)) {
-        newer.push(page.from);
-        page = await this.#read(page.before);
-      }
-      [this.#pages, this.#newer] = [[page, ...this.#pages].slice(0, MAX_PAGES), newer];
+      const after = this.#pages[0]?.after;
+      if (after) this.#pages = [await this.#read({ after }), ...this.#pages].slice(0, MAX_PAGES);
     });
   }
 
-  /** Reads the newest page for a reader who follows, and otherwise the same stretch of time again. */
+  jump(id: string): Promise<void> {
+    return this.#inTurn(async () => {
+      this.#pages = [await this.#read({ around: id })];
+      [this.hit, this.isJumping, this.isFollowing] = [id, true, false];
+    });
+  }
+
+  /** Reads the newest page for a reader who follows, and otherwise reads again from the oldest message on the screen. */
   refresh(): Promise<void> {
     return this.#inTurn(async () => {
-      const from = this.isFollowing ? null : (this.#pages[0]?.from ?? null);
-      const [pages, newer] = [[await this.#read(from)], from === null ? [] : [...this.#newer]];
-      const oldest = this.messages[0]?.ts_ms ?? Infinity;
-      while (!this.isFollowing && !reaches(pages.at(-1)!, oldest + 1)) {
-        pages.push(await this.#read(pages.at(-1)!.before));
-        if (pages.length > MAX_PAGES) newer.push(pages.shift()!.from);
-      }
-      [this.#pages, this.#newer] = [pages, newer];
+      const newest = this.isFollowing ? await this.#read({}) : null;
+      // The reader may have scrolled away during that read.
+      const pages = [(this.isFollowing ? null : await this.#readOldest()) ?? newest ?? (await this.#read({}))];
+      while (pages[0]!.after && pages.length < MAX_PAGES) pages.unshift(await this.#read({ after: pages[0]!.after }));
+      this.#pages = pages;
     });
   }
 
@@ -98,9 +101,24 @@ export class Pages {
     if (this.isBusy) this.#retracted.add(id);
   }
 
-  async #read(from: string | null): Promise<Page> {
-    const { messages, before } = await this.room.history({ before: from, limit: PAGE_MESSAGES });
-    return { from, before, messages: messages.map(messageOf).reverse() };
+  /** Returns the oldest page whose first message is still in the history. */
+  async #readOldest(): Promise<Page | null> {
+    for (const { id } of this.#pages.toReversed().flatMap(({ messages }) => messages[0] ?? [])) {
+      try {
+        const first = await this.#read({ around: id, limit: 1 });
+        if (!first.after) return first;
+        const rest = await this.#read({ after: first.after, limit: PAGE_MESSAGES - 1 });
+        return { before: first.before, after: rest.after, messages: [...first.messages, ...rest.messages] };
+      } catch (error) {
+        if (!isGone(error)) throw error;
+      }
+    }
+    return null;
+  }
+
+  async #read(where: Parameters<Room["history"]>[0]): Promise<Page> {
+    const { messages, before, after } = await this.room.history({ limit: PAGE_MESSAGES, ...where });
+    return { before, after, messages: messages.map(messageOf).reverse() };
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {

@@ -2,7 +2,7 @@
 import { type Live, reasonOf } from "./live.ts";
 import { nameOf } from "./keys.ts";
 import type { Talks } from "./talks.ts";
-import { personName, type World } from "./world.ts";
+import { conversation, personName, type World } from "./world.ts";
 import { en, type Words } from "./words/en.ts";
 import { ja } from "./words/ja.ts";
 
@@ -17,7 +17,7 @@ export interface Choices {
   theme: "auto" | "light" | "dark";
 }
 
-export type Page = { at: "welcome" | "network" | "settings" } | { at: "topic"; id: string };
+export type Page = { at: "welcome" | "network" | "settings" } | { at: "topic"; id: string; person?: string };
 
 export class Shell {
   page: Page = { at: "welcome" };
@@ -62,6 +62,15 @@ export class Shell {
     return this.page.at === "topic" ? this.page.id : null;
   }
 
+  /** With whom the open conversation is private. */
+  get openPerson(): string | null {
+    return (this.page.at === "topic" && this.page.person) || null;
+  }
+
+  get openConversation(): string | null {
+    return this.openTopic && conversation(this.openTopic, this.openPerson);
+  }
+
   /** Undefined unless the open topic is a group. */
   get group() {
     return this.world.groups[this.openTopic ?? ""];
@@ -72,6 +81,16 @@ export class Shell {
     personName(this.world, this.openTopic ?? "", key) ??
     (key === this.me ? this.ownName : (this.names.get(key) ?? nameOf(key, this.choices.language)));
 
+  /** Anybody can take any name, so namesakes get the start of their first device's key, as in the list of members. */
+  nameOfPerson(topic: string, person: string): string {
+    const people = this.world.groups[topic]?.people ?? [];
+    const keyOf = (id: string) => people.find((one) => one.person === id)?.devices[0] ?? id;
+    const plain = (id: string) => this.world.personNames[topic]?.[id] ?? this.nameOf(keyOf(id));
+    const name = plain(person);
+    const hasTwin = people.some((one) => one.person !== person && plain(one.person) === name);
+    return hasTwin ? `${name} · ${keyOf(person).slice(0, 8)}` : name;
+  }
+
   /** Opens a topic that was just joined, once the list of topics has it. */
   async enter({ id }: { id: string }) {
     await this.live.look();
@@ -80,12 +99,12 @@ export class Shell {
 
   /** The address part is the page, so that a reload and the back key lead there. */
   go(page: Page) {
-    location.hash = page.at === "topic" ? `topic/${page.id}` : page.at;
+    location.hash = page.at === "topic" ? `topic/${conversation(page.id, page.person)}` : page.at;
   }
 
   followAddress = () => {
-    const [at, id] = location.hash.slice(1).split("/");
-    if (at === "topic" && id) this.page = { at, id };
+    const [at, id, person] = location.hash.slice(1).split("/");
+    if (at === "topic" && id) this.page = { at, id, person };
     else this.page = { at: at === "network" || at === "settings" ? at : "welcome" };
     this.asked = null;
     this.chosen = null;
@@ -96,10 +115,10 @@ export class Shell {
     requestAnimationFrame(() => document.querySelector<HTMLElement>(".composer textarea")?.focus());
   };
 
-  /** Whoever looks at a topic has read it. */
+  /** Whoever looks at a conversation has read it. */
   read = () => {
-    if (!this.openTopic || document.hidden) return;
-    delete this.world.unread[this.openTopic];
+    if (!this.openConversation || document.hidden) return;
+    delete this.world.unread[this.openConversation];
     this.draw();
   };
 

@@ -3,9 +3,10 @@ import { call, Kukuri } from "tauri-plugin-kukuri-api";
 import type { HistoryParams, JoinOptions, Room, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { ignoreEnd } from "./live.ts";
-import { PAGE_MESSAGES, Pages } from "./pages.ts";
+import { type History, PAGE_MESSAGES, Pages } from "./pages.ts";
 import { obtain, shrink } from "./photos.ts";
-import { FATES, forget, hear, hearNames, type Message, type World } from "./world.ts";
+import { Search } from "./search.ts";
+import { conversation, FATES, forget, hear, hearNames, hearPrivate, type Message, type World } from "./world.ts";
 
 const KEY_BYTES = 32;
 /** `history: true` leaves a topic's limits as they are. `chat` and earlier versions of Kanoko use the default size of a message. */
@@ -15,14 +16,19 @@ const ONE_DAY = { hours: 24, max_messages: 1000 };
 /** While a history grows, the pages on the screen are read again this often. */
 const REFRESH_MS = 250;
 
+const historyOf = (room: Room, person: string | null): History =>
+  person ? { history: (options) => room.history({ ...options, withPerson: person }) } : room;
+
 export class Talks {
-  /** Of the topic on the screen. */
+  /** Of the conversation on the screen. */
   pages: Pages | null = null;
+  search: Search | null = null;
   #displayed: Room | undefined;
+  #person: string | null = null;
   #refresh: ReturnType<typeof setTimeout> | undefined;
   #rooms = new Map<string, Room>();
 
-  /** `changed` draws, `open` names the topic that is being read, and `name` is ours. */
+  /** `changed` draws, `open` names the conversation that is being read, and `name` is ours. */
   constructor(
     private readonly world: World,
     private readonly changed: () => void,
@@ -59,8 +65,10 @@ export class Talks {
     await (this.#rooms.get(id)?.leave({ removeFiles: true }) ?? call("topic.leave", { topic_id: id, remove_blobs: true }));
     this.#rooms.delete(id);
     if (this.#displayed?.id === id) this.display(null);
-    const { members, unread, gaps, positions, limits, catchUp, groups, personNames } = world;
-    for (const table of [world.messages, members, unread, gaps, positions, limits, catchUp, groups, personNames]) delete table[id];
+    const { messages, drafts, partners, privatePositions, members, unread, gaps, positions, limits, catchUp, groups, personNames } = world;
+    for (const table of [messages, drafts, partners, privatePositions, members, unread, gaps, positions, limits, catchUp, groups, personNames]) {
+      for (const key of Object.keys(table)) if (key.startsWith(id)) delete table[key];
+    }
     this.#releasePhotos();
   }
 
@@ -77,13 +85,22 @@ export class Talks {
     await this.#removePhotos(retracted);
   }
 
-  /** Names the topic on the screen, which begins with its newest page. */
-  display(id: string | null) {
+  /** Names the conversation on the screen, which begins with its newest page. */
+  display(id: string | null, person: string | null = null) {
     const room = id === null ? undefined : this.#rooms.get(id);
-    if (room === this.#displayed) return;
-    this.#displayed = room;
-    this.pages = room && room.access !== "keeper" ? new Pages(room) : null;
+    if (room === this.#displayed && person === this.#person) return;
+    [this.#displayed, this.#person] = [room, person];
+    const history = room && room.access !== "keeper" ? historyOf(room, person) : null;
+    this.search?.close();
+    this.search = history && new Search(history, this.changed);
+    this.pages = history && new Pages(history);
     void this.turn("refresh");
+  }
+
+  async jump(message: string) {
+    await this.pages?.jump(message);
+    this.#releasePhotos();
+    this.changed();
   }
 
   async turn(how: "older" | "newer" | "refresh") {
@@ -100,7 +117,11 @@ export class Talks {
   toNewest() {
     if (!this.pages) return;
     this.pages.isFollowing = true;
-    if (this.pages.hasNewer) this.#displayed = undefined; // The next drawing begins anew.
+    this.pages.hit = null;
+    if (this.pages.hasNewer) {
+      this.pages = new Pages(historyOf(this.#displayed!, this.#person));
+      void this.turn("refresh");
+    }
     this.changed();
   }
 
@@ -120,10 +141,13 @@ export class Talks {
     if (isChosen) await Promise.all(rooms.filter(({ person }) => person).map((room) => this.#sign(room)));
   }
 
-  async say(id: string, text: string) {
-    const sent = await this.room(id).send({ name: this.name(), text });
+  /** Writes to one person, or with null to all. Returns the sidecar's warnings. */
+  async say(id: string, person: string | null, text: string): Promise<string[]> {
+    const [room, data] = [this.room(id), { name: this.name(), text }];
+    const sent = person === null ? { ...(await room.send(data)), warnings: [] } : await room.sendPrivate(person, data);
     if (sent.id) this.world.fates[sent.id] ??= sent.state === "queued" ? "waiting" : "sending";
     this.toNewest();
+    return sent.warnings;
   }
 
   /** `text` is for members that cannot show a picture. */
@@ -181,8 +205,8 @@ export class Talks {
   }
 
   #forget(id: string, message: string) {
-    forget(this.world, id, message);
-    if (id === this.#displayed?.id) this.pages?.remove(message);
+    for (const person of [null, ...(this.world.partners[id] ?? [])]) forget(this.world, conversation(id, person), message);
+    if (id === this.#displayed?.id) for (const shown of [this.pages, this.search]) shown?.remove(message);
     this.#releasePhotos();
     this.changed();
   }
@@ -257,7 +281,9 @@ export class Talks {
       this.changed();
     });
     let naming: AbortController | undefined;
+    let reading: Promise<void> | undefined;
     room.on("standing", () => {
+      if (room.person) reading ??= this.#readPrivate(room, room.person).catch(ignoreEnd);
       naming?.abort();
       naming = new AbortController();
       // Without these names, those in messages and presence are shown.
@@ -272,6 +298,17 @@ export class Talks {
     const { cursor, position } = await call("topic.follow", { topic_id: room.id });
     if (this.#rooms.get(room.id) === room) positions[room.id] ??= position;
     await call("topic.unfollow", { cursor });
+  }
+
+  /** Private messages come only to a loop that asks for them. */
+  async #readPrivate(room: Room, me: string) {
+    const after = this.world.privatePositions[room.id];
+    let count = 0;
+    for await (const message of room.messages({ withPerson: true, ...(after ? { after } : { past: true }) })) {
+      hearPrivate(this.world, room.id, room.person ?? me, message, this.open());
+      if (message.late || ++count % PAGE_MESSAGES === 0) this.refreshSoon(room.id);
+      this.changed();
+    }
   }
 
   async #read(room: Room) {

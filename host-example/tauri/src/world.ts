@@ -35,6 +35,8 @@ export interface Message {
   /** Authors number their messages (`seq`), anew with each start of their sidecar (`session`). */
   session?: number;
   seq?: number;
+  /** Ours: whether a neighbour had taken it when it was read from the sidecar. */
+  delivery?: "queued" | "acked";
   /** True if it was said while we were away, and came from a neighbour's history. */
   late?: boolean;
   /** Others': the neighbour who handed it to us, and how many hops it came. */
@@ -54,7 +56,13 @@ export interface World {
   info: NodeInfoResult | null;
   topics: TopicInfo[];
   peers: PeerInfo[];
+  /** By `conversation`, like `drafts` and `unread`. */
   messages: Record<string, Message[]>;
+  drafts: Record<string, string>;
+  /** By group: the people with whom we have exchanged private messages. */
+  partners: Record<string, string[]>;
+  /** How far each group's private messages have been heard. */
+  privatePositions: Record<string, string>;
   /** How far each topic's messages and retractions have been heard. */
   positions: Record<string, string>;
   /** What the sidecar keeps of each topic, and passes on to whoever joins later. */
@@ -92,6 +100,9 @@ export const emptyWorld = (): World => ({
   topics: [],
   peers: [],
   messages: {},
+  drafts: {},
+  partners: {},
+  privatePositions: {},
   positions: {},
   limits: {},
   catchUp: {},
@@ -112,8 +123,28 @@ export const emptyWorld = (): World => ({
   pulse: { via: "", author: "", count: 0 },
 });
 
-export function messageOf({ id, author, person, data, time, session, seq }: RoomMessage): Message {
-  return { id, author, ...(person && { person }), ...read(data), ts_ms: time, ...(seq !== null && { session: session!, seq }) };
+/** The key of what is said to all in a topic, or privately between us and one person of it. */
+export const conversation = (topic: string, person?: string | null) => (person ? `${topic}/${person}` : topic);
+
+export function messageOf({ id, author, person, toPerson, delivery, data, time, session, seq }: RoomMessage): Message {
+  const content = read(data);
+  if (toPerson) delete content.photo; // Fetching it would tell the other members its hash.
+  return { id, author, ...(person && { person }), ...(delivery && { delivery }), ...content, ts_ms: time, ...(seq !== null && { session: session!, seq }) };
+}
+
+/** What became of our message. Events tell more than its stored mark, but only while the window is open. */
+export function fateOf({ fates }: World, { id, delivery }: Message): World["fates"][string] | undefined {
+  return delivery === "acked" ? "sent" : (fates[id] ?? (delivery && "waiting"));
+}
+
+/** Take a private message in. `me` is our person, and `open` the conversation that is being read. */
+export function hearPrivate(world: World, topic: string, me: string, heard: RoomMessage, open: string | null) {
+  const own = heard.own || heard.person === me;
+  const partner = (own ? heard.toPerson : heard.person)!;
+  const partners = (world.partners[topic] ??= []);
+  if (!partners.includes(partner)) partners.push(partner);
+  if (heard.position) world.privatePositions[topic] = heard.position;
+  hear(world, conversation(topic, partner), { ...heard, own, position: null }, open);
 }
 
 /** Take a message in. `open` is the topic that is being read. */
@@ -232,12 +263,14 @@ export function titleOf({ topics }: World, { topic_id, name, access }: TopicInfo
   return hasTwin ? `${name} · ${topic_id.slice(0, 4)}` : name;
 }
 
-const SAVED = ["messages", "unread", "positions"] as const;
+const SAVED = ["messages", "unread", "positions", "partners", "privatePositions"] as const;
 
 /** Only messages of topics that are known to be public are saved: the sidecar keeps the others encrypted. */
-export function save({ topics, messages, unread, positions }: World): string {
+export function save({ topics, messages, unread, positions, partners, privatePositions }: World): string {
   const ids = topics.filter(({ access }) => access === "public").map(({ topic_id }) => topic_id);
-  return JSON.stringify({ messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread, positions });
+  const saved = { messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread, positions, partners, privatePositions };
+  // A saved mark would go stale, and the sidecar has the true one.
+  return JSON.stringify(saved, (field, value) => (field === "delivery" ? undefined : value));
 }
 
 export function restore(world: World, saved: string | null) {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import type { RoomMessage } from "tauri-plugin-kukuri-api";
 
-import { MAX_PAGES, PAGE_MESSAGES, Pages } from "../src/pages.ts";
+import { type History, isGone, MAX_PAGES, PAGE_MESSAGES, Pages } from "../src/pages.ts";
 import { messageOf } from "../src/world.ts";
 
 const WINDOW = MAX_PAGES * PAGE_MESSAGES;
@@ -16,11 +16,14 @@ async function open(times: number[], back = 0) {
   const room = {
     times,
     reads: 0,
-    async history({ before, limit = 0 }: { before?: string | null; limit?: number } = {}) {
+    async history({ before, after, around, limit = 0 }: Parameters<History["history"]>[0] = {}) {
       room.reads++;
-      const older = room.times.filter((time) => !before || time < Number(before));
-      const page = older.slice(-limit);
-      return { messages: page.map(message).reverse(), before: older.length > limit ? `${page[0]}` : null };
+      const { times } = room;
+      if (around && !times.includes(Number(around))) throw Object.assign(new Error("gone"), { kind: "unknown_message" });
+      const first = around ? Math.max(0, times.indexOf(Number(around)) - (limit >> 1)) : times.findIndex((time) => time > Number(after));
+      const page = around || after ? times.slice(first, first + limit) : times.filter((time) => !before || time < Number(before)).slice(-limit);
+      const cursor = (end: number) => (page.at(end) === times.at(end) ? null : `${page.at(end)}`);
+      return { messages: page.map(message).reverse(), before: cursor(0), after: cursor(-1) };
     },
   };
   const pages = new Pages(room);
@@ -85,4 +88,22 @@ test("a message that was taken back goes, also from a page that is on its way", 
   for (const id of ["0", "99"]) pages.remove(id);
   await turned;
   assert.deepEqual(shown(pages), range(1, 99));
+});
+
+test("a jump is one read, and the pages go on from there in both directions", async () => {
+  const { room, pages } = await open(range(0, 5000));
+  await pages.jump("1000");
+  assert.deepEqual([shown(pages, [4999]), room.reads, pages.hit, pages.isFollowing], [range(975, 1025), 2, "1000", false]);
+  await Promise.all([pages.older(), pages.newer()]);
+  assert.deepEqual(shown(pages), range(925, 1075));
+  await Promise.all([pages.refresh(), pages.refresh()]);
+  assert.deepEqual(shown(pages), range(925, 925 + WINDOW));
+});
+
+test("messages that have left the history do not cost the reader's place", async () => {
+  const { room, pages } = await open(range(0, 200), 3);
+  room.times = range(10, 200);
+  await assert.rejects(pages.jump("5"), isGone);
+  await pages.refresh();
+  assert.deepEqual([shown(pages), pages.hasOlder, pages.hit], [range(50, 200), true, null]);
 });

@@ -10,6 +10,7 @@ import { invitation, openInvitation } from "./invite.ts";
 import { joinForm } from "./join.ts";
 import { accessOf, lock } from "./lock.ts";
 import { network } from "./network.ts";
+import { partners, privateNews } from "./partner.ts";
 import { privateTopic } from "./private.ts";
 import { settings } from "./settings.ts";
 import { talk } from "./talk.ts";
@@ -23,7 +24,7 @@ export function app(shell: Shell) {
   return html`
     ${side(shell)}
     <main id="main" class=${page.at}>
-      ${trouble(shell)}
+      ${privateNews(shell)} ${trouble(shell)}
       ${page.at === "topic"
         ? talk(shell, page.id)
         : page.at === "network"
@@ -51,7 +52,7 @@ function side(shell: Shell) {
           const unread = world.unread[topic.topic_id] ?? 0;
           const others = othersIn(world, topic);
           return html`<li>
-            <a href="#topic/${topic.topic_id}" aria-current=${shell.openTopic === topic.topic_id ? "page" : nothing}>
+            <a href="#topic/${topic.topic_id}" aria-current=${shell.openConversation === topic.topic_id ? "page" : nothing}>
               <span class="name">${titleOf(world, topic)}</span>
               ${topic.access === "public" ? nothing : lock(accessOf(words, topic)[0])}
               ${unread ? html`<span class="unread" aria-label=${words.nav.unread(unread)}>${unread}</span>` : nothing}
@@ -59,6 +60,7 @@ function side(shell: Shell) {
                 ${others.slice(0, KNOTS).map(() => html`<i></i>`)}
               </span>
             </a>
+            ${partners(shell, topic.topic_id)}
           </li>`;
         })}
       </ul>

@@ -6,6 +6,7 @@ import { arrange, FAR, FARTHEST, NEAR, type Place } from "../picture.ts";
 import type { Shell } from "../shell.ts";
 import { isOutside, othersIn } from "../world.ts";
 import { dot, dotParts } from "./dot.ts";
+import { writeButton } from "./partner.ts";
 import { choose } from "./talk.ts";
 
 /** Who is in a topic: a picture, and the same as a list. */
@@ -98,6 +99,7 @@ function row(shell: Shell, key: string, kind: Place["kind"], peer: PeerInfo | un
 
 function details(shell: Shell, key: string, peer: PeerInfo | undefined) {
   const { words, live } = shell;
+  const owner = shell.group?.people.find(({ devices }) => devices.includes(key));
   return html`<dl>
     <dt>${words.around.key}</dt>
     <dd><code>${key.match(/.{8}/g)?.join(" ")}</code></dd>
@@ -105,6 +107,7 @@ function details(shell: Shell, key: string, peer: PeerInfo | undefined) {
       ? html`<dt>${words.around.address}</dt>
           <dd><code>${peer.address}</code></dd>`
       : nothing}
+    ${owner ? html`<dd>${writeButton(shell, shell.openTopic!, owner.person)}</dd>` : nothing}
     <dd><button class="quiet" @click=${() => live.block(key, true)}>${words.around.block}</button></dd>
   </dl>`;
 }

@@ -8,6 +8,7 @@ import type { Shell } from "../shell.ts";
 import { type Group, isAdmin, titleOf } from "../world.ts";
 import { dot } from "./dot.ts";
 import { openInvitation } from "./invite.ts";
+import { writeButton } from "./partner.ts";
 
 /** The invitations that still admit somebody, while the dialog is open. */
 let unused: RoomInvitation[] = [];
@@ -135,6 +136,7 @@ function person(shell: Shell, id: string, group: Group, one: RoomPerson) {
     <div>
       ${dot(isOwn ? shell.me : (one.devices[0] ?? one.person), 28)}
       <span><b>${nameOf(shell, one)}</b> <small>${words.group.role[one.role]}${isOwn ? ` · ${words.you}` : ""}</small></span>
+      ${isOwn || shell.asked === one.person ? nothing : writeButton(shell, id, one.person)}
       ${group.role === "owner" && group.hasPersonKey && !isOwn && shell.asked !== one.person
         ? html`<button class="quiet role" @click=${() => attempt(shell, id, () => talks.room(id).setRole(one.person, role))}>
             ${words.group.make[role]}

@@ -1,9 +1,11 @@
 /** What a topic keeps and is still fetching, and taking a message back. */
 import { html, nothing } from "lit-html";
-import { KukuriError, type TopicInfo } from "tauri-plugin-kukuri-api";
+import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { reasonOf } from "../live.ts";
+import { isGone } from "../pages.ts";
 import type { Shell } from "../shell.ts";
+import { focusComposer } from "./composer.ts";
 import { membersButton } from "./group.ts";
 
 export function kept(shell: Shell, topic: TopicInfo) {
@@ -41,7 +43,7 @@ export function retractButton(shell: Shell, topic: string, id: string, isOwn: bo
       await shell.talks.retract(topic, id);
       shell.say(words.retracted);
     } catch (error) {
-      shell.say(error instanceof KukuriError && error.kind === "unknown_message" ? words.tooOld : reasonOf(error));
+      shell.say(isGone(error) ? words.tooOld : reasonOf(error));
     }
   };
   const isAsked = shell.asked === id;
@@ -50,6 +52,11 @@ export function retractButton(shell: Shell, topic: string, id: string, isOwn: bo
 }
 
 export function newestButton({ talks, words }: Shell) {
-  if (!talks.pages?.hasNewer) return nothing;
-  return html`<button class="strong newest" @click=${() => talks.toNewest()}>${words.history.newest}</button>`;
+  const { pages } = talks;
+  if (!pages?.hasNewer && (!pages?.hit || pages.isFollowing)) return nothing;
+  const back = () => {
+    talks.toNewest();
+    focusComposer();
+  };
+  return html`<button class="strong newest" @click=${back}>${words.history.newest}</button>`;
 }

@@ -22,6 +22,7 @@ export function keepingPlace(shell: Shell, draw: () => void) {
   const moved = anchor ? bottomOf(anchor.line) - anchor.bottom : 0;
   if (moved) list.scrollTop += moved;
   if (!watched.has(list)) watch(shell, list);
+  showHit(shell, list);
   follow(shell, list);
   turn(shell, list);
 }
@@ -29,12 +30,27 @@ export function keepingPlace(shell: Shell, draw: () => void) {
 function watch(shell: Shell, list: Element) {
   watched.add(list);
   list.addEventListener("scroll", () => {
-    const { pages } = shell.talks;
-    if (pages) pages.isFollowing = below(list) < END_PX && !pages.hasNewer;
+    notePlace(shell, list);
     turn(shell, list);
   });
   list.addEventListener("load", () => follow(shell, list), { capture: true }); // of a picture
   new ResizeObserver(() => follow(shell, list)).observe(list);
+}
+
+function notePlace({ talks: { pages }, draw }: Shell, list: Element) {
+  if (!pages || pages.isJumping) return;
+  const isAtEnd = below(list) < END_PX && !pages.hasNewer;
+  if (pages.hit && isAtEnd !== pages.isFollowing) draw(); // The way back comes or goes.
+  pages.isFollowing = isAtEnd;
+}
+
+function showHit(shell: Shell, list: Element) {
+  const { pages } = shell.talks;
+  if (!pages?.isJumping) return;
+  pages.isJumping = false;
+  const hit = list.querySelector("[data-hit]")?.getBoundingClientRect();
+  if (hit) list.scrollTop += hit.top - list.getBoundingClientRect().top - Math.max(0, list.clientHeight - hit.height) / 2;
+  notePlace(shell, list);
 }
 
 function follow({ talks }: Shell, list: Element) {

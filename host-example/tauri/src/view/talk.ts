@@ -2,24 +2,26 @@ import { html, nothing } from "lit-html";
 import { repeat } from "lit-html/directives/repeat.js";
 import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
-import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
-import { isAdmin, isOutside, keepersIn, type Message, othersIn, titleOf } from "../world.ts";
+import { conversation, fateOf, isAdmin, isOutside, keepersIn, type Message, othersIn, titleOf } from "../world.ts";
 import { alone } from "./alone.ts";
+import { composer } from "./composer.ts";
 import { dot } from "./dot.ts";
 import { standing } from "./group.ts";
 import { kept, newestButton, retractButton } from "./history.ts";
 import { accessOf, lock } from "./lock.ts";
-import { photo, photoButton } from "./photo.ts";
+import { backLink, partnerHeader } from "./partner.ts";
+import { photo } from "./photo.ts";
+import { hits, searchField } from "./search.ts";
 
 /** Messages of one author within this time stand under one name. */
 const BREATH_MS = 4 * 60_000;
 
 export function talk(shell: Shell, id: string) {
-  const { words, world } = shell;
+  const { words, world, openPerson: person } = shell;
   const topic = world.topics.find((one) => one.topic_id === id);
   const { pages } = shell.talks;
-  const heard = world.messages[id] ?? [];
+  const heard = world.messages[conversation(id, person)] ?? [];
   const messages = pages?.shown(heard) ?? heard;
   const isQuiet = messages.length === 0 && !pages?.isBusy && !world.catchUp[id]?.progress;
   const others = topic ? othersIn(world, topic).length : 0;
@@ -36,7 +38,7 @@ export function talk(shell: Shell, id: string) {
     await shell.live.look();
     shell.go({ at: "welcome" });
   };
-  return html`
+  const header = html`
     <header class="topic">
       <div>
         <h1>${topic ? titleOf(world, topic) : id.slice(0, 12)}</h1>
@@ -47,10 +49,16 @@ export function talk(shell: Shell, id: string) {
         ${shell.asked !== "leave" ? words.topic.leave : shell.group?.isLastAdmin ? words.group.lastAdmin : isLastKey ? words.group.leaveSure : words.topic.leaveSure}
       </button>
     </header>
-    ${topic && !isOut ? kept(shell, topic) : nothing}
+  `;
+  const hasLeft = person && shell.group?.people.every((one) => one.person !== person);
+  const footer = hasLeft ? html`<p class="standing" role="status">${words.partner.left}</p>` : composer(shell, id, person);
+  return html`
+    ${topic && person ? partnerHeader(shell, topic, person) : header}
+    <div class="tools">${topic && person ? backLink(shell, topic) : topic && !isOut ? kept(shell, topic) : nothing} ${searchField(shell)}</div>
+    ${hits(shell)}
     <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0">
-      ${isAlone && topic && !pages?.hasOlder ? alone(shell, topic) : nothing}
-      ${isQuiet && others > 0 && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
+      ${isAlone && topic && !person && !pages?.hasOlder ? alone(shell, topic) : nothing}
+      ${isQuiet && (person || others > 0) && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
       <ol>
         ${repeat(
           messages,
@@ -62,7 +70,7 @@ export function talk(shell: Shell, id: string) {
       ${unsigned ? html`<p class="still">${words.topic.unsigned}</p>` : nothing}
       ${newestButton(shell)}
     </div>
-    ${topic && isOut ? standing(shell, topic) : topic?.access === "keeper" ? nothing : composer(shell, id)}
+    ${topic && isOut ? standing(shell, topic) : topic?.access === "keeper" ? nothing : footer}
   `;
 }
 
@@ -76,7 +84,8 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
   const { author, ts_ms, text, late } = message;
   const isOwn = author === shell.me || (message.person !== undefined && message.person === shell.group?.person);
   const mayRetract = isOwn ? (shell.group?.standing ?? "active") === "active" : isAdmin(shell.group);
-  const fate = shell.world.fates[message.id];
+  const fate = fateOf(shell.world, message);
+  const isLastPassed = fate === "sent" && !(after && fateOf(shell.world, after) === "sent");
   const opens = before?.author !== author || before.late !== late || ts_ms - before.ts_ms > BREATH_MS;
   const at = new Date(ts_ms);
   const time = at.toLocaleTimeString(choices.language, { hour: "numeric", minute: "2-digit" });
@@ -86,7 +95,7 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
   const how = message.via ? words.topic.by(shell.nameOf(message.via), message.hops ?? 0) : "";
   return html`
     ${isNewDay ? html`<li class="day"><span>${day}</span></li>` : nothing}
-    <li class="message" ?data-opens=${opens || isNewDay} ?data-own=${isOwn} title=${how}>
+    <li class="message" ?data-opens=${opens || isNewDay} ?data-own=${isOwn} ?data-hit=${message.id === shell.talks.pages?.hit} title=${how}>
       ${opens || isNewDay
         ? html`<button class="author" @click=${() => choose(shell, author)}>${dot(author, 38)}<b>${shell.nameOf(author)}</b></button>
             ${isOwn ? html`<small class="you">${words.you}</small>` : nothing}
@@ -95,6 +104,7 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
       ${mayRetract ? retractButton(shell, id, message.id, isOwn) : nothing}
       ${message.photo ? photo(shell, id, message, message.photo) : html`<p>${text}</p>`}
       ${fate && words.topic.fate[fate] ? html`<small class="fate ${fate}">${words.topic.fate[fate]}</small>` : nothing}
+      ${isLastPassed ? html`<small class="passed" title=${words.topic.passed[1]}>${words.topic.passed[0]}</small>` : nothing}
     </li>
     ${late && !after?.late ? html`<li class="away">${words.topic.away}</li>` : nothing}
   `;
@@ -103,44 +113,4 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
 export function choose(shell: Shell, key: string) {
   shell.chosen = shell.chosen === key || key === shell.me ? null : key;
   shell.draw();
-}
-
-function composer(shell: Shell, id: string) {
-  const { words } = shell;
-  const send = async (field: HTMLTextAreaElement) => {
-    const text = field.value.trim();
-    if (!text) return;
-    field.value = "";
-    try {
-      await shell.talks.say(id, text);
-    } catch (error) {
-      field.value = text;
-      shell.say(reasonOf(error));
-    }
-  };
-  return html`
-    <form
-      class="composer"
-      @submit=${(event: SubmitEvent) => {
-        event.preventDefault();
-        void send((event.target as HTMLFormElement).elements.namedItem("text") as HTMLTextAreaElement);
-      }}
-    >
-      <textarea
-        name="text"
-        rows="1"
-        maxlength="2000"
-        aria-label=${words.topic.say}
-        placeholder=${words.topic.say}
-        @keydown=${(event: KeyboardEvent) => {
-          // Enter also ends the choice of a Japanese word: that is no end of a message.
-          if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
-          event.preventDefault();
-          void send(event.target as HTMLTextAreaElement);
-        }}
-      ></textarea>
-      ${photoButton(shell, id)}
-      <button class="strong">${words.topic.send}</button>
-    </form>
-  `;
 }

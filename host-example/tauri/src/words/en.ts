@@ -140,6 +140,7 @@ export const en = {
     leaveSure: "Leave, and forget what was said here?",
     today: "Today",
     fate: { sending: "on its way", sent: "", waiting: "kept for whoever comes", lost: "reached nobody" },
+    passed: ["✓ passed on", "Another device has it. That does not mean that it was read."],
     by: (name: string, hops: number) =>
       hops > 0 ? `Signed. Came by way of ${name}, ${hops + 1} steps` : `Signed. Came straight from its author`,
     gap: "Some messages may be missing here. Nobody could pass them on.",
@@ -165,6 +166,33 @@ export const en = {
     deleteSure: "Delete for everybody?",
     retracted: "Taken back. Whoever has copied it, or uses an earlier Kanoko, still has it.",
     tooOld: "This message has left the history, so it can no longer be taken back.",
+  },
+
+  search: {
+    label: "Search this conversation",
+    hint: "Search",
+    busy: "Searching …",
+    found: (count: number) => (count === 1 ? "1 message found" : `${count} messages found`),
+    newest: (count: number) => `The newest ${count} that were found`,
+    none: "No message kept here has all these words.",
+    more: "Find older ones",
+    close: "Close",
+    gone: "This message has left the history.",
+  },
+
+  partner: {
+    list: "Private messages",
+    write: "Write privately",
+    title: (name: string) => `Privately with ${name}`,
+    meaning: "Only the two of you can read this. Other members carry it sealed, and can tell who wrote and when.",
+    back: (topic: string) => `← To everybody in “${topic}”`,
+    only: (name: string) => `Only to ${name}`,
+    say: (name: string) => `Write privately to ${name}`,
+    send: "Send privately",
+    sayToAll: "Write to everybody in the group",
+    sendToAll: "Send to all",
+    news: (name: string, topic: string) => `${name} wrote to you privately in “${topic}” →`,
+    left: "This person is no longer in the group, so you cannot write to them.",
   },
 
   photo: {

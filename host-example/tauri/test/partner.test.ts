@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
+
+import { conversation, emptyWorld, hearPrivate, messageOf, restore, save } from "../src/world.ts";
+
+const between = (person: string, toPerson: string, time: number) =>
+  ({ id: `${time}`, author: `${person}'s phone`, person, toPerson, data: { text: "secret" }, time, seq: null, position: `${time}.0` }) as RoomMessage;
+
+test("private messages stand under the other person, and are unread while only the group is open", () => {
+  const world = emptyWorld();
+  for (const one of [between("ben", "ada", 1), between("ada", "ben", 2)]) hearPrivate(world, "g", "ada", one, "g");
+  hearPrivate(world, "g", "ada", between("cem", "ada", 3), conversation("g", "cem"));
+  assert.deepEqual(Object.entries(world.messages).map(([key, { length }]) => [key, length]), [["g/ben", 2], ["g/cem", 1]]);
+  assert.deepEqual([world.unread, world.partners, world.positions], [{ "g/ben": 1 }, { g: ["ben", "cem"] }, {}]);
+});
+
+test("an unread private message is remembered, but neither its text nor a draft", () => {
+  const [before, after] = [emptyWorld(), emptyWorld()];
+  before.topics = [{ topic_id: "g", access: "private" } as TopicInfo];
+  before.drafts["g/ben"] = "secret";
+  hearPrivate(before, "g", "ada", between("ben", "ada", 1), null);
+  assert.doesNotMatch(save(before), /secret/);
+  restore(after, save(before));
+  assert.deepEqual([after.unread, after.partners, after.privatePositions], [{ "g/ben": 1 }, { g: ["ben"] }, { g: "1.0" }]);
+});
+
+test("the picture of a private message from another program is not fetched", () => {
+  const one = { ...between("ben", "ada", 1), data: { text: "", file: { hash: "h", size: 1, ticket: "blob" } } };
+  assert.equal(messageOf(one).photo, undefined);
+  assert.ok(messageOf({ ...one, toPerson: null }).photo);
+});
