@@ -192,6 +192,7 @@ export const en = {
     sayToAll: "Write to everybody in the group",
     sendToAll: "Send to all",
     news: (name: string, topic: string) => `${name} wrote to you privately in “${topic}” →`,
+    older: "A device of this person has an earlier version, which shows your message only after an update.",
     left: "This person is no longer in the group, so you cannot write to them.",
   },
 
