@@ -10,7 +10,7 @@ const TOPIC = "aa".repeat(32);
 const kept = (author: string, seq: number, time: number, session = 1): RoomMessage => ({
   id: `${author} ${session} ${seq}`,
   data: { name: author, text: "hi" },
-  ...{ author, session, seq, time, size: 1, own: author === "me", late: false, direct: false, via: null, hops: null, position: null },
+  ...{ author, session, seq, time, size: 1, own: author === "me", late: false, direct: false, via: null, hops: null, position: null, toPerson: null, delivery: null },
 });
 type Kept = RoomMessage;
 
