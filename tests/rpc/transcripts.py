@@ -38,6 +38,7 @@ LATER = {
     "neighbors": ["author_session", "author_seq", "author_time_ms"],
     "payload_b64": ["roles"],
     "reason": ["role"],
+    "before": ["after"],
     "cursor_name": ["to_person", "delivery"],
     "keepers": ["in_doubt", "doubt", "is_last_admin"],
 }
@@ -80,6 +81,7 @@ OPTIONAL = {
         "joined_at_ms",
         "mirror",
         "free_files",
+        "index",
         "max_message_bytes",
         "allow_unsigned",
         "author_per_s",
