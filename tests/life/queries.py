@@ -21,7 +21,7 @@ from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
 from sim.devices import b64
 
 ROOMS = ("public", "private", "group", "group with private messages")
-QUERIES, MEETING_MS = 4, 1_000
+QUERIES, MEETING_MS, GROUP_BYTES = 4, 1_000, 400_000
 
 
 @dataclass(eq=False)
@@ -118,9 +118,21 @@ class QueryLife:
             await self._retract(one)
 
     async def _evict(self, device: Device) -> None:
+        """A group limits only its bytes, and evicts within the last tenth of them."""
+        limit = {"max_messages": self._rng.randint(70, 110)}
+        if device.person:
+            limit = {"max_bytes": GROUP_BYTES}
+            if not self.seen["evicted"]:
+                await self._pad(device, 9, GROUP_BYTES // 10)
         for one in (device, self._devices[1]):
-            await self._call(one, "topic.join", history={"max_messages": self._rng.randint(70, 110)})
+            await self._call(one, "topic.join", history=limit)
             await self._write(one)
+            await self._check(one)
+            await self._pad(one, 10, GROUP_BYTES // 100)
+
+    async def _pad(self, device: Device, count: int, size_bytes: int) -> None:
+        for _ in range(count):
+            await say(device.host, self._topic, b"{}".ljust(size_bytes))
 
     async def _kill(self, device: Device) -> None:
         await self._retract(self._devices[1])
