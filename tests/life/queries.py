@@ -128,7 +128,7 @@ class QueryLife:
             await self._call(one, "topic.join", history=limit)
             await self._write(one)
             await self._check(one)
-            await self._pad(one, 10, GROUP_BYTES // 100)
+            await self._pad(one, 12, 3_500)
 
     async def _pad(self, device: Device, count: int, size_bytes: int) -> None:
         for _ in range(count):
