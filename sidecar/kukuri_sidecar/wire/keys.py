@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from functools import lru_cache
 
-from nacl._sodium import ffi, lib  # type: ignore[import-not-found]
 from nacl.bindings import (
+    crypto_aead_xchacha20poly1305_ietf_decrypt,
     crypto_aead_xchacha20poly1305_ietf_encrypt,
     crypto_box,
     crypto_box_beforenm,
@@ -38,7 +38,6 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
-_BUFFER = ffi.typeof("unsigned char[]")
 SIGNATURE_BYTES = 64
 # How many endpoint ids the validation cache holds; a full cache takes 0.7 MB. A node in 64 topics (the
 # default limit) has about half as many ids in its HyParView passive views.
@@ -141,16 +140,10 @@ def encrypt(key: bytes, nonce: bytes, plaintext: bytes, associated: bytes) -> by
 
 def decrypt(key: bytes, nonce: bytes, ciphertext: bytes, associated: bytes) -> bytes | None:
     """Return the plaintext, or None if the tag is wrong."""
-    # PyNaCl's wrapper takes longer than the cipher, and a search decrypts every message.
-    size = len(ciphertext)
-    if len(key) != 32 or len(nonce) != 24 or size < 16:
+    try:
+        return crypto_aead_xchacha20poly1305_ietf_decrypt(ciphertext, associated, nonce, key)
+    except CryptoError:
         return None
-    plain = ffi.new(_BUFFER, size - 16)
-    failed = lib.crypto_aead_xchacha20poly1305_ietf_decrypt(
-        plain, ffi.NULL, ffi.NULL, ciphertext, size, associated, len(associated), nonce, key
-    )
-    text: bytes | None = None if failed else ffi.buffer(plain)[:]
-    return text
 
 
 def seal_boxes(
