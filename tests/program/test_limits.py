@@ -28,6 +28,9 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
+    node.history.lookout.MAX_ASKED node.history.matching.MAX_DEPTH node.history.matching.MAX_DIGITS
+    node.topics.private_sessions.MAX_TRIED rpc.methods.filters.MAX_INDEXED_FIELDS
+    rpc.methods.history.MAX_READ_AUTHORS
     node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
     rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes
@@ -88,6 +91,7 @@ OF_ONE = """
 """Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""
 
 KEPT_FULL = """
+    node.shared_state.layouts.MAX_LAYOUT_BYTES
     node.storage.writer.MAX_OPEN_FILES
     node.peers.address_book.MAX_STRANGERS node.topics.remembered.MAX_MEMBERS_PER_TOPIC
     node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
