@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import anyio
 
@@ -36,7 +36,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.reconcile import Get, Kind, Outline, encode_reconcile
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.index import Index
+    from kukuri_sidecar.node.history.index_keys import Keys
 
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
@@ -59,6 +59,22 @@ class Watcher:
 
     def wake(self) -> None:
         """Handle a save, or the end of a burst."""
+
+
+class FieldIndex(Protocol):
+    """What a history and its queries need of ``index.Index``."""
+
+    fields: tuple[str, ...]
+
+    @property
+    def is_working(self) -> bool:
+        """Whether it is worth waiting for the index."""
+
+    def covering(self, arrival: int) -> Keys | None:
+        """Return the keys if the index has all entries up to ``arrival``."""
+
+    def committed(self) -> None:
+        """Handle a commit."""
 
 
 class TopicHistory(LocalCopy):
@@ -84,7 +100,7 @@ class TopicHistory(LocalCopy):
         self.exchange.claimed = partial(store.without_unacked, context.secret.endpoint_id)
         self.exchange.on_shown = self.marks.lookout.found
         self.watcher: Watcher | None = None
-        self.index: Index | None = None
+        self.index: FieldIndex | None = None
         self.on_retracting: Callable[[Row], None] | None = None  # It gets the message before it is erased.
         self.newest: Row | None = None  # The row that was recorded last.
         # Arrival numbers: the last row to be sorted, and the end of a burst.
