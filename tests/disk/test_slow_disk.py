@@ -106,8 +106,7 @@ async def test_a_keeper_of_1000_rooms(disk, tmp_path, monkeypatch):
     print(f"{disk.flushes} flushes, {disk.loop_flushes} on the loop, {peak:.1f} MB")
     check_threads(disk)
     check_files(disk.path)
-    if peak >= 100:
-        pytest.xfail(f"{peak:.0f} MB: each room takes about 0.1 MB, see docs/reference/keeper.md")
+    assert peak < 256
 
 
 async def visit(disk, keeper, keys):
