@@ -94,6 +94,15 @@ app-test: setup $(APP) $(BOARD) ## the plugin with the real sidecar, and the app
 	KUKURI_SIDECAR_BIN=$(CURDIR)/$(BINARY) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR) cargo test --release --locked --quiet --manifest-path host-example/Cargo.toml
 	$(PY) -m pytest -m slow tests/app --ignore=tests/app/test_debs.py $(ARGS)
 
+plugin-test: $(BINARY) host-example/tauri/node_modules/.package-lock.json ## the part of app-test that needs no window: the Tauri plugin's and Kanoko's unit tests (needs cargo)
+	@build/need.sh node cargo webkit
+	cd host-example/tauri && npm test
+	@# The plugin's build script leaves paths of the clone that it ran in, which may be gone.
+	@touch host-example/tauri-plugin-kukuri/build.rs
+	@# These are the settings of `make clippy`, so the two share what they compile for macros and build scripts.
+	CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_TARGET_DIR=$(dir $(CARGO_TARGET_DIR))app-target \
+		KUKURI_SIDECAR_BIN=$(CURDIR)/$(BINARY) cargo test --release --locked --quiet --manifest-path host-example/tauri-plugin-kukuri/Cargo.toml
+
 clippy: ## lint the Rust files of the Tauri plugin and apps that are newer than 0.2.0 (needs cargo)
 	@build/need.sh python cargo webkit
 	@# The plugin's build script leaves paths of the clone that it ran in, which may be gone.
@@ -148,6 +157,13 @@ else
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and alone"
 	echo $(NODE_TESTS) | xargs -P 3 -n 1 node --test --test-reporter=spec
 endif
+
+# These need builds of their own: `make app-test`, `app-deb`, `portable` and `sendme` run them.
+OTHER_BUILDS := app e2e/test_portable.py interop/test_sendme.py
+test-slow: released $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready .cache/runtimes/.ready $(JS_TOOLS) ## [ARGS="-k keeper"]: the tests that take minutes (root; needs cargo)
+	@build/need.sh node cargo
+	tests/peers/build_rust_peers.sh
+	$(PY) -m pytest -m slow $(addprefix --ignore=tests/,$(OTHER_BUILDS)) $(or $(ARGS),-q -n 4 --dist worksteal)
 
 quick: setup ##* most tests in a few minutes: those that need no frozen program, network or long simulation
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e)" \
