@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_lab]
 PATIENCE_S = 120.0  # covers every repeated read of the roster
 
 
+@pytest.mark.long
 async def test_a_home_and_a_symmetric_router_meet_through_the_relay() -> None:
     async with (
         internet(rtt_s=0.02, nodes=8) as (net, config),

@@ -19,6 +19,7 @@ def anyio_backend():
     return "asyncio"
 
 
+@pytest.mark.long
 async def test_a_connection_to_a_peer_outside_our_only_topic_stays():
     async with node() as alone, node() as outsider:
         await alone.join(TOPIC)

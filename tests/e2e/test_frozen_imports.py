@@ -51,6 +51,7 @@ def needed_imports(node, place):
             yield from needed_imports(child, place)
 
 
+@pytest.mark.long
 def test_the_standard_library_needs_nothing_that_is_left_out():
     absent = tuple(f"{name}." for name in left_out())
     found = {

@@ -98,6 +98,7 @@ async def test_nobody_else_can_read_a_new_profile(tmp_path: Path) -> None:
         assert stat.S_IMODE((profile / "identity.json").stat().st_mode) == 0o600
 
 
+@pytest.mark.long
 async def test_attempts_of_a_lonely_topic_become_rare() -> None:
     """After n failures the pause is 2**(n-1) to 2**n seconds; the topic tells when it is over."""
     async with node() as host:

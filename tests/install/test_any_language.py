@@ -61,6 +61,7 @@ def play(host: Host, lines: list[str], unread: list[Json] | None = None) -> None
             expect(host, shown(line[4:]), unread)
 
 
+@pytest.mark.long
 def test_the_lines_of_the_readme_pasted_into_two_sidecars(env: dict[str, str]) -> None:
     (pasted,), (event,) = blocks(README, "json"), blocks(README, "text")
     with Host(env=env) as first, Host(env=env) as second:
@@ -100,6 +101,7 @@ def test_the_guides_header() -> None:
         assert all("result" in host.read_framed() for _ in range(2))
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_the_real_validator_accepts_the_standard_document() -> None:
     script = """

@@ -295,6 +295,7 @@ async def test_c14_half_of_the_network_dies() -> None:
                 assert report.took_s < 1.5
 
 
+@pytest.mark.long
 async def test_c16_with_its_own_settings_libtorrent_does_not_ban_us() -> None:
     """libtorrent ignores an address for five minutes after 50 datagrams in 10 s.
 

@@ -68,6 +68,7 @@ def pip_takes(wheel: Path, platform: str, target: Path) -> bool:
     return done.returncode == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("triple", "npm", "oldest", "older"),
     [
@@ -78,7 +79,6 @@ def pip_takes(wheel: Path, platform: str, target: Path) -> bool:
         ("x86_64-pc-windows-msvc", "win32-x64", "win_amd64", "win_arm64"),
     ],
 )
-@pytest.mark.repeated
 def test_a_program_tells_where_it_runs(
     tmp_path: Path, triple: str, npm: str, oldest: str, older: str
 ) -> None:

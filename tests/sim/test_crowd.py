@@ -13,6 +13,7 @@ from sim.crowd_sim import Author, CrowdSim, Member
 from sim.kernel import LinkConfig
 
 
+@pytest.mark.long
 def test_a_hundred_members_get_all_that_twenty_write_during_churn() -> None:
     outcome = run(Plan(members=100, authors=20, wrong_clocks=1))
     assert (outcome.missed, outcome.gaps, outcome.disordered) == (0, 0, 0)

@@ -143,6 +143,7 @@ def test_undo_takes_back_the_last_line_for_everybody(tmp_path: Path) -> None:
     assert "/undo needs --history" in run(*CHAT, said="/undo\n").stdout
 
 
+@pytest.mark.long
 def test_json_lines_of_live_messages_keep_their_fields() -> None:
     async def main() -> None:
         async with node() as host, node() as plain:
@@ -177,6 +178,7 @@ def test_the_order_is_the_authors(rows: list[tuple[str, int, int, int]]) -> None
         assert in_authors_order(arrivals) == said
 
 
+@pytest.mark.long
 def test_members_have_names_and_commands_are_not_sent() -> None:
     with terminal(*CHAT, "--name", "ann") as ann:
         with terminal(*CHAT, "--name", "ben\x1b[2Jji", "--peer", ann.until(TICKET)[1]) as ben:

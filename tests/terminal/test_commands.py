@@ -162,6 +162,7 @@ def test_a_conversation() -> None:
         assert ann.end() == 0
 
 
+@pytest.mark.long
 def test_watch() -> None:
     with terminal("watch", "--topic", "holiday") as screen:
         screen.until("holiday")

@@ -36,6 +36,7 @@ def refusal(*arguments):
     return ended.stderr
 
 
+@pytest.mark.long
 def test_an_invitation_brings_the_topic_its_members_and_its_history(tmp_path):
     with terminal("chat", "family", "--private", "--history", "--name", "ann") as ann:
         invitation = ann.until(r"(kukuritopic\w+)\W")[1]

@@ -34,6 +34,7 @@ def install(site: Path, work: Path) -> None:
     )
 
 
+@pytest.mark.long
 async def test_two_sidecars_find_each_other_by_a_plugin(tmp_path: Path) -> None:
     site, work, shared = (tmp_path / name for name in ("site", "work", "shared"))
     work.mkdir()

@@ -51,6 +51,7 @@ async def test_one_sent_as_the_peer_goes_is_stored_and_then_acked(village: Villa
     assert (states(author), marks(author), marks(reader)) == (["stored", "acked"], ["acked"], [None])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_released", [False, True])
 async def test_a_mark_comes_after_a_kill_and_outlasts_the_next(
     village: Village, tmp_path, is_released

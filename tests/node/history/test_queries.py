@@ -97,6 +97,7 @@ async def room(village, tmp_path) -> Room:
     return await Room(await village.member(0, tmp_path), KEYS).join()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("index", [(), FIELDS])
 @pytest.mark.parametrize(("count", "per_ms", "size"), [(90, 1, 0), (90, 40, 0), (24, 2, 150_000)])
 async def test_pages_lead_both_ways_from_any_message(village, monkeypatch, index, count, per_ms, size):

@@ -225,6 +225,7 @@ async def test_an_unsigned_message_in_a_signed_topic(fields: tuple[str, ...]) ->
         await until_moved(fields, we, meanwhile=lambda: they.publish(os.urandom(8)))
 
 
+@pytest.mark.long
 @moves("rendezvous.merges")
 async def test_two_parts_of_a_topic_find_each_other(
     fields: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
@@ -337,6 +338,7 @@ async def test_servers_that_answer_and_servers_that_do_not(fields: tuple[str, ..
         await until_moved(fields, *nodes)
 
 
+@pytest.mark.long
 @pytest.mark.net
 @pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="network namespaces need root")
 @moves("local.queries", "local.ok", "local.failed", "local.last_ok_ms")
@@ -460,6 +462,7 @@ async def test_a_file_is_added_by_the_fallback(
     assert [after[name] - before[name] for name in fields] == [20_000, 20_000]
 
 
+@pytest.mark.long
 @moves(
     "rpc.requests",
     "rpc.errors",

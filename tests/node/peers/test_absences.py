@@ -68,6 +68,7 @@ async def test_the_longest_pause_that_the_host_has_set_holds(world):
     assert len(a.endpoint.dials) > 2 * QUICK_DIALS
 
 
+@pytest.mark.long
 async def test_a_healed_path_is_noticed_by_the_next_nudge(world):
     a, b = await parted(world, rooms=3)
     sent = a.endpoint.datagrams
@@ -188,6 +189,7 @@ async def test_a_friends_announced_address_shares_his_backoff_until_the_next_joi
     assert a.peers.absences.claim_dial(b.endpoint.address, anyio.current_time())
 
 
+@pytest.mark.long
 async def test_a_named_peer_who_never_heard_of_us_is_found_when_it_starts(world):
     a, b = await world.node(), await world.node()
     b.endpoint.is_up = False

@@ -132,6 +132,7 @@ async def full(world):
     return ada, rooms
 
 
+@pytest.mark.long
 async def test_a_full_node_and_those_whom_it_turned_away_stay_calm(world, caplog):
     ada, rooms = await full(world)
     before = losses(ada), len(ada.endpoint.dials)
@@ -146,6 +147,7 @@ async def test_a_full_node_and_those_whom_it_turned_away_stay_calm(world, caplog
     assert caplog.text.count("raise max_peers") == 1
 
 
+@pytest.mark.long
 async def test_a_stranger_has_three_seconds_but_yields_to_a_member_at_once(world):
     ada, rooms = await full(world)
     first, second = await world.node(), await world.node()
@@ -178,6 +180,7 @@ async def test_further_connections_are_bounded_and_shut_no_peer_out(world, over)
     assert clients[number // 4].id in {one.peer for one in ada.endpoint.connections}
 
 
+@pytest.mark.long
 async def test_the_host_gets_its_peers_and_no_room_goes_empty(world):
     ada, rooms = await full(world)
     for _ in range(8):
@@ -186,6 +189,7 @@ async def test_the_host_gets_its_peers_and_no_room_goes_empty(world):
     assert [room.neighbors(ada) for room in rooms] == [1, 1]
 
 
+@pytest.mark.long
 async def test_a_lower_limit_spares_each_rooms_last_neighbour(world):
     ada, rooms = await full(world)
     ada.peers.configure(resolve({"host": {"max_peers": 2}}).config)
