@@ -18,11 +18,6 @@ const WINDOW = {
   helloSeconds: 10,
   ifSilent: "no host answers this page: run Vite's development server with the plugin of kukuri-sidecar/vite, or in Electron pass the page's port to `serve`",
 };
-const VITE = {
-  helloSeconds: 25, // Vite answers nothing while it compiles.
-  ifSilent: "Vite's WebSocket does not answer this page: leave server.ws on, and allow its address in the Content-Security-Policy",
-  ifClosed: "Vite has ended or refused this page: open it on Vite's own computer, at localhost and Vite's port, without a proxy",
-};
 const page = /** @type {any} */ (globalThis);
 
 /**
@@ -106,8 +101,7 @@ export function socketLink() {
   if (!page.document || page.__TAURI_INTERNALS__) return null;
   const address = page.document.querySelector('meta[name="kukuri-bridge"]')?.content;
   if (address) return portLink(new page.WebSocket(`${address}&profile=${encodeURIComponent(tabProfile())}`));
-  // Naming the hot context makes Vite load its client first, and makes a build drop `viteLink`.
-  return import.meta.hot && page.__KUKURI_VITE__ ? viteLink(page.__KUKURI_VITE__) : null;
+  return page.__KUKURI_VITE__ ? /** @type {Link} */ (page.__KUKURI_VITE__(portLink, tabProfile())) : null;
 }
 
 /** The tab stays the same person when a router drops the parameter. */
@@ -115,29 +109,6 @@ function tabProfile() {
   const profile = new URLSearchParams(page.location.search).get("profile") ?? page.sessionStorage.getItem("kukuri-profile") ?? "";
   page.sessionStorage.setItem("kukuri-profile", profile);
   return profile;
-}
-
-/**
- * The other end is in vite_channel.mjs. `hot.on` hears nothing during a hot update, so a module that awaits a call would hang.
- * @param {Promise<WebSocket>} opened
- */
-function viteLink(opened) {
-  const link = crypto.getRandomValues(new Uint32Array(2)).join("-");
-  const send = async (/** @type {object} */ data) => (await opened).send(JSON.stringify({ type: "custom", event: "kukuri:link", data: { link, ...data } }));
-  const port = Object.assign(new EventTarget(), { postMessage: (/** @type {string} */ text) => send({ text }) });
-  const close = () => port.dispatchEvent(new Event("close"));
-  void opened.then((socket) => {
-    if (socket.readyState !== socket.OPEN) close();
-    socket.addEventListener("close", close);
-    socket.addEventListener("message", (message) => {
-      const { data } = JSON.parse(message.data);
-      if (data?.link !== link) return;
-      if (data.isRefused) close();
-      else port.dispatchEvent(new MessageEvent("message", { data: data.text }));
-    });
-  });
-  void send({ profile: tabProfile() });
-  return portLink(port, VITE);
 }
 
 /** The link to Tauri, to the Vite plugin, or else to whoever takes a port from the window, as Electron's preload script does. */

@@ -1,17 +1,51 @@
-/** Serves pages over the WebSocket that Vite keeps to each of them. The other end is `viteLink` in page_port.mjs. */
+/** Serves pages over the WebSocket that Vite keeps to each of them. */
 import { EventEmitter } from "node:events";
 
 import { serve } from "./bridge.mjs";
 
+/**
+ * The page's end. Its text is added to Vite's client, so it can use nothing else of this module.
+ * `hot.on` hears nothing during a hot update, so a module that awaits a call would hang.
+ * @param {Promise<WebSocket>} opened
+ * @param {typeof import("./page_port.mjs").portLink} portLink
+ * @param {string} profile
+ */
+function viteLink(opened, portLink, profile) {
+  const link = crypto.getRandomValues(new Uint32Array(2)).join("-");
+  const send = async (/** @type {object} */ data) => (await opened).send(JSON.stringify({ type: "custom", event: "kukuri:link", data: { link, ...data } }));
+  const port = Object.assign(new EventTarget(), { postMessage: (/** @type {string} */ text) => send({ text }) });
+  const close = () => port.dispatchEvent(new Event("close"));
+  void opened.then((socket) => {
+    if (socket.readyState !== socket.OPEN) close();
+    socket.addEventListener("close", close);
+    socket.addEventListener("message", (message) => {
+      const { data } = JSON.parse(message.data);
+      if (data?.link !== link) return;
+      if (data.isRefused) close();
+      else port.dispatchEvent(new MessageEvent("message", { data: data.text }));
+    });
+  });
+  void send({ profile });
+  return portLink(port, {
+    helloSeconds: 25, // Vite answers nothing while it compiles.
+    ifSilent: "Vite's WebSocket does not answer this page: leave server.ws on, and allow its address in the Content-Security-Policy",
+    ifClosed: "Vite has ended or refused this page: open it on Vite's own computer, at localhost and Vite's port, without a proxy",
+  });
+}
+
 const EXPOSE = `
-globalThis.__KUKURI_VITE__ = new Promise((resolve) => createHotContext("/@kukuri").on("vite:ws:connect", ({ webSocket }) => resolve(webSocket)));
+globalThis.__KUKURI_VITE__ = (${viteLink}).bind(null, new Promise((resolve) => createHotContext("/@kukuri").on("vite:ws:connect", ({ webSocket }) => resolve(webSocket))));
 `;
 
 /**
  * Makes Vite's client keep its socket for the page, whose own modules may load after the event that names it.
  * @type {import("./vite.d.mts").KukuriPlugin["transform"]}
  */
-export const exposeSocket = (code, id) => (/vite[^/]*\/dist\/client\/client\.mjs(\?|$)/.test(id) && code.includes("function createHotContext") ? { code: code + EXPOSE, map: null } : null);
+export const exposeSocket = (code, id) => {
+  if (/vite[^/]*\/dist\/client\/client\.mjs(\?|$)/.test(id) && code.includes("function createHotContext")) return { code: code + EXPOSE, map: null };
+  // Naming the hot context makes Vite load its client first. Our page client cannot name it, as it may be bundled into a classic script.
+  return code.includes(".__KUKURI_VITE__") ? { code: `${code}\nimport.meta.hot;`, map: null } : null;
+};
 
 /**
  * @param {any} ws Vite's `server.ws`

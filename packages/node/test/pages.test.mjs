@@ -78,7 +78,7 @@ test("two tabs are two people, through a reload, a hot update and a restart of V
 
 test("the built page reaches a host through the guide's preload script", LIMIT, async (t) => {
   const { output } = await build(settings);
-  assert.doesNotMatch(output[0].code, /kukuri:link|KUKURI_VITE|vite:ws|Vite has ended/);
+  assert.doesNotMatch(output[0].code, /kukuri:link|vite:ws|Vite has ended/);
   assert.doesNotMatch(await readFile(join(root, "dist/index.html"), "utf8"), /kukuri/);
   const site = await preview({ ...settings, preview: { host: "127.0.0.1", port: 0 } });
   const tab = await browser.newPage();

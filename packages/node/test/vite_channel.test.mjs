@@ -1,7 +1,7 @@
 /** The Vite plugin under the settings that projects have, and whom it refuses. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtemp, realpath, rm } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, realpath, rm } from "node:fs/promises";
 import http from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -145,4 +145,11 @@ test("calls fail once Vite has ended", LIMIT, async (t) => {
 test("code on the server can import the client, and is told when to connect", LIMIT, async (t) => {
   const { vite } = await start(t, { ssr: { noExternal: true } });
   await assert.rejects((await vite.ssrLoadModule("kukuri-sidecar/page")).connect(), /once it is mounted/);
+});
+
+test("no module of a page names import.meta, which is a syntax error once it is bundled into a classic script", async () => {
+  const folder = join(root, "node_modules/tauri-plugin-kukuri-api");
+  const names = (await readdir(folder)).filter((name) => name.endsWith(".mjs"));
+  assert.ok(names.includes("page_port.mjs"));
+  for (const name of names) assert.ok(!(await readFile(join(folder, name), "utf8")).includes("import.meta"), name);
 });
