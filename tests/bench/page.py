@@ -1,4 +1,4 @@
-"""Keeps the accepted run, and writes the table and the picture of docs/performance.md."""
+"""Keeps the accepted run, and writes the tables and the picture of docs/performance.md."""
 
 from __future__ import annotations
 
@@ -14,14 +14,16 @@ ACCEPTED = HERE / "accepted.json"
 PAGE = HERE.parents[1] / "docs/performance.md"
 BEGIN, END = "<!-- made by page.py -->\n", "<!-- end -->\n"
 INK, PALE, OURS = "#333333", "#dddddd", "#1f5fa8"
-UNBUDGETED = {  # label: row, figure, unit
-    "Signed: half arrive within": ("signed, 1,000/s x 256 B: p50, ms", "p50_ms", "ms"),
-    "Signed: CPU time per message": ("signed, 1,000/s x 256 B: CPU us/message", "cpu_us", "us"),
-    "Signed: CPU time beside native Rust": ("signed, 1,000/s x 256 B: CPU / rust", "ratio", "times"),
-    "With history: half arrive within": ("history, 1,000/s x 256 B: p50, ms", "p50_ms", "ms"),
-    "With history: CPU time beside native Rust": ("history, 1,000/s x 256 B: CPU / rust", "ratio", "times"),
-    "Native Rust, signed: 99 % arrive within": ("rust, 1,000/s x 256 B: p99, ms", "p99_ms", "ms"),
-    "Native Rust, signed: peak memory": ("rust, 1,000/s x 256 B: peak RSS, MB", "rss_mb", "MB"),
+SIGNED, RUST = "signed, 1,000/s x 256 B: ", "rust, 1,000/s x 256 B: "
+HEADLINES = {  # label in the page's first table: row, figure, unit
+    "Size on disk": ("size of kukuri-sidecar/", "mb", "MB"),
+    "Start, until `initialize` is answered": ("start -> initialize answered, warm", "p50_ms", "ms"),
+    "Memory after the start": ("memory after initialize", "rss_mib", "MiB"),
+    "1,000 signed messages a second: delivered": (SIGNED + "delivery", "heard_percent", "%"),
+    "Half of them arrive within": (SIGNED + "p50, ms", "p50_ms", "ms"),
+    "99 % of them arrive within": (SIGNED + "p99, ms", "p99_ms", "ms"),
+    "CPU time for each of them": (SIGNED + "CPU us/message", "cpu_us", "µs"),
+    "Peak memory meanwhile": (SIGNED + "peak RSS, MB", "rss_mb", "MB"),
 }
 
 
@@ -35,7 +37,21 @@ def accept(result: dict[str, Any]) -> None:
     made = table(result)
     ACCEPTED.write_text(json.dumps(result, indent=2) + "\n")
     head, _, rest = PAGE.read_text("utf-8").partition(BEGIN)
+    head = with_headlines(head, result["figures"])
     PAGE.write_text(head + BEGIN + made + END + rest.partition(END)[2], "utf-8")
+
+
+def with_headlines(text: str, figures: Mapping[str, Mapping[str, float]]) -> str:
+    """Rewrite this run's rows of the first table. Its other rows come from other commands."""
+    for label, (row, figure, unit) in HEADLINES.items():
+        ours, rust = (
+            _amount(figures.get(one, {}).get(figure), unit) or "not measured"
+            for one in (row, row.replace(SIGNED, RUST))
+        )
+        beside = f"iroh-gossip in Rust: {rust}" if row.startswith(SIGNED) else ""
+        (line,) = (one for one in text.splitlines() if one.startswith(f"| {label} |"))
+        text = text.replace(line, f"| {label} | {ours} | {beside} | `make bench-check` |")
+    return text
 
 
 def table(result: dict[str, Any]) -> str:
@@ -50,11 +66,10 @@ def table(result: dict[str, Any]) -> str:
     ]
     for budget in load():
         verdict = judge(budget, figures, {})
-        amounts = " | ".join(_amount(value, budget.unit) for value in (verdict.value, verdict.scaled))
+        is_headline = (budget.row, budget.figure, budget.unit) in HEADLINES.values()
+        measured = "[above](#at-a-glance)" if is_headline else _amount(verdict.value, budget.unit)
+        amounts = f"{measured} | {_amount(verdict.scaled, budget.unit)}"
         lines.append(f"| {budget.label} | {amounts} | {'**broken**' if verdict.failure else 'kept'} |")
-    for label, (row, figure, unit) in UNBUDGETED.items():
-        amount = _amount(figures.get(row, {}).get(figure), unit) or "not measured"
-        lines.append(f"| {label} | {amount} | | none |")
     return "\n".join(lines) + "\n"
 
 

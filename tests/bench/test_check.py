@@ -129,6 +129,8 @@ def test_accepting_shows_a_broken_budget_on_the_page_and_still_fails(kept, copy,
     assert gate("--from", kept(at_the_bounds(program=4, reference=2)), "--accept", folder=copy)[0] == 1
     page = (tmp_path / "docs/performance.md").read_text()
     assert "| Start to the first answer | 800 ms | 400 ms | **broken** |" in page
+    assert "| Start, until `initialize` is answered | 2,600 ms |" in page
+    assert page.count("2,600 ms") == 1
     assert json.loads((copy / "accepted.json").read_text())["machine"] == MACHINE
 
 
