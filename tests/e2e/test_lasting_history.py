@@ -77,6 +77,7 @@ async def test_a_newcomer_gets_more_than_released_limits_hold_and_is_told_the_en
         assert texts(await entries(ben, await follow(ben, topic, past=True), len(said))) == said
 
 
+@pytest.mark.long
 async def test_a_saved_position_gives_each_message_once_through_kills(tmp_path):
     async with node() as ada:
         topic = await join(ada, **FOREVER)

@@ -122,6 +122,7 @@ def test_the_table_has_exactly_the_install_commands_of_the_guides() -> None:
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "way",
     [way if way in ("npm-build", "pip-build") else pytest.param(way, marks=pytest.mark.long) for way in WAYS],

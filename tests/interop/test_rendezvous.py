@@ -287,6 +287,7 @@ async def is_one(hosts: list[Sidecar], topic_id: str) -> bool:
 # --- (d) leaving --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 async def test_who_leaves_is_silent_at_once(rng: Random) -> None:
     """The announcement expires after half an hour; nothing renews it."""
     async with tapped_dht(rng) as tap, nodes(1, config=private_dht(tap.address)) as (host,):

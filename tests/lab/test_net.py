@@ -88,6 +88,7 @@ def reply(net: Lab, inner: Host, outer: Host, other: Host) -> tuple[int | None, 
         return ports[0], ports[1], answers[0], answers[1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("nat", "has_one_port", "lets_others_in"),
     [("home", True, False), ("symmetric", False, False), ("cone", True, True)],

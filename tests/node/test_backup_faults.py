@@ -133,6 +133,7 @@ VITAL = ("identity.json", "groups.json", "group-*.log", "history-*.sqlite2", "st
 STORED = ("blobs/*.data", "blobs/*.json", "blobs/*/*.folder", "blobs/*/*.files/rose", "sealed-files/*/*")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("pattern", "harm", "is_damage"),
     [

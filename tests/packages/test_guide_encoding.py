@@ -38,6 +38,7 @@ def read_after(process: subprocess.Popen[str], marker: str) -> str:
     return next(line for line in process.stdout if line.startswith(marker)).removeprefix(marker).strip()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("code", APPS, ids=["blocking", "async"])
 def test_the_guide_and_the_example_host_exchange_japanese_and_emoji(code: str) -> None:
     (program,) = command(frozen=True)

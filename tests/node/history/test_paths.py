@@ -55,6 +55,7 @@ async def test_a_long_path_is_kept_full_and_live_messages_pass(village, monkeypa
     assert [one.author_seq for one in new.messages if one.late] == list(range(count, 0, -1))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("count", "size"), [(1, 250_000), (100, 3_000)])
 async def test_a_thin_path_carries_each_message_once(village, count, size):
     thin(old := await provider(village, count, size))
