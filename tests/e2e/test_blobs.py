@@ -191,7 +191,6 @@ async def test_only_members_get_the_file_of_a_private_topic(tmp_path):
         await late.call("blob.get", hash=added["hash"], topic_id=topic, peers=[member.address])
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "fault",
     [

@@ -123,10 +123,7 @@ def test_the_table_has_exactly_the_install_commands_of_the_guides() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "way",
-    [way if way in ("npm-build", "pip-build") else pytest.param(way, marks=pytest.mark.long) for way in WAYS],
-)
+@pytest.mark.parametrize("way", WAYS)
 def test_each_way_gives_command_program_and_client(installed: Installed, way: str) -> None:
     project = installed(way)
     tool = WAYS[way].split()[0]
