@@ -203,6 +203,19 @@ async def test_the_owner_is_restored_from_a_key_that_the_lost_device_has_forgott
 
 
 @pytest.mark.long
+async def test_a_join_warns_of_history_limits_that_a_group_ignores(tmp_path):
+    async with node(data_dir=str(tmp_path)) as ada:
+        topic = await create(ada)
+        for limits in ({"hours": 1}, {"max_messages": 5}, {"forever": False}):
+            joined = await ada.call("topic.join", topic_id=topic, history=limits)
+            assert "for ever" in (joined["note"] or ""), limits
+            plain = await ada.call("topic.join", topic="other", mode="signed", history=limits)
+            assert plain["note"] is None
+        for limits in (None, {}, {"forever": True}, {"max_bytes": 1 << 20}, joined["history"]):
+            assert (await ada.call("topic.join", topic_id=topic, history=limits))["note"] is None
+
+
+@pytest.mark.long
 async def test_a_group_lasts_whatever_the_options_say_and_leaving_erases_it(tmp_path):
     config = {"persist_peers": False}
     async with node(data_dir=str(tmp_path), config=config) as ada:

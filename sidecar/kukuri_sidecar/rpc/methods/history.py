@@ -87,6 +87,11 @@ class HistoryParams(Params):
             return cls(max_bytes=limits.forever_bytes, forever=True)
         return cls(limits.hours, limits.max_messages, limits.max_bytes, forever=False)
 
+    @property
+    def is_limited(self) -> bool:
+        """Whether these params ask for a limit of age or count."""
+        return bool(self.hours or self.max_messages) or self.forever is False
+
     def named(self) -> dict[str, int]:
         """Return the limits that are not left out. Raises InvalidParams."""
         if self.forever and (self.hours or self.max_messages):

@@ -338,6 +338,8 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         node.history.following.require_room(request.topic_id, params.follow.name)
     joined = await node.topics.join(request, on_open)
     settings = joined.settings
+    if params.history and params.history.is_limited and settings.history and settings.history.forever_bytes:
+        warnings.append("`history` is ignored, as a group keeps its messages for ever: set only its size")
     unsaved = joined.unsaved if node.autosave else "this node has no profile"
     is_typed = params.topic and params.derive != "folded" and base.invited is None
     return TopicJoinResult(
