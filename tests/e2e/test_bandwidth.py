@@ -156,4 +156,5 @@ async def test_the_line_becomes_thin_and_wide_again() -> None:
             )
             passed_on = len(friend.messages(bulk)) - start
             print(f"most that waited: {most} bytes; {bandwidth}; passed on afterwards: {passed_on}")
-            assert bandwidth["shed"] > 0
+            # Overdue payloads of others are shed only after our own have left, which may take the wide line.
+            assert (await ours.call("metrics.get"))["bandwidth"]["shed"] > 0
