@@ -147,7 +147,8 @@ test-long: NODE_TESTS := $(filter $(LONG_NODE_TESTS),$(NODE_TESTS))
 test-long: CHOSEN = not interop and not slow and long
 test-long: released .cache/runtimes/.ready ## what test-all adds to make test
 test-all: released .cache/runtimes/.ready ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and released sidecars
-test test-long test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready $(YJS) $(JS_TOOLS)
+test-long test-all $(if $(ARGS),test): .cache/installers/.ready
+test test-long test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready $(YJS) $(JS_TOOLS)
 	@build/need.sh node $(if $(filter-out test,$@),chromium)
 ifdef ARGS
 	$(PY) -m pytest -m "$(CHOSEN)" $(ARGS)

@@ -24,8 +24,8 @@ def anyio_backend() -> str:
     return "asyncio"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("attack", ["garbage", "holes", "streams", "lengths", "slander"])
-@pytest.mark.repeated
 async def test_a_topic_goes_on(attack: str) -> None:
     async with node(frozen=True) as victim, node(frozen=True) as friend:
         await victim.join(TOPIC)

@@ -225,8 +225,8 @@ async def test_the_file_comes_from_the_honest_provider(tmp_path, fault):
         assert (tmp_path / "b").read_bytes() == data
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("killed", ["getter", "provider"])
-@pytest.mark.repeated
 async def test_a_download_resumes_after_a_kill(tmp_path, killed):
     size, profiles = 12_000_000, {name: str(tmp_path / name) for name in ("getter", "provider")}
     async with (

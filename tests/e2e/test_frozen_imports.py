@@ -69,6 +69,7 @@ def test_the_standard_library_needs_nothing_that_is_left_out():
     assert not new, f"bundle these modules, or list their users as unusable: {new}"
 
 
+@pytest.mark.long
 def test_the_sidecar_uses_nothing_that_fails_when_frozen():
     use = re.compile("|".join([*UNUSABLE_MODULES, *(rf"\b{name}\(" for name in UNUSABLE_FUNCTIONS)]))
     assert not [path for path in (ROOT / "sidecar").rglob("*.py") if use.search(path.read_text("utf-8"))]

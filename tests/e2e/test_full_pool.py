@@ -52,6 +52,7 @@ async def test_every_group_admits_her_and_carries_messages_and_files(groups, peo
         assert 0.9 * level["max"] <= level["used"] <= level["max"]
 
 
+@pytest.mark.long
 async def test_the_host_hears_once_that_its_topics_need_more_peers():
     async with node(config={"max_peers": 1}) as ada, node() as ben:
         await meet(new_topic(), ada, ben)

@@ -30,8 +30,8 @@ async def cached(host, *files):
     await until(is_so, f"{len(files)} files in the store")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("room", [PRIVATE, PUBLIC], ids=["private", "public"])
-@pytest.mark.repeated
 async def test_a_later_keeper_fills_up_serves_after_a_restart_and_lets_go(tmp_path, line, room):  # noqa: F811
     album, serve = tmp_path / "album", [*line, "--invitations", str(tmp_path / "list"), "--files", "10M"]
     (album / "inner").mkdir(parents=True)

@@ -36,6 +36,7 @@ def as_(kind, *messages):
     return [(kind, one["message_id"]) for one in messages]
 
 
+@pytest.mark.long
 async def test_only_the_readers_who_ask_get_a_message_and_its_retraction():
     async with node() as ada, node() as ben, node() as cy:
         topic, hosts = await create(ada), (ada, ben, cy)

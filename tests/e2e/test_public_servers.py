@@ -35,6 +35,7 @@ async def test_the_guard_refuses_before_anything_is_sent() -> None:
         assert space.datagrams() == []
 
 
+@pytest.mark.long
 async def test_without_internet_the_default_relays_are_tried_and_reported() -> None:
     with captured() as space:
         async with sidecar(prefix=space.prefix, env=UNGUARDED) as host:

@@ -59,6 +59,7 @@ def test_receive_names_what_is_wrong(tmp_path):
         assert (done.returncode, "changed" in done.stderr) == (1, True)
 
 
+@pytest.mark.long
 def test_a_terminal_shows_a_bar(tmp_path):
     random_file(tmp_path / "a", 1_000_000)
     ours, theirs = pty.openpty()

@@ -91,6 +91,7 @@ async def test_the_proxy_of_the_system_is_used(firm):
         await health_of(one, "pkarr", "ok")
 
 
+@pytest.mark.long
 async def test_a_pac_file_is_named_and_a_later_proxy_is_noticed(firm):
     set_system(firm, pac=f"http://{firm.proxy.address}/proxy.pac")
     async with desk(firm) as one:

@@ -8,6 +8,7 @@ from kukuri_sidecar.rpc.schema.document import error_kinds
 from lab.net import CAN_RUN
 
 IN_THE_LAB = {"udp_blocked"}  # needs a firewall and an emulated network
+IN_LONG_TESTS = {"peer.limit"}  # e2e/test_full_pool.py waits for it
 
 
 @pytest.mark.alone
@@ -18,5 +19,5 @@ def test_everything_that_is_declared_was_produced(pytestconfig: pytest.Config) -
         pytest.skip("only a run of the whole suite can tell")
     declared = {str(event.__struct_config__.tag) for event in EVENTS}
     kinds = {error.kind for error in error_kinds()}
-    assert declared - produced.EVENTS == set()
+    assert declared - produced.EVENTS - IN_LONG_TESTS == set()
     assert kinds - produced.KINDS == (set() if CAN_RUN else IN_THE_LAB)

@@ -40,8 +40,8 @@ def install(folder, temporary):
     return {"env": {"TMPDIR": str(temporary)}, "line": [str(folder / program.name)]}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("update", [shutil.rmtree, move_away, replace_each_file, replace_the_libraries_first])
-@pytest.mark.repeated
 async def test_features_that_load_late_work_after_an_update(tmp_path, update):
     folder, temporary = tmp_path / "program", tmp_path / "tmp"
     temporary.mkdir()

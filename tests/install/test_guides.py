@@ -133,7 +133,7 @@ def test_each_way_gives_command_program_and_client(installed: Installed, way: st
     assert_terminals_talk(project, guide, "yarn " if way == "yarn4-build" else "")
 
 
-@pytest.mark.repeated
+@pytest.mark.long
 @pytest.mark.parametrize(("way", "apart_s"), [("build", 0), ("git", 0), ("git", 60)])
 def test_the_chats_of_node_and_python_share_a_room(installed: Installed, way: str, apart_s: int) -> None:
     assert max(lines_of(files(NODE)["chat.mjs"]), lines_of(files(PYTHON)["chat.py"])) <= 20
@@ -154,6 +154,7 @@ def test_the_chats_of_node_and_python_share_a_room(installed: Installed, way: st
             assert Path(saved).read_text() == "a tulip"
 
 
+@pytest.mark.long
 def test_the_chats_outlive_every_kind_of_payload(installed: Installed) -> None:
     first, second = installed("npm-build"), installed("pip-build")
     first.write({"odd.mjs": ODD})
@@ -167,6 +168,7 @@ def test_the_chats_outlive_every_kind_of_payload(installed: Installed) -> None:
         ben.shows("heard: [None, 'こんにちは 👋']", "heard: ['Cy', 'last']")
 
 
+@pytest.mark.long
 def test_the_tutorial_does_what_it_shows(workspace: Path) -> None:
     project = EmptyProject(workspace / "fridge")
     (project.folder / "package.json").unlink()
@@ -185,6 +187,7 @@ def test_the_tutorial_does_what_it_shows(workspace: Path) -> None:
         assert Path(photos[name]).read_bytes() == (project.folder / name).read_bytes()
 
 
+@pytest.mark.long
 def test_the_page_of_the_yjs_provider_shares_a_document(installed: Installed) -> None:
     project, example = installed("npm-build"), ROOT / "host-example/yjs"
     for package in ("yjs", "y-protocols", "lib0", "isomorphic.js"):
@@ -212,6 +215,7 @@ def test_pip_from_source_gives_the_module_and_the_client_of_the_wheel(installed:
     assert installed(way).run(client) == installed("pip-build").run(client)
 
 
+@pytest.mark.long
 def test_make_packages_names_each_file_and_prints_the_tested_commands(workspace: Path, built: str) -> None:
     out = workspace / "kukuri-sidecar/dist/packages"
     assert set(re.findall(r"packing (\S+)", built)) == {path.name for path in out.glob("*.*")}
@@ -228,6 +232,7 @@ def test_the_root_package_exports_what_the_client_package_does() -> None:
         assert root[field] == client[field]
 
 
+@pytest.mark.long
 def test_the_example_of_the_readme_shares_its_list_with_a_second_copy(installed: Installed) -> None:
     project = installed("npm-build")
     project.write(files(README))
@@ -237,7 +242,7 @@ def test_the_example_of_the_readme_shares_its_list_with_a_second_copy(installed:
             terminal.shows("[ 'milk', 'rice' ]")
 
 
-@pytest.mark.repeated
+@pytest.mark.long
 @pytest.mark.parametrize("way", ["npm-build", "npm-folder", "npm-git"])
 def test_the_javascript_passes_strict_tsc(installed: Installed, way: str) -> None:
     project, code = installed(way), files(NODE) | {"readme.mjs": blocks(README, "js")[0]}

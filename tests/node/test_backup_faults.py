@@ -163,6 +163,7 @@ def test_the_good_backup_outlasts_later_nights(old, tmp_path, pattern, harm, is_
     ) == is_damage
 
 
+@pytest.mark.long
 def test_a_new_profile_is_noticed_where_the_host_has_the_key(old):
     (old / "identity.json").unlink()
     night(old)

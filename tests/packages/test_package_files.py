@@ -109,6 +109,7 @@ for folder, _ in discover_hook_directories():
     assert set(bundled) == {f"kukuri_client/sidecar/{name}" for name in program}
 
 
+@pytest.mark.long
 def test_a_framework_keeps_its_links_where_links_are_kept(tmp_path: Path) -> None:
     """In the archive. npm and pip have none: there the library stands where the program takes it, once."""
     library = mach_o(SILICON, 0x32, MACOS, version(11, 3), version(15, 0), 0)

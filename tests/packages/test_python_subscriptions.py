@@ -135,7 +135,7 @@ def test_subscribing_by_call_does_not_kill_the_reader(sidecar: Any) -> None:
         assert read_until(resumed, topic_id=topic_id)["subscription"] == number
 
 
-@pytest.mark.repeated
+@pytest.mark.long
 def test_a_resumed_feed_survives_restarts_with_its_filter(client: Any) -> None:
     pauses, resumed_while_down = [], SimpleQueue()
 

@@ -48,6 +48,7 @@ def test_null_in_every_field_of_the_configuration() -> None:
     assert (refused, changed) == (SERVERS, {"net.bind_v4", "net.bind_v6"})
 
 
+@pytest.mark.long
 def test_nested_nulls_go_and_those_of_the_application_stay(host: Host) -> None:
     given = {"topic": "nested", "mode": "signed", "history": {}, "mirror": {"max_bytes": None}}
     presence = {"state": {"name": None}}

@@ -147,6 +147,7 @@ async def test_a_cursor_that_is_older_than_the_history_gives_each_message_once(v
     assert sorted(reader.payloads) == sorted(b.kept)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("past", [True, False], ids=["the past", "a burst"])
 async def test_a_restarted_host_goes_on_in_the_middle_of(
     village: Village, tmp_path: Path, past: bool
@@ -182,6 +183,7 @@ def test_messages_that_the_history_fetches_for_a_hole_keep_their_order(number: i
     assert simulate(number).faults == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bound", ["DUE_S", "DUE_BYTES"])
 def test_those_that_cannot_wait_for_their_turn_come_late(bound: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(topic_history, bound, 0)

@@ -138,6 +138,7 @@ async def test_a_badge_counts_late_messages_and_unnamed_authors(room, monkeypatc
     assert await room.count(where=DOGS, read=read, others_only=True) == 17
 
 
+@pytest.mark.long
 async def test_the_index_spares_reading_and_a_scan_can_be_cancelled(room):
     first, store = room.write(DOGS), room.history.store
     for _ in range(3 * STEP_ROWS):

@@ -110,6 +110,7 @@ async def test_only_a_friend_who_fell_silent_is_nudged_at_his_relay(world, has_s
     assert (STRANGER in [to for _, to, _ in a.endpoint.datagrams]) != has_said_goodbye
 
 
+@pytest.mark.long
 async def test_old_addresses_that_take_turns_are_no_news(world):
     a, b = await parted(world)
     for turn in range(4):

@@ -57,6 +57,7 @@ async def flood(attacker: Node, victim: Node, *, hops: int, seconds: int) -> flo
     return anyio.current_time() - start
 
 
+@pytest.mark.long
 async def test_a_flooder_is_banned_within_ten_seconds(world: World) -> None:
     """Its connection is closed and new ones are refused; the other members are not affected."""
     victim, honest, attacker = await neighbours(world, 3)

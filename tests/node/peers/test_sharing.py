@@ -207,6 +207,7 @@ async def test_a_private_room_takes_the_place_of_a_public_one_which_then_starves
     assert ([room.neighbors(ada) for room in rooms], ada.topics.starved(), losses(ada)) == ([0, 1], 1, 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("is_private", "admitted"), [(True, 10), (False, 8)])
 async def test_proven_members_do_not_count_against_their_address(world, is_private, admitted):
     keeper = await world.node()

@@ -157,8 +157,8 @@ async def test_a_settled_member_dials_a_newcomer_in_time() -> None:
             tasks.start_soon(check, SETTLE_S, *case)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("dead", [POLLED_NODES - 1, POLLED_NODES])
-@pytest.mark.repeated
 async def test_polling_moves_on_from_dead_nodes(dead: int) -> None:
     """With this seed and 4 dead nodes, the newcomer's first announce reaches only the bootstrap node."""
     async with internet(seed=4) as world:

@@ -20,9 +20,9 @@ async def world(rng: Random) -> AsyncIterator[World]:
         yield world
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("run", range(2))
 @pytest.mark.parametrize("deaths", [[0], [3], [6], [2, 2, 2]])
-@pytest.mark.repeated
 async def test_no_acknowledged_message_is_lost(
     world: World, rng: Random, deaths: list[int], run: int
 ) -> None:

@@ -48,6 +48,7 @@ async def flood(node: Node, seconds: float, bytes_per_s: float, size: int = 1_00
     return accepted, refused
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cap", [10_000, 200_000])
 async def test_a_cap_on_sending_holds_and_is_used(world: World, cap: int) -> None:
     a, b = await pair(world, bandwidth={"up_bytes_per_s": cap})
