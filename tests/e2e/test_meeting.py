@@ -222,6 +222,7 @@ async def test_two_topics_share_one_connection() -> None:
             assert await b.wait_messages(topic, 1) == [topic.encode()]
         await a.call("topic.leave", topic_id=one)
         await b.wait("topic.neighbor_down", topic_id=one, reason="left")
+        await b.call("topic.leave", topic_id=one)  # Otherwise it dials again to rejoin this topic.
         await a.publish(two, b"still here")
         assert await b.wait_messages(two, 2)
         row = await connected(a, b)
