@@ -153,6 +153,8 @@ test test-long test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian
 ifdef ARGS
 	$(PY) -m pytest -m "$(CHOSEN)" $(ARGS)
 else
+	@# In a new clone, each worker would otherwise compile every test file.
+	@test -d .cache/produced || $(PY) -m pytest --collect-only >/dev/null || true
 	@rm -rf .cache/produced
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and not alone" -n $(WORKERS) $(BY_FILE)
 	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and alone"

@@ -38,7 +38,7 @@ def hold_against_targets(figures: Figures) -> None:
         assert figures.depth(50) <= 6
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_ten_thousand_nodes_on_messages() -> None:
     """About 20 s of one core; `make sim-dht` measures more items, and up to 50,000 nodes."""
     sim, _ = settled(10_000, SEED)

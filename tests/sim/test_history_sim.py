@@ -11,7 +11,7 @@ from kukuri_sidecar.wire.gossip_messages import LENGTH_BYTES
 from sim.keepers import simulated_village
 from sim.nodes import TOPIC, until
 
-pytestmark = [pytest.mark.anyio, pytest.mark.long]
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 AUTHORS, ROUNDS, PER_ROUND, PAYLOAD_BYTES = 6, 20, 100, 200
 KILLED, KILLED_IN = 5, 9

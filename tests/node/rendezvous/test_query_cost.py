@@ -111,7 +111,7 @@ async def internet(seed: int = 1) -> AsyncIterator[Internet]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("span_s", [3600, EPOCH_S])
+@pytest.mark.parametrize("span_s", [3600, pytest.param(EPOCH_S, marks=pytest.mark.slow)])
 async def test_a_quiet_topic_costs_a_few_queries_a_minute(span_s: int) -> None:
     """An hour includes every kind of renewal. A whole epoch also includes the rotation of the keys."""
     async with internet() as world:
