@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any, get_args
 
@@ -125,14 +126,21 @@ def test_the_document_and_its_hash_are_the_same_in_every_process() -> None:
     """The order of sets, the hash seed and the environment have no influence."""
     document = openrpc_json()
     assert re.fullmatch("[0-9a-f]{16}", schema_hash(document))
+    generate = "from kukuri_sidecar.rpc.schema.document import *; import sys; "
+    generate += "sys.stdout.buffer.write(msgspec.json.encode(openrpc()))"
     other = subprocess.run(
-        [*REAL, "--openrpc"],
+        [sys.executable, "-c", generate],
         capture_output=True,
         timeout=60,
         check=True,
         env={"PYTHONPATH": str(ROOT / "sidecar"), "PYTHONHASHSEED": "7"},
     ).stdout
     assert other.rstrip(b"\n") == document
+
+
+def test_a_start_from_source_does_not_generate_the_document(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("kukuri_sidecar.rpc.schema.document.openrpc")
+    assert json.loads(openrpc_json.__wrapped__()) == json.loads(json.dumps(DOCUMENT))
 
 
 def test_every_error_kind_is_listed_once_with_its_code() -> None:

@@ -22,7 +22,9 @@ from kukuri_sidecar.rpc.schema.error_details import details_schema
 
 OPENRPC_VERSION = "1.3.2"
 HASH_HEX_DIGITS = 16
-PREPARED = Path(__file__).with_name("openrpc.json")  # this pre-generated file exists only in frozen builds
+# Generating the document would take a quarter of each start, so we read what `make schema` has written.
+PACKED = Path(__file__).with_name("openrpc.json")  # in frozen builds and wheels
+IN_CLONE = Path(__file__).parent / "../../../../rpc-schema/openrpc.json"
 
 Json = dict[str, Any]  # a JSON Schema object, whose values can be any JSON
 
@@ -114,7 +116,7 @@ def standard(document: Json) -> Json:
 @cache
 def openrpc_json() -> bytes:
     """Return the OpenRPC document as compact JSON. This is the result of `rpc.discover`."""
-    prepared = read_if_present(PREPARED)
+    prepared = read_if_present(PACKED) or read_if_present(IN_CLONE)
     return msgspec.json.encode(openrpc()) if prepared is None else msgspec.json.format(prepared, indent=-1)
 
 
