@@ -150,6 +150,12 @@ def read(folder: Path) -> Iterator[Entry]:
             yield Entry(name, b"", PLAIN, link)
 
 
+def read_source(path: Path) -> bytes:
+    """Read a file of the clone. Without `core.symlinks`, git writes a link as a file that holds its path."""
+    data = path.read_bytes()
+    return read_source(path.parent / data.decode()) if re.fullmatch(rb"\.\./[\w./-]+", data) else data
+
+
 def without_links(program: list[Entry]) -> list[Entry]:
     """Put files in the place of links, which neither npm nor pip keeps.
 
@@ -179,7 +185,7 @@ def npm_sources(folder: Path, changes: dict[str, object]) -> Iterator[Entry]:
     for path in sorted(folder.iterdir()):
         if path.suffix in (".mjs", ".cjs", ".mts", ".cts", ".ts", ".md"):
             yield Entry(
-                f"package/{path.name}", path.read_bytes(), EXECUTABLE if path.stem == "command" else PLAIN
+                f"package/{path.name}", read_source(path), EXECUTABLE if path.stem == "command" else PLAIN
             )
 
 
@@ -229,7 +235,8 @@ def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -
     oldest = oldest_macos if target.npm_os == "darwin" else oldest_glibc
     tag = f"py3-none-{target.wheel.format(oldest(program))}"
     about = f"kukuri_sidecar-{version}.dist-info"
-    sources = [entry for entry in read(PYTHON) if entry.name.endswith((".py", ".pyi", "py.typed"))]
+    names = [entry.name for entry in read(PYTHON) if entry.name.endswith((".py", ".pyi", "py.typed"))]
+    sources = [Entry(name, read_source(PYTHON / name)) for name in names]
     extras = "".join(
         f"Provides-Extra: {extra}\n"
         + "".join(f'Requires-Dist: {need}; extra == "{extra}"\n' for need in needs)

@@ -168,3 +168,21 @@ def test_swapped_arguments_do_not_delete_the_program(tmp_path: Path) -> None:
     out = pack(tmp_path, {"kukuri-sidecar": PROGRAMS["x86_64-unknown-linux-gnu"]})
     assert subprocess.run([sys.executable, ROOT / "build/packages.py", tmp_path / "program", out]).returncode
     assert (tmp_path / "program/kukuri-sidecar").exists()
+
+
+@pytest.mark.needs("links")
+def test_a_clone_without_links_packs_the_same_bytes(tmp_path: Path) -> None:
+    whole = pack(tmp_path, {"kukuri-sidecar": PROGRAMS["x86_64-unknown-linux-gnu"]})
+    clone, guest = tmp_path / "clone", "host-example/tauri-plugin-kukuri/guest-js"
+    for folder in ("build", "packages", "rpc-schema", guest):
+        ignored = shutil.ignore_patterns("node_modules", "__pycache__")
+        shutil.copytree(ROOT / folder, clone / folder, symlinks=True, ignore=ignored)
+    for name in ("LICENSE", "pyproject.toml"):
+        shutil.copy(ROOT / name, clone)
+    links = {path: path.readlink() for path in clone.rglob("*") if path.is_symlink()}
+    assert links
+    for path, target in links.items():
+        path.unlink()
+        path.write_text(target.as_posix())
+    subprocess.run([sys.executable, "build/packages.py", "out", tmp_path / "program"], cwd=clone, check=True)
+    assert (clone / "out/SHA256SUMS").read_text() == (whole / "SHA256SUMS").read_text()

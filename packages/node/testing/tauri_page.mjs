@@ -1,5 +1,5 @@
 /** Loads the Tauri guest as a page. Only the plugin's commands are stood in for: they pass calls on to a real sidecar. */
-import { cp, mkdir, mkdtemp, writeFile } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
@@ -10,6 +10,11 @@ export async function loadPage(folder, sidecar, label, called = new Set()) {
   const root = await mkdtemp(join(folder, "page-"));
   const [page, api] = [join(root, "page"), join(root, "node_modules/@tauri-apps/api")];
   await cp(GUEST, page, { recursive: true, dereference: true });
+  for (const name of (await readdir(page)).filter((one) => one.endsWith(".mjs"))) {
+    // Without `core.symlinks`, git writes a link as a file that holds its path.
+    const text = await readFile(join(page, name), "utf8");
+    if (text.startsWith("../")) await cp(new URL(`${GUEST}/${text}`), join(page, name));
+  }
   await mkdir(api, { recursive: true });
   await writeFile(join(api, "package.json"), '{"exports": {"./core": "./core.mjs"}}');
   const core = 'export const commands = {}; export const invoke = async (name, args) => commands[name.split("|")[1]](args);';
