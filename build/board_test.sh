@@ -4,7 +4,7 @@ set -eu
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export SCREENSHOTS="$PWD/.cache/board"
-"$1" build/packages.py "$work/packages" "$2" >/dev/null
+"$1" build/packages.py "$work/packages" "$2" --only-npm >/dev/null
 mkdir "$work/board"
 (cd host-example/board && cp -R ./*.json index.html vite.config.ts src test "$work/board")
 cd "$work/board"

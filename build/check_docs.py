@@ -10,7 +10,7 @@ from pathlib import Path
 import limits_page
 
 BASES = ("", "sidecar/kukuri_sidecar", "sidecar/kukuri_sidecar/node", "host-example/tauri")  # of cited paths
-SOURCES = {".py", ".pyi", ".rs", ".mjs", ".ts", ".sh", ".toml", ".yml", ".spec"}
+SOURCES = {".py", ".pyi", ".rs", ".mjs", ".ts", ".sh", ".toml", ".yml", ".spec", ".mk"}
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 FENCED = re.compile(r"^ *(```|~~~).*?^ *\1", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`([^`]+)`")
@@ -77,7 +77,8 @@ def anchors(document: Path) -> set[str]:
 
 @cache
 def targets(root: Path) -> set[str]:
-    rules = re.findall(r"^([\w -]+):(?!=)", (root / "Makefile").read_text("utf-8"), re.MULTILINE)
+    text = "".join(file.read_text("utf-8") for file in (root / "Makefile", *root.glob("build/make/*.mk")))
+    rules = re.findall(r"^([\w -]+):(?!=)", text, re.MULTILINE)
     return set(" ".join(rules).split())
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 LOCK = Path(__file__).parents[1] / "requirements.lock"
-ROOTS = ("kukuri-sidecar (pyproject.toml)", "pyinstaller")
+PROGRAM = "kukuri-sidecar (pyproject.toml)"
 PYTHON = {"python_version": "3.11", "python_full_version": "3.11.0"}
 
 
@@ -31,12 +31,16 @@ def entries(lock: str) -> list[Entry]:
     return found
 
 
-def for_building(locked: list[Entry]) -> list[Entry]:
-    """Return what the program and PyInstaller need."""
-    found = {"pyinstaller"}
-    while more := {entry.name for entry in locked if entry.parents & {*found, *ROOTS}} - found:
+def with_dependencies(locked: list[Entry], *names: str) -> list[Entry]:
+    found = set(names)
+    while more := {entry.name for entry in locked if entry.parents & found} - found:
         found |= more
     return [entry for entry in locked if entry.name in found]
+
+
+def for_building(locked: list[Entry]) -> list[Entry]:
+    """Return what the program and PyInstaller need."""
+    return with_dependencies(locked, PROGRAM, "pyinstaller")
 
 
 def needed(lock: str, platform: str) -> list[str]:

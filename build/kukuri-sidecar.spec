@@ -1,5 +1,6 @@
 # Builds the frozen program, a self-contained folder, in the same way on every system. `make binary` runs this.
 # ruff: noqa: F821 - PyInstaller defines Analysis, EXE and the like
+import gc
 import os
 import sys
 from pathlib import Path
@@ -9,6 +10,7 @@ import sbom
 import version_info
 from kukuri_sidecar import __version__
 
+gc.disable()  # The collector would walk the growing graph of modules again and again.
 ONE_FILE = "--one-file" in sys.argv  # for Tauri's externalBin: unpacks itself at each start
 
 analysis = Analysis(

@@ -1,6 +1,6 @@
 #!/bin/sh
 # need.sh TOOL...: report tools that are missing or too old, and how to install them. Prints nothing when all are found.
-# Tools: python freezer cryptography node npm cargo webkit chromium conda qemu wine
+# Tools: python freezer cryptography cc node npm cargo links webkit display chromium programs conda qemu wine
 set -u
 missing=0 debian= python=${PYTHON:-python3}
 say() { printf 'missing: %s\n  get it: %s\n' "$1" "$2" >&2; missing=1; }
@@ -17,10 +17,14 @@ sys.exit(not any(file.exists() for folder in folders for file in folder.glob("li
 # say_debian WHAT HOW PACKAGES: also name the packages in one command at the end.
 say_debian() { say "$1" "$2"; debian="$debian $3"; }
 
-webkit_packages="libwebkit2gtk-4.1-dev librsvg2-dev pkg-config webkit2gtk-driver xvfb xdotool"
-webkit_ok() {
-  { pkg-config --exists webkit2gtk-4.1 librsvg-2.0 && command -v WebKitWebDriver && command -v Xvfb && command -v xdotool; } >/dev/null 2>&1
-}
+has() { for program in "$@"; do command -v "$program" >/dev/null || return 1; done; }
+webkit_packages="libwebkit2gtk-4.1-dev librsvg2-dev pkg-config"
+webkit_ok() { pkg-config --exists webkit2gtk-4.1 librsvg-2.0 2>/dev/null; }
+display_packages="webkit2gtk-driver xvfb xdotool"
+display_ok() { has WebKitWebDriver Xvfb xdotool; }
+# Single tests run these, and skip without them.
+programs_packages="gcc libc6-dev git iproute2 locales mount openssl procps systemd util-linux xz-utils"
+programs_ok() { has cc git ip localedef mount nsenter openssl prlimit ps setpriv systemd-analyze unshare xz && [ -d /usr/share/i18n/charmaps ]; }
 wine_packages="wine wine64 gcc-mingw-w64-x86-64-win32"
 wine_ok() { { command -v wineboot && command -v x86_64-w64-mingw32-gcc; } >/dev/null; }
 # As root, for example in a container, install them without asking.
@@ -55,9 +59,21 @@ for tool in "$@"; do
       [ "${major:-0}" -ge 20 ] || say "Node.js 20 or newer (found: ${major:-none})" "https://nodejs.org, or your package manager" ;;
     cargo)
       cargo --version >/dev/null 2>&1 || say "cargo (Rust 1.91 or newer), for the real iroh peers" "https://rustup.rs" ;;
-    webkit)
+    links)
+      [ -L "$(dirname "$0")/../packages/node/schema.d.ts" ] || say "symbolic links, which this clone has as plain files" \
+        "clone again with: git clone -c core.symlinks=true (on Windows, switch on Developer Mode first)" ;;
+    programs)
       # shellcheck disable=SC2086
-      webkit_ok || install $webkit_packages && webkit_ok || say "WebKitGTK 4.1 to build with, its WebDriver, Xvfb, xdotool" \
+      programs_ok || install $programs_packages && programs_ok || say "system programs that tests run" \
+        "Debian, Ubuntu: sudo apt-get install $programs_packages" ;;
+    display)
+      # shellcheck disable=SC2086
+      display_ok || install $display_packages && display_ok || say "WebKitGTK's WebDriver, Xvfb and xdotool, to test windows (Linux only)" \
+        "Debian, Ubuntu: sudo apt-get install $display_packages" ;;
+    webkit)
+      [ "$(uname)" = Linux ] || continue # macOS and Windows come with a web view
+      # shellcheck disable=SC2086
+      webkit_ok || install $webkit_packages && webkit_ok || say "WebKitGTK 4.1 to build with" \
         "Debian, Ubuntu: sudo apt-get install $webkit_packages; others: https://tauri.app/start/prerequisites" ;;
     chromium)
       command -v "${CHROMIUM:-chromium}" >/dev/null || install chromium || say "Chromium, to test pages" \

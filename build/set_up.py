@@ -1,7 +1,9 @@
-"""Fill a virtual environment from the lock file, in two stages.
+"""Fill a virtual environment from the lock file, in stages.
 
 set_up.py build FOLDER    make it with this Python, and install what the program and PyInstaller need
-set_up.py tests FOLDER    add everything else
+set_up.py test FOLDER     add what the tests need
+set_up.py lint FOLDER     add the linters and the type checker
+set_up.py plot FOLDER     add what draws plots and pictures
 """
 
 import os
@@ -12,12 +14,15 @@ import tempfile
 import venv
 from pathlib import Path
 
-from frozen_requirements import LOCK, entries, for_building
+from frozen_requirements import LOCK, entries, for_building, with_dependencies
 
 # Other implementations that tests talk to. They lack wheels for some Pythons and systems.
 PEERS = ("iroh", "libtorrent")
-# The Makefile leaves these behind after each stage.
-STAMPS = (".can-build", ".ready")
+# All other packages of the group `dev` are for the tests.
+TOOLS = {"lint": ("import-linter", "mypy", "ruff"), "plot": ("matplotlib",)}
+DEV = "kukuri-sidecar (pyproject.toml:dev)"
+STAMP = ".can-build"  # The Makefile leaves this behind after the first stage.
+NEVER_IMPORTED = r"PyInstaller|_pyinstaller_hooks|setuptools|pygments.lexers|trio.*_tests"
 
 
 def python_in(folder: Path) -> Path:
@@ -26,7 +31,7 @@ def python_in(folder: Path) -> Path:
 
 def is_reusable(folder: Path) -> bool:
     """Tell whether an environment was finished, and by the Python that runs this."""
-    if not python_in(folder).exists() or not any((folder / stamp).exists() for stamp in STAMPS):
+    if not python_in(folder).exists() or not (folder / STAMP).exists():
         return False
     ask = [str(python_in(folder)), "-c", "import sys; print(sys.version)"]
     return subprocess.run(ask, capture_output=True, text=True).stdout.strip() == sys.version
@@ -60,15 +65,26 @@ def set_up_building(folder: Path) -> None:
     install(python_in(folder), "".join(entry.text for entry in for_building(entries(LOCK.read_text()))))
 
 
+def add(folder: Path, *names: str) -> None:
+    needed = with_dependencies(entries(LOCK.read_text()), *names)
+    install(python_in(folder), "".join(entry.text for entry in needed))
+
+
 def set_up_tests(folder: Path) -> None:
     python, locked = python_in(folder), entries(LOCK.read_text())
-    install(python, "".join(entry.text for entry in locked if entry.name not in PEERS))
+    names = {entry.name for entry in locked if DEV in entry.parents}.difference(PEERS, *TOOLS.values())
+    add(folder, *names)
     for entry in locked:
         if entry.name in PEERS:
             install(python, entry.text, is_peer=True)
     # Tests start thousands of Pythons, and would take a warning of the compiler for an error.
-    subprocess.run([python, "-m", "compileall", "-qq", "-j0", folder / "lib"], stderr=subprocess.DEVNULL)
+    compile_all = [str(python), "-m", "compileall", "-qq", "-j0", "-x", NEVER_IMPORTED, str(folder / "lib")]
+    subprocess.run(compile_all, stderr=subprocess.DEVNULL)
 
 
 if __name__ == "__main__":
-    {"build": set_up_building, "tests": set_up_tests}[sys.argv[1]](Path(sys.argv[2]))
+    stage, target = sys.argv[1], Path(sys.argv[2])
+    if stage in TOOLS:
+        add(target, *TOOLS[stage])
+    else:
+        {"build": set_up_building, "test": set_up_tests}[stage](target)

@@ -14,8 +14,10 @@ from hypothesis import settings
 from trio._core import _run as trio_run
 from trio.testing import MockClock
 
-from guards import produced
+from guards import layout, produced, summary
 from guards.loopback_guard import LoopbackGuard, guard_sidecars
+from kits.needs import require
+from peers import forking
 
 # The machine is shared: hypothesis' limit of 200 ms per example could fail because of other processes.
 settings.register_profile("sidecar", deadline=None, print_blob=True)
@@ -27,16 +29,29 @@ settings.load_profile("sidecar")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, default=None, help="seed of every test; a failure prints its own")
-    parser.addoption("--produced", type=Path, help="folder in which workers leave data for test_produced")
+    parser.addoption("--produced", type=Path, help="folder in which workers leave data for the guards")
 
 
-def pytest_collection_finish() -> None:
-    gc.freeze()  # Otherwise every full collection walks through all modules and tests.
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector from walking through all modules and tests, now and later."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def pytest_collectreport(report: pytest.CollectReport) -> None:
+    if report.skipped:
+        layout.COLLECTED.add(report.fspath)
 
 
 @pytest.hookimpl(tryfirst=True)  # before any is deselected
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Mark repetitions as long, run ``test_produced`` last, and note whether all tests that it needs run."""
+    layout.COLLECTED.update(item.nodeid.partition("::")[0] for item in items)
     seen = set()
     for item in items:
         if item.get_closest_marker("repeated"):
@@ -55,6 +70,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_sessionfinish(session: pytest.Session) -> None:
     if folder := session.config.option.produced:
         produced.save(folder)
+        if not hasattr(session.config, "workerinput"):
+            summary.save(folder, session.config.pluginmanager.get_plugin("terminalreporter").stats)
+
+
+@pytest.hookimpl(tryfirst=True)  # before any fixture
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    for mark in item.iter_markers("needs"):
+        require(*mark.args)
+    forking.is_on = not (item.nodeid.startswith("tests/rpc/") or item.get_closest_marker("real_start"))
 
 
 @pytest.hookimpl(trylast=True)
@@ -116,6 +140,7 @@ def anyio_backend(virtual_backend: tuple[str, dict[str, object]]) -> tuple[str, 
 
 _guard = LoopbackGuard()
 guard_sidecars()
+forking.install()
 
 
 @pytest.fixture(autouse=True)

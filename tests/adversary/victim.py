@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 import time
 from math import inf
@@ -13,7 +14,7 @@ from peers.peer import PeerError
 from peers.sidecar import RpcError, Sidecar
 from peers.swarm import TOPIC, Member
 
-PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+PAGE_BYTES = mmap.PAGESIZE
 DIAL_S = 5.0
 
 

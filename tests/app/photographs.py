@@ -12,14 +12,15 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
-
-from PIL import Image, ImageDraw
+from typing import TYPE_CHECKING, Any
 
 from app.kanoko import ROOT, SIDECAR, choose_file, screen, window
 from app.webdriver import Window
 from lab.net import Host, Lab, lab
 from lab.wire import inside
+
+if TYPE_CHECKING:
+    from PIL import Image
 
 OUT = ROOT / "host-example" / "tauri" / "pictures"
 DELAYS_S = (0.002, 0.006, 0.011, 0.019, 0.035, 0.048, 0.062, 0.09, 0.004)
@@ -146,8 +147,10 @@ def session(one: Window) -> None:
     photograph(one, "network")
 
 
-def night_train() -> Image.Image:
+def night_train() -> "Image.Image":
     """Draw a picture for the user to send."""
+    from PIL import Image, ImageDraw
+
     picture = Image.new("RGB", (960, 400), "#17304f")
     draw = ImageDraw.Draw(picture)
     draw.ellipse((760, 40, 850, 130), "#f3ead0")
@@ -172,6 +175,8 @@ def choose(one: Window, *, name: str, theme: str = "light", language: str = "en"
 def photograph(one: Window, name: str) -> None:
     path = OUT / f"{name}.png"
     one.photograph(path)
+    from PIL import Image
+
     with Image.open(path) as picture:
         small = picture.convert("RGB").quantize(COLOURS, kmeans=5, dither=Image.Dither.NONE)
     small.save(path, optimize=True)

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 from kukuri_client import Kukuri, Sidecar
-from PIL import Image
 
 from app.kanoko import SIDECAR, choose_file, goes, invoke, sidecar_of, window
 from app.webdriver import Window
@@ -246,6 +245,8 @@ def test_two_windows_meet_by_a_topics_name_and_talk(
 def test_pictures_travel_both_ways(display: str, network: dict[str, str], tmp_path: Path) -> None:
     def sizes() -> object:
         return ada.run("return [...document.images].map((one) => [one.naturalWidth, one.naturalHeight])")
+
+    from PIL import Image  # Only `make app-test` installs it.
 
     Image.effect_noise((3200, 1600), 90).save(tmp_path / "large.png")
     (tmp_path / "text.png").write_text("no picture")

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 from kukuri_client import Kukuri
-from PIL import Image
 
 from app.kanoko import PAGE, SIDECAR, invoke, window
 
@@ -24,6 +23,8 @@ def test_large_files_travel_both_ways_and_a_wait_is_cancelled(
 
     bundle = [PAGE / "node_modules/.bin/esbuild", "--bundle", "--preserve-symlinks"]
     client = 'import { Kukuri } from "tauri-plugin-kukuri-api"; window.Kukuri = Kukuri;'
+    from PIL import Image  # Only `make app-test` installs it.
+
     Image.frombytes("RGB", (1300, 1300), os.urandom(3 * 1300 * 1300)).save(tmp_path / "noise.png")
     with (
         window(display, tmp_path / "ada", network) as ada,

@@ -21,7 +21,8 @@ from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
 from lab.net import lab
-from peers.sidecar import BINARY, Sidecar, node
+from peers.launcher import BINARY
+from peers.sidecar import Sidecar, node
 
 LINKS = [(rtt_ms, loss) for rtt_ms in (20, 80, 200) for loss in (0.0, 0.01, 0.05)]
 TARGETS_MS = {(80, 0.01): 1000}

@@ -1,13 +1,11 @@
 """A child process from its host's view: lines in and out, memory, CPU time, moment of exit. Linux."""
 
-import fcntl
 import json
 import os
 import select
 import shlex
 import struct
 import subprocess
-import termios
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -120,6 +118,9 @@ class Host:
 
     def unread_bytes(self) -> int:
         """Return how many bytes wait in the stdout pipe."""
+        import fcntl
+        import termios
+
         (count,) = struct.unpack("i", fcntl.ioctl(self.stdout, termios.FIONREAD, bytes(4)))
         return int(count)
 

@@ -34,8 +34,9 @@ from lab.internet import NETWORK, dht_nodes
 from lab.nat import KINDS, is_passable
 from lab.net import Host, Lab, lab
 from peers.iroh_relay import LabRelay, lab_relay
+from peers.launcher import BINARY
 from peers.peer import PeerError, RustPeer, rust_peer
-from peers.sidecar import BINARY, Json, Sidecar, node
+from peers.sidecar import Json, Sidecar, node
 
 RTT_S = 0.04
 LIMIT_S = 3.0  # longest time to a connection, direct or relayed

@@ -10,6 +10,8 @@ import pytest
 
 from kukuri_sidecar.rpc import feed
 
+pytestmark = pytest.mark.needs("git")
+
 # Put together here, or the check would take these names for citations of this file.
 PAGE, GUIDE, GONE = (f"{name}.md" for name in ("page", "docs/guide", "gone"))
 

@@ -3,6 +3,7 @@
 import hashlib
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -19,16 +20,19 @@ ROOT = Path(__file__).parents[2]
 CAN_BUILD = ".venv/.can-build"
 # libtorrent's wheel fits no Python that can run this.
 TAGS = {"anyio": "py3", "pyinstaller": "py3", "pytest": "py3", "iroh": "py3", "libtorrent": "py2"}
+TAGS |= {"ruff": "py3", "matplotlib": "py3"}
 
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
-    shutil.copytree(ROOT / "build", tmp_path / "build")
+    folder = tmp_path / "My Projects 庭"
+    shutil.copytree(ROOT / "build", folder / "build")
     for name in ("Makefile", "pyproject.toml"):
-        shutil.copy(ROOT / name, tmp_path)
+        shutil.copy(ROOT / name, folder)
+    (folder / "rpc-schema").symlink_to(ROOT / "rpc-schema")
     lock = ""
     for name, tag in TAGS.items():
-        wheel = tmp_path / f"{name}-1-{tag}-none-any.whl"
+        wheel = folder / f"{name}-1-{tag}-none-any.whl"
         with zipfile.ZipFile(wheel, "w") as archive:
             about = f"{name}-1.dist-info"
             archive.writestr(f"{about}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n")
@@ -36,13 +40,13 @@ def clone(tmp_path: Path) -> Path:
             archive.writestr(f"{about}/RECORD", "")
         lock += f"{name}==1 \\\n    --hash=sha256:{hashlib.sha256(wheel.read_bytes()).hexdigest()}\n"
         lock += f"    # via kukuri-sidecar (pyproject.toml{'' if name == 'anyio' else ':dev'})\n"
-    (tmp_path / "requirements.lock").write_text(lock)
-    return tmp_path
+    (folder / "requirements.lock").write_text(lock)
+    return folder
 
 
 def make(clone: Path, *arguments: str, fails: bool = False, **changes: str) -> str:
     env = {"PATH": os.environ["PATH"], "HOME": str(clone), "PYTHON": sys.executable}
-    env |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(clone), **changes}
+    env |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": clone.as_uri(), **changes}
     done = subprocess.run(["make", *arguments], cwd=clone, env=env, capture_output=True, text=True)
     assert bool(done.returncode) == fails, done.stdout + done.stderr
     return done.stdout + done.stderr
@@ -71,13 +75,15 @@ def bare(clone: Path) -> Path:
 def test_building_gets_no_test_tools_and_tests_do_without_a_peer_that_has_no_wheel(clone: Path) -> None:
     make(clone, CAN_BUILD)
     assert installed(clone) == {"anyio", "pyinstaller"}
-    assert "libtorrent==1 has no wheel" in make(clone, "setup")
+    assert "libtorrent==1 has no wheel" in make(clone, ".venv/.can-test")
+    assert installed(clone) == {"anyio", "pyinstaller", "pytest", "iroh"}
+    make(clone, "setup")
     assert installed(clone) == TAGS.keys() - {"libtorrent"}
     assert "(once)" not in make(clone, "setup") + make(clone, "setup", PYTHON="")
 
     # A wrong hash is not taken for a missing wheel.
     (clone / "libtorrent-1-py3-none-any.whl").write_text("something else")
-    (clone / ".venv/.ready").unlink()
+    (clone / ".venv/.can-test").unlink()
     assert "HASHES" in make(clone, "setup", fails=True)
 
 
@@ -107,10 +113,34 @@ def test_commands_that_only_build_stop_at_the_first_stage(clone: Path, goal: str
 
 
 def test_commands_that_run_python_of_the_tests_set_up_their_tools() -> None:
-    rules = re.findall(r"^([a-z -]+): (.*)\n((?:\t.*\n)+)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    text = "".join(file.read_text() for file in (ROOT / "Makefile", *ROOT.glob("build/make/*.mk")))
+    rules = re.findall(r"^([a-z -]+): (.*)\n((?:\t.*\n)+)", text, re.MULTILINE)
     needs = {name: line for name, line, recipe in rules if "$(PY)" in recipe and "test" in recipe}
     assert "bench-rpc" in needs
-    assert [name for name, line in needs.items() if "setup" not in line] == []
+    assert [
+        name for name, line in needs.items() if not re.search("CAN_(TEST|LINT|PLOT)|released", line)
+    ] == []
+
+
+@pytest.mark.parametrize("goal", ["demo", "chat", "board", "plugin-test", "app-test", "meet", "sendme"])
+def test_the_paths_of_the_clone_and_the_home_stay_one_word(clone: Path, goal: str) -> None:
+    (clone / "host-example").symlink_to(ROOT / "host-example")
+    words = shlex.split(make(clone, "--dry-run", goal), comments=True)
+    paths = [word for word in words if str(clone.parent) in word]
+    assert paths
+    assert [word for word in paths if str(clone) not in word] == []
+
+
+def test_windows_gets_its_own_names(clone: Path) -> None:
+    assert 'kukuri-sidecar.exe" node' in make(clone, "--dry-run", "demo", OS="Windows_NT")
+    assert "--one-file" not in make(clone, "--dry-run", "packages", OS="Windows_NT")
+
+
+@pytest.mark.parametrize(("system", "code"), [("Linux", 1), ("Darwin", 0), ("MINGW64_NT", 0)])
+def test_only_linux_is_asked_for_webkitgtk(clone: Path, bare: Path, system: str, code: int) -> None:
+    script(bare / "uname", f"echo {system}")
+    done = subprocess.run([clone / "build/need.sh", "webkit"], env={"PATH": bare}, capture_output=True)
+    assert (done.returncode, b"Xvfb" in done.stderr) == (code, False)
 
 
 def test_one_message_names_all_that_a_bare_debian_lacks(clone: Path, bare: Path) -> None:
@@ -137,7 +167,7 @@ def test_an_intel_mac_is_told_what_compiles_cryptography(clone: Path, bare: Path
 def test_a_peer_without_a_wheel_skips_tests_but_fails_ci(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, all_peers: str, outcome: str
 ) -> None:
-    assert "\nexport KUKURI_TEST_ALL_PEERS=1" in (ROOT / ".ci/run").read_text()
+    monkeypatch.delenv("KUKURI_TEST_STRICT", raising=False)
     monkeypatch.setenv("KUKURI_TEST_ALL_PEERS", all_peers)
     monkeypatch.setattr(wheels, "IROH_WHEELS", tmp_path)
     (tmp_path / "absent.no-wheel").touch()

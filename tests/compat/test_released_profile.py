@@ -16,7 +16,8 @@ from compat import write_profile as written
 from e2e.hosts import are_neighbors, peer_info, topic_info, until
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
-from peers.sidecar import ROOT, Json, Sidecar, sidecar
+from peers.launcher import with_wrong_clock
+from peers.sidecar import Json, Sidecar, sidecar
 
 pytestmark = [
     pytest.mark.anyio,
@@ -47,7 +48,7 @@ def profile(tmp_path: Path) -> Iterator[Path]:
 async def sidecar_back_then() -> AsyncIterator[Sidecar]:
     """Start ours with its clock at the time of the profile, because bans and addresses expire."""
     ahead_s = max(peer["seen_ms"] for peer in OLD["peers"]["peers"]) / 1000 - time.time()
-    async with sidecar(line=[sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(ahead_s)]) as host:
+    async with sidecar(line=with_wrong_clock(ahead_s)) as host:
         yield host
 
 

@@ -5,7 +5,6 @@
 
 import json
 import shutil
-import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -17,6 +16,7 @@ from compat import write_rooms_profile as written
 from compat.rooms_kit import fetch, invite, share, stored
 from e2e.hosts import refused
 from peers import released
+from peers.launcher import with_wrong_clock
 from peers.sidecar import ROOT, Sidecar, sidecar
 
 pytestmark = pytest.mark.anyio
@@ -39,7 +39,7 @@ def profile(tmp_path: Path) -> Iterator[Path]:
 @asynccontextmanager
 async def a_week_later(root: Path = ROOT, profile: Path | None = None) -> AsyncIterator[Sidecar]:
     """By then, a history with the default limits would be empty."""
-    line = [sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(AHEAD_S)]
+    line = with_wrong_clock(AHEAD_S)
     async with sidecar(line=line, env={"PYTHONPATH": f"{root}/sidecar"}) as host:
         host.is_ours = root == ROOT
         answer = await host.initialize(**({"data_dir": str(profile)} if profile else {}))

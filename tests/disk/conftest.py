@@ -1,11 +1,10 @@
-import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 from disk.kit import Disk
+from kits.needs import require
 
 
 @pytest.fixture
@@ -15,8 +14,7 @@ def anyio_backend() -> str:
 
 @pytest.fixture(scope="session")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    if sys.platform != "linux" or not shutil.which("cc"):
-        pytest.skip("needs Linux and a C compiler")
+    require("proc", "cc")
     built, source = tmp_path_factory.mktemp("disk") / "faulty.so", Path(__file__).with_name("faulty_disk.c")
     subprocess.run(["cc", "-shared", "-fPIC", "-o", built, source, "-ldl"], check=True)
     return built

@@ -1,6 +1,5 @@
 """What other programs, the host and a full disk do to the databases of a running sidecar."""
 
-import fcntl
 import sqlite3
 from contextlib import closing, suppress
 
@@ -11,6 +10,8 @@ from e2e.groups import create, entries, invite, put, say, texts
 from e2e.hosts import health_of, refused, until
 from e2e.kept_files import share
 from peers.sidecar import RpcError, node
+
+fcntl = pytest.importorskip("fcntl")
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 

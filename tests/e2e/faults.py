@@ -17,6 +17,7 @@ from pathlib import Path
 
 from e2e.hosts import new_topic
 from lab.net import Host, Lab
+from peers.launcher import with_wrong_clock
 from peers.serve import serving
 from peers.sidecar import ROOT, Json, Sidecar, command, node, sidecar
 
@@ -185,7 +186,7 @@ def other_topic(world: World, patient: Patient) -> None:
 
 
 def wrong_clock(world: World, patient: Patient) -> None:
-    patient.program = [sys.executable, str(PEERS / "wrong_clock.py"), "600"]
+    patient.program = with_wrong_clock(600)
 
 
 def login_page(world: World, patient: Patient) -> None:

@@ -1,21 +1,21 @@
 """What the tests of delivery in signed topics share."""
 
 import signal
-import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any
 
 import anyio
 
-from peers.sidecar import DEADLINE_S, ROOT, Json, RpcError, Sidecar, sidecar
+from peers.launcher import with_wrong_clock
+from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, sidecar
 
 LOOK_S = 0.1  # Counting thousands of events after each one would slow the host down.
 
 
 @asynccontextmanager
 async def node_ahead(ahead_s: float, **options: Any) -> AsyncIterator[Sidecar]:
-    async with sidecar(line=[sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(ahead_s)]) as host:
+    async with sidecar(line=with_wrong_clock(ahead_s)) as host:
         await host.initialize(**options)
         yield host
 

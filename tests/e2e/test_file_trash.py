@@ -12,10 +12,11 @@ from e2e.test_free_files import ROOM, SMALL, given_up, goes, held, keeps_only, p
 from e2e.test_group_late import meet, remove_unheard
 from e2e.test_kept_files import PUBLIC, cached
 from e2e.test_private_topics import join
+from kukuri_sidecar.node.room_files.trash import DUE_S, GRACE_S
 from peers import released
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.long]
+pytestmark = pytest.mark.anyio
 
 
 async def has_trash(host, pictures):
@@ -41,6 +42,7 @@ async def moderated(ada, topic, ben):
     return file
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("role", ["keeper", "member"])
 async def test_the_only_copy_outlasts_a_move_and_a_deletion_that_is_undone(tmp_path, role):
     async with node() as ada, node(data_dir=str(tmp_path)) as other:
@@ -68,6 +70,7 @@ async def test_the_only_copy_outlasts_a_move_and_a_deletion_that_is_undone(tmp_p
         await on_disk(tmp_path, 0)
 
 
+@pytest.mark.long
 async def test_tickets_that_letters_follow_count_also_where_the_last_release_has_overlooked_them(tmp_path):
     profile = {"config": SMALL, "data_dir": str(tmp_path)}
     async with released.node(commit=released.FIFTH, **profile) as ada:
@@ -117,6 +120,7 @@ async def test_a_mirror_keeps_what_it_has_forwarded(tmp_path):
         assert await fetch(mirror, first, files[0]) == content
 
 
+@pytest.mark.long
 async def test_the_author_has_his_photo_when_the_album_arrives_also_after_the_last_release(tmp_path):
     async with node() as ada:
         topic = await create(ada)
@@ -136,6 +140,7 @@ async def test_the_author_has_his_photo_when_the_album_arrives_also_after_the_la
             assert await fetch(ada, topic, file, wait=True)
 
 
+@pytest.mark.long
 async def test_a_members_trash_goes_last_or_on_request_and_is_offered_without_the_option(tmp_path):
     async with node() as ada, node(config=SMALL, data_dir=str(tmp_path)) as ben:
         topic = await create(ada)
@@ -177,6 +182,25 @@ async def test_a_state_that_has_refused_an_entry_frees_nothing_after_a_restart(t
             await keeps_only(ada, file)
 
 
+async def test_a_mirror_deletes_nothing_while_it_is_unsure_what_the_state_names(tmp_path):
+    async with node() as ben, node(data_dir=str(tmp_path)) as mirror:
+        topic, content = await join(ben, **PUBLIC), picture()
+        file, spare = await share(ben, topic, content), await share(ben, topic, picture())
+        await put(ben, topic, album=naming(file) + bytes(2_500))
+        await join(mirror, **PUBLIC | {"state": {"max_bytes": 2_000}}, mirror={}, bootstrap=[ben.address])
+        await mirror.wait("state.synced", complete=False)
+        await cached(mirror, file, spare)
+        await ben.call("blob.clear", topic_id=topic)
+        await retract(ben, topic, file, spare)
+        await reads(mirror, topic)
+        await anyio.sleep(GRACE_S + 2 * DUE_S)
+        assert len([*tmp_path.glob("blobs/*.data")]) == 2
+        await join(mirror, topic_id=topic, state={"max_bytes": 100_000})
+        await on_disk(tmp_path, 1)
+        assert await fetch(mirror, topic, file) == content
+
+
+@pytest.mark.long
 async def test_what_a_removed_admin_has_retracted_and_deleted_comes_back():
     async with node() as ada, node() as ben, node() as eve, node() as keeper:
         topic = await create(ada)
@@ -211,6 +235,7 @@ async def test_what_a_removed_admin_has_retracted_and_deleted_comes_back():
         assert all([await fetch(ada, topic, one, wait=True) for one in (photo, logo)])
 
 
+@pytest.mark.long
 async def test_a_picture_that_its_person_retracts_leaves_every_disk_unless_it_is_sent_again(tmp_path):
     def device(name):
         return node(data_dir=str(tmp_path / name))
@@ -235,6 +260,7 @@ async def test_a_picture_that_its_person_retracts_leaves_every_disk_unless_it_is
         assert await kept(ada, topic, again) == "kept"
 
 
+@pytest.mark.long
 async def test_a_mirror_whose_state_has_gone_back_misses_no_file(tmp_path):
     profile, earlier = tmp_path / "mirror", tmp_path / "earlier"
     async with node(data_dir=str(profile)) as mirror:

@@ -11,7 +11,6 @@ from e2e.groups import bring, create, pause, put, shows, texts
 from e2e.hosts import refused, until
 from e2e.kept_files import add, fetch, kept, naming, share
 from e2e.test_group_late import meet, remove_unheard
-from e2e.test_history_storage import can_mount
 from e2e.test_private_topics import join
 from kukuri_sidecar.wire.room_files import MAX_NAMES
 from peers.sidecar import node
@@ -107,7 +106,6 @@ async def test_a_file_stays_while_it_is_named_and_if_it_never_was():
         await keeps_only(ada, never)
 
 
-@pytest.mark.long
 async def test_a_file_stays_for_another_room():
     async with node(config=SMALL) as ada:
         topic, other = await join(ada, **ROOM), await join(ada, **ROOM | {"topic": "other"})
@@ -122,7 +120,6 @@ async def test_a_file_stays_for_another_room():
         assert await fetch(ada, plain, fetched) == content
 
 
-@pytest.mark.long
 async def test_paths_of_the_user_stay_and_so_does_a_folder_that_another_file_is_served_from(tmp_path):
     contents = {tmp_path / name / "photo": picture() for name in ("linked", "copied", "lent")}
     async with node(config=SMALL) as ada:
@@ -142,7 +139,6 @@ async def test_paths_of_the_user_stay_and_so_does_a_folder_that_another_file_is_
     assert (tmp_path / "saved").read_bytes() == contents[tmp_path / "copied" / "photo"]
 
 
-@pytest.mark.long
 async def test_a_file_stays_while_its_value_can_be_written_back():
     async with node(config=SMALL) as ada, node() as dan, node() as eve:
         topic = await create(ada)
@@ -166,7 +162,6 @@ async def test_a_file_stays_while_its_value_can_be_written_back():
         await keeps_only(ada)
 
 
-@pytest.mark.long
 async def test_the_file_of_an_expired_message_goes_only_on_request():
     async def has_expired():
         return len(await texts(ada, topic)) <= 4
@@ -202,7 +197,6 @@ async def test_a_paused_room_frees_nothing_and_the_option_is_remembered(tmp_path
         await keeps_only(ada)
 
 
-@pytest.mark.long
 async def test_what_was_named_while_the_option_was_off_is_read_first(tmp_path):
     async with node(config=SMALL, data_dir=str(tmp_path)) as ada:
         topic = await join(ada, **ROOM)
@@ -263,7 +257,7 @@ async def test_values_that_are_replaced_in_a_burst_give_way():
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
+@pytest.mark.needs("mounts")
 async def test_old_versions_give_way_on_a_disk_that_is_smaller_than_the_store(tmp_path):
     disk, path = tmp_path / "disk", tmp_path / "film"
     disk.mkdir()

@@ -13,11 +13,12 @@ import pytest
 from blake3 import blake3
 
 from kukuri_sidecar import __version__
+from peers.launcher import from_source
 from peers.sidecar import LOOPBACK, ROOT, command
 from peers.talk import talk
 from rpc.process import Host
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.real_start]
 
 SCHEMA = ROOT / "rpc-schema"
 # Tools of this repository, and what left_out.py names.
@@ -200,7 +201,7 @@ def test_two_of_them_understand_each_other(binary: Path) -> None:
 @pytest.mark.parametrize("other", ["itself", "the sources"])
 @pytest.mark.long
 def test_thousand_messages_each_way(binary: Path, other: str) -> None:
-    sources = [sys.executable, "-m", "kukuri_sidecar"]
+    sources = from_source()
     anyio.run(talk, [str(binary)], [str(binary)] if other == "itself" else sources, 1_000)
 
 
@@ -247,7 +248,7 @@ def test_a_hostile_environment_changes_nothing(binary: Path, tmp_path: Path) -> 
     assert not keys.exists()
 
 
-@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="looks at it as another user: root")
+@pytest.mark.needs("root", "proc")
 def test_nobody_else_can_look_into_it_once_it_has_a_key(binary: Path) -> None:
     """Files of a process that may not be dumped belong to root, and there is no core to find."""
     start = json.dumps(

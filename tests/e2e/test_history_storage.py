@@ -1,8 +1,6 @@
 """History on real processes survives a wrong date, locks and a full disk, or the host is told why not."""
 
-import shutil
 import sqlite3
-import subprocess
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -116,12 +114,7 @@ async def test_a_file_that_is_locked_at_the_start_is_merged_later(tmp_path: Path
         assert [file.suffix for file in files(tmp_path)] == [".sqlite2"]
 
 
-def can_mount() -> bool:
-    line = ["unshare", "-rm", "mount", "-t", "tmpfs", "none", "/mnt"]
-    return bool(shutil.which("unshare")) and not subprocess.run(line, capture_output=True).returncode
-
-
-@pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
+@pytest.mark.needs("mounts")
 async def test_a_full_disk_shows_in_health_and_in_shutdown(tmp_path: Path) -> None:
     mount = 'mount -t tmpfs -o size=4m,mode=700 none "$0" && exec "$@"'
     async with node() as other, sidecar(prefix=["unshare", "-rm", "sh", "-c", mount, str(tmp_path)]) as host:

@@ -189,6 +189,7 @@ async def test_an_identity_can_come_with_a_proof_of_work() -> None:
 
 
 @pytest.mark.parametrize("times", [3])
+@pytest.mark.needs("proc")
 async def test_nothing_is_left_of_earlier_identities(times: int) -> None:
     """No socket, no provider, no task: only the last one is bound."""
     async with node() as host:

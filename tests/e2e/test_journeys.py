@@ -116,6 +116,7 @@ async def test_j6_offline_and_online_again(net: Lab) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["cut", "suspended"])
+@pytest.mark.needs("proc")
 async def test_j6_again_and_again(net: Lab, how: str) -> None:
     """Nothing piles up over twenty outages, or over twenty times that a laptop is closed for a while."""
     topic = new_topic()

@@ -5,7 +5,6 @@ import os
 import re
 import secrets
 import shlex
-import shutil
 import subprocess
 from contextlib import asynccontextmanager
 from string import Template
@@ -355,10 +354,10 @@ async def test_bad_options_are_refused(line):
         assert [one.partition(":")[0] for one in served["addresses"]] == ["127.0.0.1"]
 
 
-@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
+@pytest.mark.needs("systemd-analyze")
 def test_systemd_accepts_the_unit(tmp_path):
     unit = tmp_path / "kukuri-keeper.service"
-    unit.write_text(UNIT.replace(PROGRAM, command()[0]))
+    unit.write_text(UNIT.replace(PROGRAM, shlex.quote(command()[0])))
     checked = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
     assert checked.returncode == 0, checked.stderr
     assert unit.name not in checked.stderr  # An unknown setting is only a warning.

@@ -13,7 +13,6 @@ from e2e import groups
 from e2e.hosts import are_neighbors, until
 from e2e.kept_files import PICTURE, becomes, kept, naming, share
 from e2e.test_blobs import capped
-from e2e.test_history_storage import can_mount
 from e2e.test_keeper import hand_over, keeper, line  # noqa: F401
 from e2e.test_kept_files import PRIVATE, PUBLIC, address
 from e2e.test_kept_files_faults import appears
@@ -146,7 +145,7 @@ def small_disk(tmp_path):
         yield prefix, Path(f"/proc/{holder.pid}/root{folder}")
 
 
-@pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
+@pytest.mark.needs("mounts")
 @pytest.mark.parametrize("room", [None, PUBLIC], ids=["group", "public"])
 async def test_files_leave_room_for_messages_and_a_full_disk_still_serves(tmp_path, line, small_disk, room):  # noqa: F811
     prefix, inside = small_disk

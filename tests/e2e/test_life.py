@@ -52,6 +52,8 @@ async def end(host: Sidecar, reason: str) -> int:
 )
 @pytest.mark.alone
 @pytest.mark.repeated
+@pytest.mark.real_start
+@pytest.mark.needs("proc")
 async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) -> None:
     """Quick, private, honest about being alone, and quiet."""
     profile = tmp_path / "not" / "there yet"
@@ -274,6 +276,7 @@ async def test_a_key_of_the_host_is_written_nowhere(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("reason", REASONS)
 @pytest.mark.alone
+@pytest.mark.real_start
 async def test_every_end_says_goodbye(reason: str) -> None:
     """Exit code 0 within 1.5 s; the neighbour learns that we left, not that we were lost."""
     async with nodes(2) as (host, other):
@@ -292,6 +295,7 @@ async def test_every_end_says_goodbye(reason: str) -> None:
 
 @pytest.mark.parametrize("reason", REASONS)
 @pytest.mark.alone
+@pytest.mark.real_start
 async def test_an_end_before_initialize_is_clean(reason: str) -> None:
     async with sidecar() as host:
         await host.call("ping")
@@ -300,6 +304,7 @@ async def test_an_end_before_initialize_is_clean(reason: str) -> None:
 
 @pytest.mark.alone
 @pytest.mark.long
+@pytest.mark.real_start
 async def test_sigterm_at_any_moment_of_the_start(tmp_path: Path) -> None:
     """Gone in time whatever it was doing, and the profile stays sound: no half-written identity."""
     profile = str(tmp_path)
@@ -326,6 +331,7 @@ async def test_sigterm_at_any_moment_of_the_start(tmp_path: Path) -> None:
         assert found == (endpoint_id or found)
 
 
+@pytest.mark.real_start
 async def test_shutdown_reports_what_it_did() -> None:
     """The connection counts although leaving its last topic closes it; what waited is unsent."""
     async with nodes(2) as (host, other):
@@ -350,6 +356,7 @@ async def test_shutdown_reports_what_it_did() -> None:
 
 
 @pytest.mark.parametrize("arguments", [["--no-such-option"], ["--framing", "morse"], ["serve"]])
+@pytest.mark.real_start
 async def test_bad_arguments_are_code_2(arguments: list[str]) -> None:
     async with sidecar(*arguments) as host:
         assert await ended(host) == 2
@@ -366,6 +373,7 @@ async def test_bad_arguments_are_code_2(arguments: list[str]) -> None:
     ],
     ids=["version", "params", "config", "environment"],
 )
+@pytest.mark.real_start
 async def test_a_failed_initialize_decides_on_the_code(
     options: Json, env: dict[str, str], kind: str, code: int
 ) -> None:
@@ -375,6 +383,7 @@ async def test_a_failed_initialize_decides_on_the_code(
         assert await close_stdin(host) == code
 
 
+@pytest.mark.real_start
 async def test_an_initialize_that_works_at_last_makes_the_code_0() -> None:
     async with sidecar() as host:
         for wrong in ({"api_version": 99}, {"api_version": 1, "config": {"max_peers": 0}}):

@@ -12,7 +12,7 @@ from peers import released
 from peers.sidecar import RpcError, named, node
 from sim.devices import b64
 
-pytestmark = [pytest.mark.anyio, pytest.mark.e2e, pytest.mark.long]
+pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
 
 VALUES = {f"rose{number}": b"red" for number in range(70)}  # More than one step of the index takes.
 
@@ -39,6 +39,7 @@ def damage_state(folder):
         sql.execute("UPDATE totals SET json = 'torn'")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "is_damaged"), [("group-*.log", False), ("identity.json", False), ("identity.json", True)]
 )
@@ -60,6 +61,28 @@ async def test_putting_the_file_back_brings_everything_back(tmp_path, name, is_d
         await reads(ada, topic, b"planted")
 
 
+async def test_a_row_that_cannot_be_opened_may_name_any_file(tmp_path):
+    folder, aside = tmp_path / "ada", tmp_path / "aside"
+    profile = {"config": SMALL, "data_dir": named(folder)}
+    async with node(**profile) as ada:
+        topic = await create(ada)
+        await ada.call("topic.join", topic_id=topic, free_files=True)
+        file = await given_up(ada, topic)
+    index = {path: path.read_bytes() for path in folder.glob("room-files.sqlite*")}
+    async with node(**profile) as ada:
+        await say(ada, topic, file["ticket"].encode())
+    # As after a power cut, the index of files has not seen that message.
+    for path in folder.glob("room-files.sqlite*"):
+        path.unlink()
+    for path, data in index.items():
+        path.write_bytes(data)
+    for source, target in ((folder / "identity.json", aside), (aside, folder / "identity.json")):
+        source.replace(target)
+        async with node(**profile) as ada:
+            await keeps_only(ada, file)
+
+
+@pytest.mark.long
 async def test_a_reference_that_was_locked_when_first_scanned_keeps_its_file(tmp_path):
     profile, identity = {"config": SMALL, "data_dir": named(tmp_path / "ada")}, tmp_path / "ada/identity.json"
     async with released.node(commit=released.FIFTH, **profile) as ada:
@@ -75,6 +98,7 @@ async def test_a_reference_that_was_locked_when_first_scanned_keeps_its_file(tmp
         await keeps_only(ada, file)
 
 
+@pytest.mark.long
 async def test_a_state_that_the_last_release_has_emptied_comes_back(tmp_path):
     folder = tmp_path / "ada"
     async with node(data_dir=named(folder)) as ada:
@@ -87,6 +111,7 @@ async def test_a_state_that_the_last_release_has_emptied_comes_back(tmp_path):
         await shows(ada, topic, **VALUES)
 
 
+@pytest.mark.long
 async def test_readers_get_what_was_locked_when_a_member_brings_the_rest_of_the_log(tmp_path):
     async with node() as ben:
         async with node(data_dir=named(tmp_path)) as ada:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from kits.packed import packed
 from peers.sidecar import ROOT, command
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long]
@@ -22,10 +23,7 @@ GONE_S = 10  # 1.5 s by contract, on a quiet machine
 
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("packages")
-    (program,) = command(frozen=True)
-    subprocess.run([sys.executable, ROOT / "build" / "packages.py", folder, Path(program).parent], check=True)
-    return folder
+    return packed(tmp_path_factory)
 
 
 @pytest.fixture(scope="module")
@@ -82,6 +80,7 @@ def page(package: str, language: str) -> str:
     return found[1]
 
 
+@pytest.mark.needs("proc")
 def test_the_pages_programs_hear_each_other_and_leave_nothing_behind(
     node_app: list[str], python_app: list[str], network: dict[str, str]
 ) -> None:

@@ -63,7 +63,7 @@ def test_it_ends_with_its_host(platform: str) -> None:
     assert [end for end in ends if end.seconds is None] == []
 
 
-@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("debootstrap"), reason="needs root and debootstrap")
+@pytest.mark.needs("root", "debootstrap")
 @each_linux
 def test_it_talks_in_debian_11(platform: str) -> None:
     """With nothing but that system's own libraries, of 2021."""

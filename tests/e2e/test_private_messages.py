@@ -36,7 +36,6 @@ def as_(kind, *messages):
     return [(kind, one["message_id"]) for one in messages]
 
 
-@pytest.mark.long
 async def test_only_the_readers_who_ask_get_a_message_and_its_retraction():
     async with node() as ada, node() as ben, node() as cy:
         topic, hosts = await create(ada), (ada, ben, cy)
@@ -170,7 +169,6 @@ async def test_its_file_is_named_on_both_sides_until_it_is_retracted():
             await goes(host, file)
 
 
-@pytest.mark.long
 async def test_only_the_sender_names_its_file_to_a_keeper(tmp_path):
     async with (
         node() as ada,

@@ -2,7 +2,6 @@
 
 import json
 import os
-import pty
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -62,6 +61,7 @@ def test_receive_names_what_is_wrong(tmp_path):
 @pytest.mark.long
 def test_a_terminal_shows_a_bar(tmp_path):
     random_file(tmp_path / "a", 1_000_000)
+    pty = pytest.importorskip("pty")
     ours, theirs = pty.openpty()
     with sending(tmp_path, "a") as (_, ticket):
         line = [*command(), "receive", ticket, "b"]

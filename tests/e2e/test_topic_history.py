@@ -9,6 +9,7 @@ import pytest
 from e2e.hosts import close_stdin, ended, meet, new_topic, nodes, refused, until
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES
+from peers.launcher import from_source
 from peers.sidecar import Sidecar, node, sidecar
 
 pytestmark = pytest.mark.anyio
@@ -159,7 +160,7 @@ async def test_a_process_that_is_killed_while_it_writes_loses_only_that_write(tm
 
 async def test_nothing_is_loaded_or_written_where_history_is_off(tmp_path: Path) -> None:
     topic = new_topic()
-    line = [sys.executable, "-X", "importtime", "-m", "kukuri_sidecar"]
+    line = from_source("-X", "importtime")
     async with node() as keeper, sidecar(line=line) as host:
         await host.initialize(data_dir=str(tmp_path))
         await keeper.join(topic, **KEEP)

@@ -260,6 +260,8 @@ async def test_a_neighbour_that_stands_still_gets_what_was_accepted() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.real_start
+@pytest.mark.needs("proc")
 async def test_a_host_that_stops_reading_gets_an_exact_count() -> None:
     """20,000 small messages into a full pipe; what is lost is counted, and nothing else is lost."""
     topic, count = new_topic(), 20_000

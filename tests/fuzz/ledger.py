@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import re
 import sys
 from collections.abc import Iterator
@@ -64,6 +63,8 @@ def note(name: str, run: Row) -> None:
     """Add a run to the table; other processes may write at the same time."""
     FIGURES.parent.mkdir(parents=True, exist_ok=True)
     with FIGURES.open("a") as file:
+        import fcntl
+
         fcntl.flock(file, fcntl.LOCK_EX)
         rows = dict(_rows())
         rows[name] = rows.get(name, Row()).plus(run)

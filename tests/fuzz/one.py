@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 
 import atheris
@@ -27,7 +28,9 @@ def main() -> None:
         if most:
             heard.append(data)
 
-    again = f"{sys.executable} -m fuzz.one {name}"  # libFuzzer restarts itself with this to merge
+    again = (
+        f"{shlex.quote(sys.executable)} -m fuzz.one {name}"  # libFuzzer restarts itself with this to merge
+    )
     atheris.Setup([again, *options], one_input)
     atheris.Fuzz()
 

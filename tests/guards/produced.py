@@ -39,7 +39,7 @@ def save(folder: Path) -> None:
 
 def load(folder: Path) -> None:
     """Add what earlier processes have seen."""
-    for file in folder.iterdir():
+    for file in folder.glob("*.json"):
         events, kinds = json.loads(file.read_text())
         EVENTS.update(events)
         KINDS.update(kinds)

@@ -3,9 +3,9 @@
 import pytest
 
 from guards import produced
+from kits.needs import has
 from kukuri_sidecar.events import EVENTS
 from kukuri_sidecar.rpc.schema.document import error_kinds
-from lab.net import CAN_RUN
 
 IN_THE_LAB = {"udp_blocked"}  # needs a firewall and an emulated network
 IN_LONG_TESTS = {"peer.limit"}  # e2e/test_full_pool.py waits for it
@@ -20,4 +20,4 @@ def test_everything_that_is_declared_was_produced(pytestconfig: pytest.Config) -
     declared = {str(event.__struct_config__.tag) for event in EVENTS}
     kinds = {error.kind for error in error_kinds()}
     assert declared - produced.EVENTS - IN_LONG_TESTS == set()
-    assert kinds - produced.KINDS == (set() if CAN_RUN else IN_THE_LAB)
+    assert kinds - produced.KINDS == (set() if has("lab") else IN_THE_LAB)

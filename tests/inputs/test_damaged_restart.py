@@ -2,7 +2,6 @@
 
 import json
 import re
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -21,6 +20,7 @@ from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.keys import SecretKey
+from peers.launcher import with_wrong_clock
 from peers.serve import serving
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, Sidecar, command, sidecar
 
@@ -115,7 +115,7 @@ async def test_a_profile_with_history_in_the_legacy_folder_opens_whole(copy: Cop
     copy(COMPAT / "profile-1-history", folder)
     # Set the sidecar's clock to the time of the profile, because messages expire.
     then_ms = max(peer["seen_ms"] for peer in json.loads((folder / "peers.json").read_bytes())["peers"])
-    line = [sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(then_ms / 1000 - time.time())]
+    line = with_wrong_clock(then_ms / 1000 - time.time())
     async with sidecar(line=line, env={"XDG_DATA_HOME": str(tmp_path)}) as host:
         answer = await host.initialize(data_dir=None, client={"name": "garden"})
         assert answer["endpoint_id"] == KEY.endpoint_id.hex()

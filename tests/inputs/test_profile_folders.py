@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from e2e.hosts import refused
+from kits.needs import do_without, require
 from kukuri_sidecar.errors import ProfileInUse
 from kukuri_sidecar.node.storage.identity import from_profile
 from kukuri_sidecar.node.storage.location import folder_name, open_default, why_no_profile
@@ -193,6 +194,7 @@ def test_the_commands_leave_a_foreign_folder_alone(tmp_path: Path, words: str, c
 @pytest.fixture
 def ntfs(tmp_path: Path) -> Iterator[Path]:
     """A real NTFS disk on which every file has mode 0777 and belongs to another user."""
+    require("root", "debian")
     debian, image, disk = ROOT / ".cache" / "debian", tmp_path / "image", tmp_path / "disk"
     env = {
         "PATH": ":".join([*map(str, debian.glob("**/*bin")), os.environ["PATH"]]),
@@ -204,7 +206,7 @@ def ntfs(tmp_path: Path) -> Iterator[Path]:
         for line in (["mkntfs", "-FQq", image], ["ntfs-3g", "-o", "uid=4242", image, disk]):
             subprocess.run(line, env=env, check=True, capture_output=True)
     except (FileNotFoundError, subprocess.CalledProcessError) as exc:
-        pytest.skip(f"mounting NTFS needs root, FUSE and ntfs-3g: {exc}")
+        do_without(f"mounting NTFS needs root, FUSE and ntfs-3g: {exc}")
     yield disk
     subprocess.run(["umount", "--lazy", disk], check=True)
 

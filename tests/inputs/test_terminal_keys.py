@@ -1,13 +1,14 @@
 """Typing into ``chat`` on a pseudo terminal."""
 
 import signal
-import termios
 
 import pytest
 
 from peers.sidecar import command
 from terminal.test_chat import CHAT, TICKET
 from terminal.test_commands import terminal
+
+termios = pytest.importorskip("termios")
 
 pytestmark = pytest.mark.e2e
 GARDEN = "\u5ead"

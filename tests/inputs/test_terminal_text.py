@@ -13,9 +13,11 @@ from pathlib import Path
 import pytest
 from blake3 import blake3
 
+from kits.needs import require
 from kukuri_sidecar.terminal.decoding import MAX_LINE_CHARS, UnusableInput, decode_text, split_lines
 from kukuri_sidecar.terminal.outbox import CAUSES, NOBODY, ChatOutbox
 from kukuri_sidecar.terminal.screen import plain
+from peers.launcher import from_source
 from peers.sidecar import command
 from terminal.test_commands import ENV, PATIENCE_S
 
@@ -160,6 +162,7 @@ def test_utf16_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener)
 @pytest.fixture(scope="module")
 def japanese(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """Return the environment of a locale with the encoding CP932."""
+    require("localedef", "locales")
     path = tmp_path_factory.mktemp("locales") / "ja_JP.CP932"
     subprocess.run(["localedef", "-i", "C", "-f", "WINDOWS-31J", path], check=True)
     return {"LOCPATH": str(path.parent), "LC_ALL": path.name}
@@ -237,8 +240,8 @@ def test_a_topic_name_is_tidied_unless_exact() -> None:
 def test_a_sidecar_that_does_not_start_is_quoted_with_its_exit_code(words: str, tmp_path: Path) -> None:
     """Only the command can read this configuration, because its child does not inherit the descriptor."""
     (tmp_path / "app.json").write_text("{}")
-    script = f'"$0" -m kukuri_sidecar {words} --config /dev/fd/9 9<app.json </dev/null'
-    line = ["sh", "-c", script, sys.executable]
+    script = f'"$@" {words} --config /dev/fd/9 9<app.json </dev/null'
+    line = ["sh", "-c", script, "sh", *from_source()]
     done = subprocess.run(line, capture_output=True, text=True, timeout=PATIENCE_S, env=ENV, cwd=tmp_path)
     quoted, own = done.stderr.splitlines()
     assert re.match("kukuri-sidecar: .*/dev/fd/9", quoted)

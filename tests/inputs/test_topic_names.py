@@ -63,7 +63,11 @@ def test_the_python_package_tidies_alike() -> None:
 
 
 @pytest.mark.parametrize(
-    "module", ["packages/node/client.mjs", "host-example/tauri-plugin-kukuri/guest-js/names.mjs"]
+    "module",
+    [
+        "packages/node/client.mjs",
+        pytest.param("host-example/tauri-plugin-kukuri/guest-js/names.mjs", marks=pytest.mark.needs("links")),
+    ],
 )
 def test_the_javascript_packages_tidy_alike(module: str) -> None:
     script = f"""import {{ tidyName }} from "{(ROOT / module).as_uri()}";

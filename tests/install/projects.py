@@ -9,15 +9,18 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from shlex import quote
 from threading import Timer
 from typing import NamedTuple
 
 from packages.install_on_windows import LOOPBACK
-from peers.sidecar import BINARY, ROOT
+from peers.launcher import BINARY
+from peers.sidecar import ROOT
 
 INSTALLERS, RUNTIMES = ROOT / ".cache/installers", ROOT / ".cache/runtimes"
 TOOLS = INSTALLERS / "node_modules"
 YARNS = {"yarn1": TOOLS / "yarn", "yarn4": TOOLS / "@yarnpkg/cli-dist"}
+NODE_TYPES = f"--types node --typeRoots {quote(str(TOOLS))}/@types"
 PATIENCE_S = 120
 
 
@@ -63,10 +66,10 @@ class EmptyProject:
             "HOME": str(folder.parent / "home"),
             "URL": (folder.parent / "kukuri-sidecar").as_uri(),
             # All ways share one frozen program, because freezing takes most of a minute.
-            "MAKEFLAGS": f"FROZEN={BINARY.parent}",
+            "MAKEFLAGS": f"FROZEN={BINARY.parent}".replace(" ", "\\ "),
             "PYTHON": sys.executable,
             "PIP_NO_INDEX": "1",
-            "PIP_FIND_LINKS": str(INSTALLERS / "wheels"),
+            "PIP_FIND_LINKS": (INSTALLERS / "wheels").as_uri(),
             "PIP_COMPILE": "0",
             "PIP_DISABLE_PIP_VERSION_CHECK": "1",
             "npm_config_offline": "true",
@@ -96,12 +99,18 @@ class EmptyProject:
         """Begin a project of uv, and activate the virtual environment that it makes."""
         self.prefer(INSTALLERS / "uv/bin")
         self.env |= {"UV_OFFLINE": "1", "UV_NO_INDEX": "1", "UV_FIND_LINKS": self.env["PIP_FIND_LINKS"]}
-        self.run(f"uv init --bare --python {sys.executable} && uv venv --python {sys.executable}")
+        self.run(
+            f"uv init --bare --python {quote(sys.executable)} && uv venv --python {quote(sys.executable)}"
+        )
         self.prefer(self.folder / ".venv/bin")
 
     def use_venv(self, python: Path | None = None) -> None:
         """Activate a new virtual environment. Without ``python`` it borrows our pip, which saves seconds."""
-        self.run(f"{python} -m venv venv" if python else f"{sys.executable} -m venv --without-pip venv")
+        self.run(
+            f"{quote(str(python))} -m venv venv"
+            if python
+            else f"{quote(sys.executable)} -m venv --without-pip venv"
+        )
         if python is None:
             self.prefer(Path(sys.executable).parent)
             self.env["PIP_PYTHON"] = str(self.folder / "venv")
@@ -128,7 +137,7 @@ class EmptyProject:
     @contextmanager
     def dht(self) -> Iterator[dict[str, str]]:
         """Run a new DHT, and give the environment that leads into it."""
-        with self.start(f"{BINARY} serve dht") as terminal:
+        with self.start(f"{quote(str(BINARY))} serve dht") as terminal:
             (address,) = json.loads(terminal.shows("")[0])["addresses"]
             yield {"KUKURI_SIDECAR_DHT__BOOTSTRAP_NODES": address}
 

@@ -9,11 +9,12 @@ import time
 from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
+from shlex import quote
 
 import pytest
 
 from install.guides import NODE, PYTHON, README, STATE, TAURI, apps, blocks, commands, files, ways
-from install.projects import RUNTIMES, TOOLS, YARNS, EmptyProject, clone
+from install.projects import NODE_TYPES, RUNTIMES, TOOLS, YARNS, EmptyProject, clone
 from install.tutorial import Reader
 from kukuri_sidecar import __version__
 from peers.sidecar import ROOT
@@ -248,13 +249,13 @@ def test_the_javascript_passes_strict_tsc(installed: Installed, way: str) -> Non
     project, code = installed(way), files(NODE) | {"readme.mjs": blocks(README, "js")[0]}
     code |= {"typed.mts": TYPED, "list.mjs": files(STATE)["list.mjs"]}
     project.write(code)
-    options = f"--strict --noEmit --checkJs --module node16 --types node --typeRoots {TOOLS}/@types"
-    assert project.run(f"{TOOLS}/.bin/tsc {options} {' '.join(code)}") == ""
+    options = f"--strict --noEmit --checkJs --module node16 {NODE_TYPES}"
+    assert project.run(f"{quote(str(TOOLS))}/.bin/tsc {options} {' '.join(code)}") == ""
 
 
 @pytest.mark.long
 def test_the_python_passes_strict_mypy(installed: Installed) -> None:
-    mypy = f"{sys.executable} -m mypy --strict --python-executable venv/bin/python"
+    mypy = f"{quote(sys.executable)} -m mypy --strict --python-executable venv/bin/python"
     installed("pip-git").write({"list.py": files(STATE)["list.py"]})
     assert "Success" in installed("pip-git").run(f"{mypy} list.py {' '.join(files(PYTHON))}")
 
@@ -282,7 +283,7 @@ def test_each_guide_states_what_decides_a_design(installed: Installed, guide: Pa
 @pytest.mark.long
 @pytest.mark.parametrize(("age", "version"), [("oldest", "v20.3."), ("newest", "v26.")])
 def test_node_versions(installed: Installed, runtimes: Path, age: str, version: str) -> None:
-    project, node = installed("npm-build"), f"{runtimes / age}/bin/node"
+    project, node = installed("npm-build"), quote(f"{runtimes / age}/bin/node")
     assert project.run(f"{node} --version").startswith(version)
     assert_every_app_talks(project, NODE, node)
 
@@ -292,7 +293,7 @@ def test_node_versions(installed: Installed, runtimes: Path, age: str, version: 
 @pytest.mark.parametrize(("age", "version"), [("oldest", "Python 3.9."), ("newest", "Python 3.15.")])
 def test_python_versions(workspace: Path, runtimes: Path, age: str, version: str) -> None:
     project = EmptyProject(workspace / f"python-{age}")
-    project.env["PIP_FIND_LINKS"] = str(runtimes / "wheels")
+    project.env["PIP_FIND_LINKS"] = (runtimes / "wheels").as_uri()
     project.use_venv(runtimes / age / "bin/python")
     assert project.run("python --version").startswith(version)
     project.run(WAYS["pip-build"])
@@ -304,7 +305,7 @@ def test_python_versions(workspace: Path, runtimes: Path, age: str, version: str
 def test_npm_sets_up_and_freezes_a_clone_by_itself(workspace: Path, runtimes: Path) -> None:
     project = EmptyProject(workspace / "from-nothing")
     del project.env["MAKEFLAGS"]
-    project.env["PIP_FIND_LINKS"] = str(runtimes / "wheels")
+    project.env["PIP_FIND_LINKS"] = (runtimes / "wheels").as_uri()
     # A cache of its own keeps npm from reusing the package that another test built from the same commit.
     project.env["npm_config_cache"] = str(project.folder / "cache")
     project.run(WAYS["npm-git"])

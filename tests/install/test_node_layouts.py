@@ -2,16 +2,15 @@
 
 import json
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from install.guides import NODE, commands, files
-from install.projects import PATIENCE_S, TOOLS, EmptyProject
-from peers.sidecar import BINARY, ROOT
+from install.projects import NODE_TYPES, PATIENCE_S, TOOLS, EmptyProject
+from kits.packed import packed
+from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long]
 
@@ -44,8 +43,7 @@ def started(project: EmptyProject, line: str) -> str:
 def npm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmptyProject]:
     """A project with both packages installed and the app bundled as out/bundle.cjs."""
     folder = tmp_path_factory.mktemp("layouts")
-    pack = [sys.executable, ROOT / "build/packages.py", folder / "packages", BINARY.parent]
-    subprocess.run(pack, check=True)
+    shutil.copytree(packed(tmp_path_factory), folder / "packages")
     project = new_project(folder / "npm")
     project.run(f"npm install {ARCHIVES} && {ESBUILD} ping.mjs --outfile=out/bundle.cjs")
     yield project
@@ -178,7 +176,7 @@ def test_a_call_without_its_params_does_not_compile(npm: EmptyProject, module: s
         lines += [f"{sidecar}.call({arguments});" for arguments in right]
         lines += [f"// @ts-expect-error\n{sidecar}.call({arguments});" for arguments in wrong]
     npm.write(dict.fromkeys(["calls.mts", "calls.cts"], "\n".join(lines)))
-    options = f"--strict --noEmit --module {module} --types node --typeRoots {TOOLS}/@types"
+    options = f"--strict --noEmit --module {module} {NODE_TYPES}"
     assert npm.run(f"tsc {options} calls.mts calls.cts") == ""
 
 
@@ -199,6 +197,6 @@ def test_await_using_closes_a_room_and_its_node_and_values_are_typed(npm: EmptyP
         }
         await run();"""
     npm.write({"using.mts": code})
-    options = f"--strict --target es2022 --module node16 --types node --typeRoots {TOOLS}/@types"
+    options = f"--strict --target es2022 --module node16 {NODE_TYPES}"
     # A node that is not closed would keep the program alive.
     assert npm.run(f"tsc {options} using.mts && timeout {PATIENCE_S} node using.mjs") == "true\ntrue\n"

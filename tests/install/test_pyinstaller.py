@@ -1,13 +1,12 @@
 """An application with the wheel, frozen by PyInstaller without any option for us."""
 
 import shutil
-import subprocess
-import sys
 
 import pytest
 
 from install.projects import EmptyProject
-from peers.sidecar import BINARY, LOOPBACK, ROOT
+from kits.packed import packed
+from peers.sidecar import LOOPBACK
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long]
 
@@ -23,7 +22,7 @@ with Sidecar() as sidecar:
 @pytest.fixture(scope="module")
 def project(tmp_path_factory):
     folder = tmp_path_factory.mktemp("frozen")
-    subprocess.run([sys.executable, ROOT / "build/packages.py", folder / "out", BINARY.parent], check=True)
+    (folder / "out").symlink_to(packed(tmp_path_factory))
     project = EmptyProject(folder / "project")
     project.use_venv()
     project.run("pip install pyinstaller ../out/*.whl")

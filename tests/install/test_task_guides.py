@@ -9,6 +9,7 @@ that a program can use. A page that another test executes says `<!-- tested by P
 import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -21,6 +22,7 @@ from kukuri_client import TestNetwork
 
 from install.guides import blocks
 from install.projects import PATIENCE_S, EmptyProject
+from peers.launcher import from_source
 from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")]
@@ -60,7 +62,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
     (project.folder / "node_modules").mkdir()
     (project.folder / "node_modules/kukuri-sidecar").symlink_to(ROOT / "packages/node")
     sidecar = project.folder / "kukuri-sidecar"
-    sidecar.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m kukuri_sidecar "$@"\n')
+    sidecar.write_text(f'#!/bin/sh\nexec {shlex.join(from_source())} "$@"\n')
     sidecar.chmod(0o755)
     project.prefer(project.folder)
     env = project.env | {

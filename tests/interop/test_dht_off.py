@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import secrets
-import sys
 from contextlib import suppress
 
 import pytest
@@ -20,7 +18,7 @@ from peers.sidecar import Json, RpcError, node
 pytestmark = [
     pytest.mark.net,
     pytest.mark.anyio,
-    pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="network namespaces need root"),
+    pytest.mark.needs("lab"),
 ]
 
 DNS_PORT = 53

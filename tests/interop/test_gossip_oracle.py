@@ -64,7 +64,7 @@ from peers.wheels import wheel_folder
 
 pytestmark = [
     pytest.mark.peers,
-    pytest.mark.skipif(sys.platform != "linux", reason="the wheel is shut in a network namespace"),
+    pytest.mark.needs("isolation"),
 ]
 
 ROOT = Path(__file__).parents[2]

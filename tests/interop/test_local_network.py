@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import secrets
-import sys
 import time
 from contextlib import suppress
 
@@ -20,7 +18,7 @@ pytestmark = [
     pytest.mark.interop,
     pytest.mark.net,
     pytest.mark.anyio,
-    pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="network namespaces need root"),
+    pytest.mark.needs("lab"),
 ]
 
 TOPIC = "a table"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 
 import anyio
@@ -27,7 +26,7 @@ def is_complete(history: History, start: float, end: float, among: set[str]) -> 
     return bool(messages) and all(among <= delivered[p.message] | {p.member} for p in messages)
 
 
-@pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="network namespaces need root")
+@pytest.mark.needs("lab")
 async def test_a_partition_heals() -> None:
     """iroh-gossip alone would stay split for ever; the sidecars' IHave probes find the other half."""
     with two_halves() as halves:

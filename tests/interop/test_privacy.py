@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import sys
 import time
 from collections.abc import Sequence
 
@@ -26,7 +24,7 @@ from peers.sidecar import Json, node
 pytestmark = [
     pytest.mark.net,
     pytest.mark.anyio,
-    pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="network namespaces need root"),
+    pytest.mark.needs("lab"),
 ]
 
 

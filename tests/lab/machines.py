@@ -8,13 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from lab.net import CAN_RUN
 from lab.router import DEBIAN, START_S
 
 TINYPROXY, MICROSOCKS = (DEBIAN / "usr" / "bin" / name for name in ("tinyproxy", "microsocks"))
-needs_proxies = pytest.mark.skipif(
-    not (CAN_RUN and TINYPROXY.exists()), reason="needs Linux, root and Debian's proxies (make fetches them)"
-)
+needs_proxies = pytest.mark.needs("lab", "debian")
 BRIDGES = ("docker0", *(f"br-{number:012x}" for number in range(4)), "virbr0", "vmnet8", "lab-bridge")
 VPN_MTU = 1420
 PROXY_PORT = 3128

@@ -26,8 +26,7 @@ import pytest
 from lab.metered import Reading
 from lab.wire import WORLD, inside
 
-CAN_RUN = sys.platform == "linux" and os.geteuid() == 0
-needs_lab = pytest.mark.skipif(not CAN_RUN, reason="network namespaces need Linux and root")
+needs_lab = pytest.mark.needs("lab")
 
 
 @dataclass(eq=False)

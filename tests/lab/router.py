@@ -22,17 +22,14 @@ from pathlib import Path
 
 import pytest
 
-from lab.net import CAN_RUN
+from kits.needs import DEBIAN
 from lab.place import Place
 
-DEBIAN = Path(__file__).parents[2] / ".cache" / "debian"
 NFT, DAEMON = (DEBIAN / "usr" / "sbin" / name for name in ("nft", "miniupnpd"))
 LAN, HOME = "192.168.77.1", "192.168.77.2"
 WAN, WORLD = "45.9.9.1", "45.9.9.2"  # miniupnpd maps no ports when its own address is private
 
-needs_router = pytest.mark.skipif(
-    not (CAN_RUN and DAEMON.exists()), reason="needs Linux, root and Debian's miniupnpd (make fetches it)"
-)
+needs_router = pytest.mark.needs("lab", "debian")
 
 START_S = 30.0
 

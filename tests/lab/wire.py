@@ -10,7 +10,6 @@ behind a router has 192.168.n.2 and IPv4 only; NET.n.1 is the router's. NET is 1
 """
 
 import ctypes
-import fcntl
 import heapq
 import json
 import math
@@ -279,6 +278,8 @@ def inside(namespace: str) -> Iterator[None]:
 def _open_tun(namespace: str) -> int:
     with inside(namespace):
         fd = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
+        import fcntl
+
         fcntl.ioctl(fd, TUNSETIFF, struct.pack("16sH22x", DEVICE.encode(), IFF_TUN | IFF_NO_PI))
     return fd
 

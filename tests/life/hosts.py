@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from peers import released
+from peers.launcher import with_wrong_clock
 from peers.sidecar import DEADLINE_S, ROOT, Json
 
 HERE = Path(__file__).parent
@@ -32,7 +33,7 @@ class Product:
         return cls(released.folder_of(commit)) if commit else cls()
 
     def command(self, clock: "Clock") -> list[str]:
-        program = [sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", f"@{clock.file}"]
+        program = with_wrong_clock(clock.file)
         return ["env", f"PYTHONPATH={self.root}/sidecar", *program]
 
 

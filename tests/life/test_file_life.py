@@ -1,4 +1,4 @@
-"""One life of files; `make life ARGS=--files` runs many."""
+"""Three lives of files; `make life ARGS=--files` runs many."""
 
 import anyio
 import pytest
@@ -6,9 +6,10 @@ import pytest
 from life.files import FileLife
 
 
-@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("number", range(3))
 @pytest.mark.timeout(300)
-def test_a_file_that_is_named_at_the_end_can_be_fetched(tmp_path):
-    life = anyio.run(FileLife(0, tmp_path).live)
+def test_a_file_that_is_named_at_the_end_can_be_fetched(tmp_path, number):
+    life = anyio.run(FileLife(number, tmp_path).live)
     assert not life.faults, str(life)
-    assert any("from the keeper" in step for step in life.steps)
+    assert number or any("from the keeper" in step for step in life.steps)

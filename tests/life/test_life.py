@@ -1,6 +1,5 @@
 """A few lives of rooms. ``make life`` runs many, and also judges how soon members meet."""
 
-import sys
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ from life.model import LIMITS, cast
 from life.plan import step
 from peers import released
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
+pytestmark = pytest.mark.needs("proc")
 
 
 @pytest.mark.parametrize("number", range(3))

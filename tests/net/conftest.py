@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from kits.needs import require
 from kukuri_sidecar.net import http
 
 
@@ -19,6 +20,7 @@ def anyio_backend(request: pytest.FixtureRequest) -> str:
 @pytest.fixture(scope="module")
 def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Create a self-signed certificate for `localhost`, with its key."""
+    require("openssl")
     path = tmp_path_factory.mktemp("tls") / "both.pem"
     options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=localhost"
     alternative = ["-addext", "subjectAltName=DNS:localhost"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import mmap
 import os
 import sys
+import time
 
 import pytest
 
@@ -38,6 +39,8 @@ def test_an_open_file_is_seen() -> None:
 
 
 def test_work_takes_time() -> None:
-    before = cpu_ms()
-    while cpu_ms() < before + 20:
+    before, start_s = cpu_ms(), time.process_time()
+    while time.process_time() < start_s + 0.1:
         sum(range(1000))
+    # The system may count in ticks of up to 16 ms.
+    assert cpu_ms() - before == pytest.approx(1000 * (time.process_time() - start_s), abs=40)

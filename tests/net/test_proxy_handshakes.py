@@ -8,6 +8,7 @@ import pytest
 from anyio.streams.buffered import BufferedByteReceiveStream
 
 from kits.http_kit import head, scripted
+from kits.needs import require
 from kukuri_sidecar.net.http_backend import Backend
 from kukuri_sidecar.net.obstacles import Obstacle
 from lab.machines import MICROSOCKS
@@ -56,8 +57,7 @@ def socks(*replies, send=whole):
 @pytest.fixture
 async def microsocks():
     """Yield the port of a proxy that asks for no login."""
-    if not MICROSOCKS.exists():
-        pytest.skip("needs Debian's microsocks (make fetches it)")
+    require("debian")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     async with await anyio.open_process([MICROSOCKS, "-i", "127.0.0.1", "-p", str(port)]) as process:

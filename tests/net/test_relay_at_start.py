@@ -18,6 +18,8 @@ pytestmark = pytest.mark.anyio
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
+@pytest.mark.real_start
+@pytest.mark.needs("proc")
 async def test_initialize_does_not_wait_for_the_relay(trusted: ssl.SSLContext) -> None:
     """The TLS handshake is held until the sidecar has answered. The URL has its scheme in capitals."""
     answered = anyio.Event()

@@ -19,6 +19,7 @@ import pytest
 from e2e import groups
 from e2e.kept_files import PICTURE, share
 from e2e.test_backup import held, terminal
+from kits.needs import has
 from kukuri_sidecar.errors import FileError, FileExists
 from kukuri_sidecar.node.backup import contents, databases, earlier, encryption, restoring, scratch, writing
 from kukuri_sidecar.node.backup.archive import Member, packed, unpacked
@@ -133,7 +134,6 @@ VITAL = ("identity.json", "groups.json", "group-*.log", "history-*.sqlite2", "st
 STORED = ("blobs/*.data", "blobs/*.json", "blobs/*/*.folder", "blobs/*/*.files/rose", "sealed-files/*/*")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("pattern", "harm", "is_damage"),
     [
@@ -163,7 +163,6 @@ def test_the_good_backup_outlasts_later_nights(old, tmp_path, pattern, harm, is_
     ) == is_damage
 
 
-@pytest.mark.long
 def test_a_new_profile_is_noticed_where_the_host_has_the_key(old):
     (old / "identity.json").unlink()
     night(old)
@@ -270,9 +269,8 @@ def ages(path):
         (False, "mount -o remount,bind,ro disk"),
     ],
 )
+@pytest.mark.needs("mounts")
 def test_a_full_or_read_only_disk_is_backed_up(tmp_path, has_log, then):
-    if subprocess.run(["unshare", "-rm", "true"], check=False).returncode:
-        pytest.skip("needs a mount namespace")
     (tmp_path / "secret").write_text("roses")
     with large(tmp_path / "closed"):
         shutil.copytree(tmp_path / "closed", tmp_path / "killed")
@@ -306,7 +304,8 @@ def test_a_database_is_of_one_moment_with_or_without_a_copy(tmp_path, monkeypatc
     with large(old := tmp_path / "old", 300) as sql, closing(profiles.Profile.open(old)):
         sql.executescript(first)
         night(old, report=write)
-        assert f":{(old / DATABASE).stat().st_ino} " in Path("/proc/locks").read_text()
+        if has("proc"):
+            assert f":{(old / DATABASE).stat().st_ino} " in Path("/proc/locks").read_text()
     assert ages(old / DATABASE)[1] > 3
     assert not list(old.glob(".backup*"))
     restore(tmp_path / "backup", tmp_path / "new", "roses", quiet)

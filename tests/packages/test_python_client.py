@@ -98,6 +98,7 @@ def test_close_ends_one_that_ignores_everything() -> None:
 
 
 @pytest.mark.skipif(os.name != "posix", reason="Windows has no process groups that could be killed")
+@pytest.mark.needs("proc")
 def test_close_ends_what_it_started() -> None:
     sidecar = Sidecar([*FAKE, "--stubborn"])
     grandchild = sidecar.call("child")

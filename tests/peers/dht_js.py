@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import subprocess
 from collections.abc import AsyncIterator
@@ -15,6 +14,7 @@ import anyio
 from anyio.abc import Process
 from anyio.streams.buffered import BufferedByteReceiveStream
 
+from kits.file_lock import locked
 from kukuri_sidecar.wire.addr import SocketAddr
 
 FOLDER = Path(__file__).parent / "dht-js"
@@ -27,8 +27,7 @@ def install() -> None:
     """Install the packages of the lock file once; they stay in the (ignored) node_modules."""
     marker = FOLDER / "node_modules" / ".package-lock.json"
     lock = FOLDER / "package-lock.json"
-    with lock.open() as held:
-        fcntl.flock(held, fcntl.LOCK_EX)  # several test workers may ask at once
+    with locked(lock):
         if not marker.exists() or marker.stat().st_mtime < lock.stat().st_mtime:
             command = ["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"]
             subprocess.run(command, cwd=FOLDER, check=True, stdout=subprocess.DEVNULL)

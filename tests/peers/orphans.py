@@ -160,7 +160,7 @@ def _kill(pids: list[int]) -> None:
 def main(arguments: Sequence[str]) -> int:
     """Print a row for each way and state; the exit code says whether anything was left behind."""
     count, is_clean = int(arguments[0]), True
-    for program in [[one] for one in arguments[1:]] or [[sys.executable, "-m", "kukuri_sidecar"]]:
+    for program in [[one] for one in arguments[1:]]:
         ends, folders = kill_again_and_again(program, count)
         print(f"{program[-1]}: {count} sidecars ended, {folders} folders left")
         for way, state in dict.fromkeys((end.way, end.state) for end in ends):

@@ -4,16 +4,16 @@
     async with released.node(commit=released.SECOND) as old: ...
     PYTHONPATH=tests python -m peers.released [--frozen]    # only builds them, and prints their commands
 
-The first use needs the package index and about a minute.
+The first use needs the package index.
 """
 
-import fcntl
 import os
+import re
 import shlex
 import subprocess
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from functools import cache
 from pathlib import Path
@@ -21,6 +21,8 @@ from typing import Any
 
 import anyio
 
+from kits.file_lock import locked
+from peers.launcher import BINARY, from_source
 from peers.sidecar import ROOT, Sidecar, sidecar
 
 FIRST = "6784e806202d5dd99a9022a64a858746fb332133"
@@ -44,21 +46,18 @@ def folder_of(commit: str) -> Path:
 
 @cache
 def command(frozen: bool = False, commit: str = FIRST) -> tuple[str, ...]:
-    """Return the command that starts a release; its own Makefile builds what is missing."""
+    """Return the command that starts a release, which is set up on first use."""
     folder = CACHE / commit[:7]
     CACHE.mkdir(parents=True, exist_ok=True)
-    with open(CACHE / "lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # several test workers may ask at once
+    with locked(CACHE / "lock"):
         if not folder.exists():
             _unpack(commit, folder)
-        shares_venv = (folder / "requirements.lock").read_bytes() == (ROOT / "requirements.lock").read_bytes()
-        if frozen or not shares_venv:
-            make = ["make", "--silent", "binary" if frozen else "setup"]
+        if frozen:
+            make = ["make", "--silent", "binary"]
             subprocess.run(make, cwd=folder, env=os.environ | {"MAKEFLAGS": ""}, stdout=2, check=True)
-    if frozen:
-        return (str(folder / "dist" / "kukuri-sidecar" / "kukuri-sidecar"),)
-    python = sys.executable if shares_venv else f"{folder}/.venv/bin/python"
-    return ("env", f"PYTHONPATH={folder}/sidecar", python, "-m", "kukuri_sidecar")
+            return (str(folder / BINARY.relative_to(ROOT)),)
+        paths = [folder / "sidecar", *_other_versions(folder)]
+    return ("env", f"PYTHONPATH={os.pathsep.join(map(str, paths))}", *from_source())
 
 
 @asynccontextmanager
@@ -71,6 +70,25 @@ async def node(
         host.is_ours = False
         await host.initialize(**options)
         yield host
+
+
+def _other_versions(folder: Path) -> Iterator[Path]:
+    """Install the packages that a release pins differently from us, and yield their folders."""
+    ours = _pins(ROOT)
+    for pin, requirement in _pins(folder).items():
+        if pin not in ours:
+            if not (target := CACHE / pin.replace("==", "-")).exists():
+                (listing := CACHE / "requirement.txt").write_text(requirement)
+                pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+                subprocess.run([*pip, "--no-deps", "--target", target, "-r", listing], stdout=2, check=True)
+            yield target
+
+
+def _pins(folder: Path) -> dict[str, str]:
+    found = re.finditer(
+        r"^(\S+==\S+).*(?:\n +--hash.*)+", (folder / "requirements.lock").read_text(), re.MULTILINE
+    )
+    return {one[1]: one[0] for one in found}
 
 
 def _unpack(commit: str, folder: Path) -> None:

@@ -6,7 +6,6 @@ async with serving("pkarr-relay") as relay:
 
 import json
 import os
-import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ from dataclasses import dataclass
 import anyio
 from anyio.abc import Process
 
+from peers.launcher import from_source
 from peers.sidecar import DEADLINE_S, ROOT, Json
 
 START_S = 120.0  # 500 DHT nodes take 15 s of one core, and the machine is shared
@@ -36,7 +36,7 @@ async def serving(
     At the end it must exit by itself.
     """
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
-    program = [*prefix, *(command or (sys.executable, "-m", "kukuri_sidecar")), "serve", mode, *arguments]
+    program = [*prefix, *(command or from_source()), "serve", mode, *arguments]
     process = await anyio.open_process(program, env=environment, stderr=None)
     assert process.stdin is not None
     assert process.stdout is not None

@@ -12,7 +12,6 @@ default the program runs from sources; KUKURI_SIDECAR_BIN or `frozen=True` selec
 import base64
 import json
 import os
-import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -25,9 +24,8 @@ from anyio.abc import Process
 
 from guards import produced
 from guards.loopback_guard import guard_sidecars
+from peers.launcher import ROOT, command
 
-ROOT = Path(__file__).parents[2]
-BINARY = ROOT / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
 PATIENCE = float(os.environ.get("PATIENCE", 1))  # how much slower than a sidecar of this system it may be
 DEADLINE_S = 30.0 * PATIENCE  # only failures wait so long; ten that start on two busy cores take over 10 s
 LOOPBACK = {  # nothing leaves the machine, not even a look-up of the public bootstrap hosts
@@ -61,17 +59,6 @@ def declared_errors(method: str) -> frozenset[str]:
     document = json.loads((ROOT / "rpc-schema" / "openrpc.json").read_text())
     own = [error for one in document["methods"] if one["name"] == method for error in one["errors"]]
     return frozenset(error["$ref"].rpartition("/")[2] for error in [*own, *document["x-common-errors"]])
-
-
-def command(frozen: bool = False) -> list[str]:
-    """Return the command that starts the sidecar; a missing binary fails the test instead of skipping it."""
-    if chosen := os.environ.get("KUKURI_SIDECAR_BIN"):
-        return [chosen]
-    if frozen:
-        if not BINARY.exists():
-            raise FileNotFoundError("the frozen binary is missing: run make binary")
-        return [str(BINARY)]
-    return [sys.executable, "-m", "kukuri_sidecar"]
 
 
 def named(path: Path) -> str:

@@ -7,6 +7,8 @@ from typing import NoReturn
 
 import pytest
 
+from kits.needs import do_without
+
 IROH_WHEELS = Path(__file__).parents[2] / ".cache/iroh-wheels"
 
 
@@ -30,4 +32,4 @@ def _do_without(peer: str) -> NoReturn:
     reason = f"{peer} has no wheel for this Python and system"
     if os.environ.get("KUKURI_TEST_ALL_PEERS"):
         pytest.fail(f"{reason}, and KUKURI_TEST_ALL_PEERS forbids skipping its tests")
-    pytest.skip(reason)
+    do_without(reason)

@@ -7,7 +7,7 @@ import pytest
 
 from rpc.process import REAL, ROOT
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.real_start]
 
 
 def selftest(tmp_path, hook, **variables):

@@ -15,10 +15,11 @@ from types import TracebackType
 from typing import Any, Self
 
 from guards import produced
+from peers.launcher import from_source
 
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 30.0  # only failures wait so long
-REAL = (sys.executable, "-m", "kukuri_sidecar")
+REAL = tuple(from_source())
 TOY = (
     sys.executable,
     str(Path(__file__).parent / "toy_sidecar.py"),

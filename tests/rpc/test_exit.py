@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from peers.launcher import from_source
 from rpc.process import TOY, Host, line
 
 DEADLINE_S = 1.5 + 0.75  # the guaranteed limit, plus scheduling delays of a shared machine
@@ -141,6 +142,7 @@ def test_what_was_written_before_the_end_is_still_answered() -> None:
         assert host.wait() == 0
 
 
+@pytest.mark.needs("proc")
 def test_a_sigterm_during_start_up_ends_it() -> None:
     with Host() as host:
         deadline = time.monotonic() + 10
@@ -166,16 +168,17 @@ os.execv(sys.argv[1], sys.argv[1:])
 
 
 def test_sighup_ends_it_unless_started_by_nohup() -> None:
-    with Host(sys.executable, "-c", WITH_SIGHUP, sys.executable, "-m", "kukuri_sidecar") as host:
+    with Host(sys.executable, "-c", WITH_SIGHUP, *from_source()) as host:
         host.result("ping")
         host.process.send_signal(signal.SIGHUP)
         assert host.wait() == 0
-    with Host("sh", "-c", "trap '' HUP; exec \"$@\"", "sh", sys.executable, "-m", "kukuri_sidecar") as host:
+    with Host("sh", "-c", "trap '' HUP; exec \"$@\"", "sh", *from_source()) as host:
         host.result("ping")
         host.process.send_signal(signal.SIGHUP)
         host.result("ping")
 
 
+@pytest.mark.needs("ps", "proc")
 def test_a_parent_that_dies_leaves_no_orphan() -> None:
     """The parent gets SIGKILL while another process holds the pipes; the sidecar must still exit."""
     with Host(sys.executable, "-S", "-c", PARENT, *TOY) as host:

@@ -236,7 +236,14 @@ def test_a_closed_stderr_ends_the_writing_and_nothing_else() -> None:
     reader, fd = os.pipe()
     os.close(reader)
     writer = StderrWriter(notice, fd)
-    for _ in range(10):
-        writer.write(b"x\n")
-        writer.flush(5)
+    writer.write(b"fails\n")
+    writer.flush(5)
+    reader, other = os.pipe()
+    os.dup2(other, fd)  # Another file gets the descriptor's number.
+    writer.write(b"is dropped\n")
+    assert len(writer) == 0
+    writer.flush(5)
+    os.close(other)
     os.close(fd)
+    with open(reader, "rb") as file:
+        assert file.read() == b""

@@ -7,6 +7,8 @@ import sys
 import time
 from collections.abc import Callable
 
+import pytest
+
 from rpc.process import REAL, ROOT, Host
 
 HEAVY = {
@@ -64,6 +66,7 @@ def test_start_to_first_answer_beside_its_floor(record_property: Callable[[str, 
     assert min(answers) < 3 * min(floors)
 
 
+@pytest.mark.needs("proc")
 def test_the_rest_is_loaded_behind_the_first_answer() -> None:
     """No request is needed for that: a host that calls `ping` first finds `initialize` ready."""
     with Host() as host:

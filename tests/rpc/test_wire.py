@@ -235,6 +235,7 @@ def test_more_requests_in_one_chunk_than_may_be_in_flight(env: dict[str, str]) -
 
 @each_variant
 @pytest.mark.repeated
+@pytest.mark.needs("proc")
 def test_a_host_that_does_not_read_costs_bounded_memory_and_stalls_nobody(env: dict[str, str]) -> None:
     """200,000 events, then requests until none is accepted: checks RSS and the delay of a 100 Hz timer."""
     with Host(*TOY, env=env) as host:

@@ -6,10 +6,8 @@ reports each change once.
 """
 
 import errno
-import fcntl
 import select
 import struct
-import termios
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -64,6 +62,9 @@ def _state(note: Kevent) -> Kevent | None:
     """Return the event that is due, if any."""
     if note.filter == CONSTANTS["KQ_FILTER_PROC"]:
         return None if _is_alive(note.ident) else Kevent(note.ident, note.filter)
+    import fcntl
+    import termios
+
     (count,) = struct.unpack("i", fcntl.ioctl(note.ident, termios.FIONREAD, bytes(4)))
     poll = select.poll()
     poll.register(note.ident, select.POLLRDHUP)

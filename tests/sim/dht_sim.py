@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import gc
 import heapq
-import os
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
 from math import inf, log
-from pathlib import Path
 from random import Random
 
+from kukuri_sidecar.net.process import rss_bytes
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import ID_BITS, key_of
 from kukuri_sidecar.proto.dht.engine import Engine
@@ -47,8 +46,8 @@ Effect = Outgoing | DhtEffect
 
 
 def resident_bytes() -> int:
-    """Return this process's resident memory."""
-    return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    """Return this process's resident memory, or 0 outside Linux."""
+    return rss_bytes() or 0
 
 
 class SimNode:

@@ -6,18 +6,14 @@ sends them again. A connection that stays blocked for the idle timeout ends.
 
 from __future__ import annotations
 
-import heapq
-import itertools
 from collections import defaultdict, deque
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable
 from functools import partial
 from math import ceil, inf
 from random import Random
 
 import anyio
 
-from kukuri_sidecar.net.movable_timer import MovableTimer
 from kukuri_sidecar.net.quic import ConnectionLost, LossKind
 from sim.quic_net import IDLE_S, LATENCY_S, RETRANSMIT_S, SimConnection, SimEndpoint, SimNet
 
@@ -33,9 +29,6 @@ class FaultyNet(SimNet):
         self._stopped: dict[SimEndpoint, anyio.Event] = {}
         self._waiting: dict[SimConnection, deque[Action]] = defaultdict(deque)
         self._blocked_at: dict[SimConnection, float] = {}
-        self._due: list[tuple[float, int, Action]] = []
-        self._numbers = itertools.count()
-        self._alarm = MovableTimer()
 
     def is_open(self, a: SimEndpoint, b: SimEndpoint) -> bool:
         return a not in self._stopped and b not in self._stopped and super().is_open(a, b)
@@ -108,18 +101,4 @@ class FaultyNet(SimNet):
             connection.end(ConnectionLost(0, "idle", by_peer=False, kind=LossKind.IDLE))
 
     def _at(self, when: float, action: Action) -> None:
-        when = anyio.current_time() if when == -inf else ceil(when / TICK_S) * TICK_S
-        heapq.heappush(self._due, (when, next(self._numbers), action))
-        if when < self._alarm.at:
-            self._alarm.move(when)
-
-    def _run_due(self, now: float) -> None:
-        while self._due and self._due[0][0] <= now:
-            heapq.heappop(self._due)[2]()
-
-    @asynccontextmanager
-    async def running(self) -> AsyncIterator[FaultyNet]:
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(self._alarm.serve, lambda: self._due[0][0] if self._due else inf, self._run_due)
-            yield self
-            tasks.cancel_scope.cancel()
+        super()._at(when if when == -inf else ceil(when / TICK_S) * TICK_S, action)

@@ -155,9 +155,9 @@ async def simulated_world(rng: Random) -> AsyncIterator[World]:
 
 
 async def until(is_true: Callable[[], bool], limit_s: float = 120.0) -> float:
-    """Let virtual time pass until the condition holds; return how long it took."""
+    """Let virtual time pass until the condition holds; return how long it took, too high by up to 2 %."""
     start = anyio.current_time()
     while not is_true():
         assert anyio.current_time() - start < limit_s, "it never came true"
-        await anyio.sleep(0.005)
+        await anyio.sleep(max(0.005, (anyio.current_time() - start) / 50))
     return anyio.current_time() - start

@@ -6,17 +6,19 @@ All layers above (pool, swarm, topics, gossip core) are production code.
 
 from __future__ import annotations
 
+import heapq
 import itertools
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from math import inf
 from random import Random
+from typing import Self
 
 import anyio
-from anyio.abc import TaskGroup
 
 from kukuri_sidecar.errors import DialTimeout, Refused
+from kukuri_sidecar.net.movable_timer import MovableTimer
 from kukuri_sidecar.net.quic import ConnectionLost, ConnectionUser, LossKind
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -257,7 +259,9 @@ class SimNet:
         self.passes_notes = False  # True: nodes exchange hellos, and so learn each other's clocks
         self.rng = Random(0)
         self._arrivals: dict[SimConnection, float] = {}
-        self._tasks: TaskGroup
+        self._due: list[tuple[float, int, Callable[[], None]]] = []
+        self._numbers = itertools.count()
+        self._alarm = MovableTimer()
         self._ports = itertools.count(1000)
         self.serials = itertools.count()
 
@@ -317,37 +321,18 @@ class SimNet:
                     self._at(anyio.current_time() + IDLE_S, lambda c=connection: c.end(idle))
 
     def _at(self, when: float, action: Callable[[], None]) -> None:
-        self._queue(when, action)
+        when = max(when, anyio.current_time())
+        heapq.heappush(self._due, (when, next(self._numbers), action))
+        if when < self._alarm.at:
+            self._alarm.move(when)
+
+    def _run_due(self, now: float) -> None:
+        while self._due and self._due[0][0] <= now:
+            heapq.heappop(self._due)[2]()
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[SimNet]:
+    async def running(self) -> AsyncIterator[Self]:
         async with anyio.create_task_group() as tasks:
-            send, receive = anyio.create_memory_object_stream[tuple[float, Callable[[], None]]](inf)
-            soon_send, soon_receive = anyio.create_memory_object_stream[tuple[float, Callable[[], None]]](inf)
-
-            def queue(when: float, action: Callable[[], None]) -> None:
-                if when == -inf:
-                    soon_send.send_nowait((when, action))
-                elif when > anyio.current_time() + LATENCY_S:
-                    tasks.start_soon(self._wait, when, action)
-                else:
-                    send.send_nowait((when, action))
-
-            self._queue = queue
-            tasks.start_soon(self._run, receive)
-            tasks.start_soon(self._run, soon_receive)
-            with send, receive, soon_send, soon_receive:
-                yield self
-                tasks.cancel_scope.cancel()
-
-    @staticmethod
-    async def _wait(when: float, action: Callable[[], None]) -> None:
-        await anyio.sleep_until(when)
-        action()
-
-    @staticmethod
-    async def _run(stream: AsyncIterator[tuple[float, Callable[[], None]]]) -> None:
-        async for when, action in stream:
-            if when > anyio.current_time():
-                await anyio.sleep_until(when)
-            action()
+            tasks.start_soon(self._alarm.serve, lambda: self._due[0][0] if self._due else inf, self._run_due)
+            yield self
+            tasks.cancel_scope.cancel()

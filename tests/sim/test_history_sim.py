@@ -11,13 +11,16 @@ from kukuri_sidecar.wire.gossip_messages import LENGTH_BYTES
 from sim.keepers import simulated_village
 from sim.nodes import TOPIC, until
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
 AUTHORS, ROUNDS, PER_ROUND, PAYLOAD_BYTES = 6, 20, 100, 200
 KILLED, KILLED_IN = 5, 9
 
 
-async def test_whoever_stays_ten_seconds_has_exactly_the_window(rng: Random, tmp_path: Path) -> None:
+@pytest.mark.parametrize("run", range(3))  # Each has a seed of its own.
+async def test_whoever_stays_ten_seconds_has_exactly_the_window(
+    rng: Random, tmp_path: Path, run: int
+) -> None:
     async with simulated_village(rng) as village:
         members = [await village.member(n, tmp_path if n == KILLED else None) for n in range(12)]
         said: dict[bytes, int] = {}

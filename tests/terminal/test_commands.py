@@ -2,7 +2,6 @@
 
 import json
 import os
-import pty
 import re
 import select
 import shutil
@@ -10,7 +9,6 @@ import signal
 import socket
 import subprocess
 import sys
-import termios
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -78,6 +76,8 @@ class Terminal:
 
 @contextmanager
 def terminal(*arguments: str, program: Sequence[str] = (), **env: str) -> Iterator[Terminal]:
+    pty = pytest.importorskip("pty")
+    termios = pytest.importorskip("termios")
     ours, theirs = pty.openpty()
     termios.tcsetwinsize(ours, (30, 200))  # Wine would insert a line break into a ticket at 80 columns.
     size = {"COLUMNS": "100", "LINES": "30"}

@@ -9,7 +9,9 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.events import TopicPublishedEvent
 from kukuri_sidecar.node.history.acked import Acked
+from kukuri_sidecar.wire.delivery import Flaw
 from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.hashes import message_id
 from sim.keepers import DAY, Member, Village
 from sim.nodes import TOPIC
 
@@ -80,6 +82,17 @@ async def test_only_what_the_neighbour_takes_is_acked(village: Village, tmp_path
     await start(village, 1, None, author, limits=replace(DAY, max_messages=70))
     await anyio.sleep(60)
     assert marks(author) == ["queued"] * 80 + ["acked"] * 70
+
+
+async def test_a_message_that_the_neighbour_rejects_is_not_acked(village: Village) -> None:
+    author, reader, _ = await village.talkers(0)
+    await reader.kill()
+    write(author)
+    judged, name = author.history.open[TOPIC].marks.judged, message_id(author.rows()[0].content)
+    judged(reader.id, [(name, flaw) for flaw in Flaw])
+    assert (states(author), marks(author)) == ([], ["queued"])
+    judged(reader.id, [(name, None)])
+    assert (states(author), marks(author)) == (["acked"], ["acked"])
 
 
 async def test_an_old_copy_of_the_profile_heals_at_a_third_member(village: Village, tmp_path) -> None:

@@ -15,9 +15,11 @@ from kukuri_sidecar.errors import InvalidParams, StorageError, UnknownMessage, U
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history import index_keys, index_lookup, index_tables
 from kukuri_sidecar.node.history.ledger import LATE, SORTED
-from kukuri_sidecar.node.history.query import STEP_ROWS
+from kukuri_sidecar.node.history.matching import term_of
+from kukuri_sidecar.node.history.query import STEP_ROWS, Query, finish
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
+from kukuri_sidecar.proto.history.store import END
 from kukuri_sidecar.rpc.methods import filters
 from kukuri_sidecar.rpc.methods.history import MAX_READ_AUTHORS, TopicCountParams
 from kukuri_sidecar.rpc.methods.topic_join import TopicJoinParams
@@ -268,6 +270,27 @@ async def test_the_index_follows_secrets_that_come_and_go(room):
     for secrets in (1, 2, 3, 1):
         access.secret_count = secrets
         assert await room.count(where=DOGS) == len(await room.walk(where=DOGS)) == secrets
+
+
+async def test_only_the_rooms_secret_tells_which_value_an_indexed_term_is(room):
+    room.write(DOGS)
+    assert await room.count(where=DOGS) == 1
+    query = room.history.store.query
+    salt = index_tables.read_state(query, len(index_tables.definitions(len(FIELDS)))).salt
+    keys = index_keys.Keys(KEYS.tag(b"\0index" + salt), FIELDS, room.member.id, None)
+    term = keys.term("channel", term_of(DOGS["channel"]), is_private=False)
+    assert query("SELECT field0 FROM terms", ()) == [(term,)]
+
+
+async def test_a_page_leaves_out_what_is_retracted_while_it_is_read(room):
+    await room.join(())
+    kept, *_, retracted = [room.write(one) for one in (DOGS, *[{}] * 3 * STEP_ROWS, DOGS)]
+    query = Query(room.history, filters.FilterParams(where=DOGS).wanted())
+    steps = query.page(END, 10, 1 << 20, older=True, newer=False)
+    next(steps)  # It has found the newest message, and pauses on its way to the oldest.
+    await room.retract(retracted)
+    page = await finish(steps, anyio.Lock())
+    assert [message_id(one.row.content).hex() for one in page.messages] == [kept]
 
 
 async def test_leaving_ends_a_count_that_waits(room):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -340,7 +339,7 @@ async def test_servers_that_answer_and_servers_that_do_not(fields: tuple[str, ..
 
 @pytest.mark.long
 @pytest.mark.net
-@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="network namespaces need root")
+@pytest.mark.needs("lab")
 @moves("local.queries", "local.ok", "local.failed", "local.last_ok_ms")
 async def test_in_a_room_whose_network_breaks(fields: tuple[str, ...]) -> None:
     config = {"net": {}, "enable_dht": False, "enable_local": True}

@@ -14,11 +14,12 @@ import pytest
 
 from e2e.hosts import until
 from kukuri_sidecar.wire.addr import SocketAddr
+from peers.launcher import from_source
 from peers.serve import serving
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, node
 
 resource = pytest.importorskip("resource")
-pytestmark = [pytest.mark.anyio, pytest.mark.skipif(sys.platform != "linux", reason="needs prlimit")]
+pytestmark = [pytest.mark.anyio, pytest.mark.needs("prlimit")]
 
 FEW, CLIENTS = 256, 300
 SOFT = ("prlimit", f"--nofile={FEW}:1024")
@@ -129,7 +130,7 @@ async def test_on_windows_no_more_are_accepted_than_select_takes(capfd):
 
 @pytest.mark.parametrize(
     "program",
-    [(*HARD, sys.executable, "-m", "kukuri_sidecar"), (sys.executable, "-c", AS_ON_WINDOWS)],
+    [(*HARD, *from_source()), (sys.executable, "-c", AS_ON_WINDOWS)],
     ids=["hard limit", "windows"],
 )
 async def test_a_dht_of_more_nodes_than_sockets_is_refused(program):

@@ -1,7 +1,6 @@
 """Keys pass the drive's cache on macOS. Linux has no F_FULLFSYNC, so these tests watch the system calls."""
 
 import errno
-import fcntl
 import os
 import stat
 from types import SimpleNamespace
@@ -16,6 +15,8 @@ from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, PEERS_FILE, PRIV
 from kukuri_sidecar.node.storage import durable
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.profile import Profile
+
+fcntl = pytest.importorskip("fcntl")
 
 F_FULLFSYNC = 51  # sys/fcntl.h of macOS
 

@@ -68,6 +68,16 @@ def test_only_the_devices_of_the_two_people_open_it(cast):
         assert boxed.open(key, binding(ada)) is None
 
 
+def test_each_message_has_keys_of_its_own(cast):
+    ada, ben, _, eve = cast
+    layers = [wire.decode_boxed(GroupAccess(eve)._inner_layer(private(ada, person(ben)))) for _ in range(2)]
+    first, second = (
+        {ben.device.open_any_box(one.sender, one.boxes), one.sender, one.commitment, one.text}
+        for one in layers
+    )
+    assert first.isdisjoint(second)
+
+
 def test_an_empty_note_to_oneself_reaches_ones_own_devices(cast):
     _, ben, *_ = cast
     note, wanted = private(ben, person(ben), b""), (b"", person(ben), person(ben))

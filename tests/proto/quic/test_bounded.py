@@ -154,6 +154,7 @@ def test_all_streams_together_share_the_connection_window() -> None:
     assert net.run(20, lambda: dialled.backlog(None) == 0)
 
 
+@pytest.mark.needs("proc")
 def test_bytes_at_doubling_offsets_get_no_further_credit() -> None:
     """The attack of aioquic issue #589."""
     net = QuicNet()

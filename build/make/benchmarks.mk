@@ -1,0 +1,110 @@
+# Benchmarks. docs/performance.md has their figures.
+
+bench-rpc: $(CAN_TEST) $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
+	$(PY) tests/bench/rpc.py $(BINARY) $(ARGS)
+
+bench-setup: $(CAN_TEST) ## [ARGS="--only HEAD"]: from a clone and an empty home to the tutorial's first message, beside 0.3.0 (needs the package index)
+	@build/need.sh node npm
+	PYTHONPATH=sidecar:tests $(PY) -m bench.first_message $(ARGS)
+
+bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can publish, and another can hear
+	@node tests/bench/feed.mjs $(BINARY) $(ARGS)
+
+bench-windows: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: 20,000 stored messages into a page in Chromium, beside a frozen window, a Node host and 0.3.0
+	PYTHONPATH=sidecar:tests $(PY) -m bench.frozen_window $(ARGS)
+
+# `make bench NAME=rpc` is another spelling of `make bench-rpc`.
+bench: $(if $(NAME),bench-$(NAME),$(CAN_TEST) $(BINARY)) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed
+	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
+	@$(if $(NAME)$(ARGS),,$(MAKE) --no-print-directory bench-signed)
+
+bench-signed: $(CAN_TEST) $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--seconds 10 --only unsigned signed"]: 1,000 signed messages a second, with history and beside native Rust nodes; the highest rate (6 minutes)
+	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
+
+bench-sendme: $(CAN_TEST) $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
+
+bench-files: $(CAN_TEST) $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs, over distance, and beside messages (root; 4 minutes)
+	@build/need.sh cargo
+	@tests/peers/build_rust_peers.sh --release
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/files.py $(ARGS)
+
+bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
+
+bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
+
+bench-presence: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
+
+bench-check: $(CAN_PLOT) $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (15 minutes; needs cargo)
+	@build/need.sh node
+	@tests/peers/build_rust_peers.sh --release
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)
+
+bench-released: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the released commit
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/beside_release.py $(ARGS)
+
+bench-growth: $(CAN_PLOT) $(BINARY) ## [ARGS=--accept]: what twice as many messages, topics, peers and DHT nodes cost, four times in a row
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/growth.py $(ARGS)
+
+bench-load: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 10"]: hubs at 10,000 messages a second, and more than two sidecars can take
+	$(PY) tests/bench/load.py $(ARGS)
+
+bench-idle: $(CAN_TEST) $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone and with 50 peers in 10 topics (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py $(ARGS)
+
+bench-disk: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only bytes slow rooms --source"]: bytes written, writes to a slow disk and in many rooms, beside 0.3.0
+	@build/need.sh cc
+	PYTHONPATH=sidecar:tests $(PY) -m bench.disk_writes $(ARGS)
+
+bench-history: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has 1,000 messages, and what that costs live ones (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/late_joiner.py $(ARGS)
+
+bench-archive: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer far"]: a history of a million messages: memory, pages, catching up beside Hypercore
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/archive.py $(ARGS)
+
+bench-queries: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 100000 --only answers"]: channels, jumps, badges and searches among a million messages; catching up with an index
+	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/queries.py $(ARGS)
+
+bench-state: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--keys 10000 --only newcomer far"]: shared state of 10,000 and 100,000 keys: writes, reads, memory, a newcomer beside Hyperbee
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/state.py $(ARGS)
+
+bench-import: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--room group --only view"]: imported keys through the Node client: the first view beside 0.3.0, a newcomer beside Hyperbee
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/state_import.py $(ARGS)
+
+bench-client-state: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 5"]: state writes and watches through the Node client, beside 0.3.0
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/client_state.py $(ARGS)
+
+tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
+	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
+	@touch $@
+
+bench-many: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/many.py $(ARGS)
+
+soak: $(CAN_TEST) $(BINARY) ## [MINUTES=60] [RATE=1000] [ARGS="--talkers 2"]: memory of a sidecar with 50 peers, some of which keep talking (root)
+	@build/need.sh cargo
+	@tests/peers/build_rust_peers.sh --release
+	@KUKURI_RUST_PEER="$(CARGO_TARGET_DIR)/release/iroh-peer" PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py --minutes $(or $(MINUTES),60) --rate $(or $(RATE),1000) $(ARGS)
+
+bench-loss: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: 1,000 messages a second over lines that lose packets, beside native Rust nodes (root)
+	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/lossy.py $(ARGS)
+
+bench-dial: $(CAN_TEST) $(BINARY) ## [ARGS="--all --count 200"]: how long a connection takes, by delay, loss and stale addresses (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/dial.py $(ARGS)
+
+bench-discovery: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30 --only dht all"]: from exec to the first peer, by each source and with some of them dead (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/discovery.py $(ARGS)
+
+bench-local: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30"]: how soon two machines on one network meet, and what being alone costs (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/local.py $(ARGS)
+
+day: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside 0.3.0: bytes at the router, CPU time, the time to meet again (root)
+	PYTHONPATH=sidecar:tests $(PY) -m bench.day $(ARGS)
+
+crowd: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--size 12 --source --no-released"]: a class of 25 joins five groups at once, beside 0.3.0 (root; 6 minutes)
+	PYTHONPATH=sidecar:tests $(PY) -m bench.classroom $(ARGS)

@@ -1,0 +1,98 @@
+# Emulated networks, simulations, attacks and fuzzing.
+
+SENDME_ROOT := $(call escaped,$(HOME))/.cache/kukuri-sidecar/sendme
+SENDME := $(SENDME_ROOT)/bin/sendme
+$(SENDME):
+	@build/need.sh cargo
+	cargo install sendme --version 0.37.1 --locked --root $(SENDME_ROOT)
+
+sendme: $(CAN_TEST) $(SENDME) ## a file and a folder to and from the real sendme, in network namespaces (root; cargo builds it outside the clone)
+	$(PY) -m pytest -m slow tests/interop/test_sendme.py $(ARGS)
+
+loss: $(CAN_TEST) ## [ARGS="--seeds 3"]: delivery times over lossy paths and shares of a full queue, beside Reno and Cubic
+	PYTHONPATH=sidecar:tests $(PY) -m sim.loss_report $(ARGS)
+
+MEET := 500 or merge or only_who_knows_the_secret or another_secret
+meet: $(CAN_TEST) $(BINARY) ## strangers of the frozen binary, and of the Rust crate, meet by a topic's name among 500 DHT nodes
+	@build/need.sh cargo
+	tests/peers/build_rust_peers.sh
+	KUKURI_SIDECAR_BIN="$(CURDIR)/$(BINARY)" $(PY) -m pytest -s -m "slow or not slow" -k "$(MEET)" \
+		tests/interop/test_rendezvous.py tests/interop/test_tracker.py
+
+nat: $(CAN_TEST) ## [ARGS="--only home cone --parts names"]: who meets whom through which routers, by name and by id, sidecars and iroh's own nodes (root)
+	@build/need.sh cargo
+	tests/peers/build_rust_peers.sh
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat.py $(ARGS)
+
+networks: $(CAN_TEST) .cache/debian/.ready ## meeting by name between five kinds of network, and the requests that it costs (root)
+	@build/need.sh cargo
+	tests/peers/build_rust_peers.sh
+	$(PY) -m pytest -q -s -m "slow or not slow" tests/lab/test_networks.py tests/node/rendezvous/test_pkarr_cost.py $(ARGS)
+
+nat-iroh: $(CAN_TEST) .cache/debian/.ready ## direct paths between a sidecar and a plain iroh node, also with lost packets (root)
+	@build/need.sh cargo
+	tests/peers/build_rust_peers.sh
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat_iroh.py $(ARGS)
+
+faults: $(CAN_TEST) ## break one thing after the other in a lab: does `doctor` name it first? (root)
+	$(PY) -m pytest -s -m slow tests/e2e/test_diagnostics.py
+
+mistakes: $(CAN_TEST) ## make the usual mistakes with rooms: does the first finding name each?
+	$(PY) -m pytest -s -m "" tests/e2e/test_mistakes.py tests/compat/test_released_and_settings.py
+
+adversary: $(CAN_TEST) $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar and on a Rust node, and what honest peers notice (root)
+	@build/need.sh cargo
+	@tests/peers/build_rust_peers.sh --release
+	@KUKURI_RUST_PEER="$(CARGO_TARGET_DIR)/release/iroh-peer" PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
+
+fuzz: $(CAN_TEST) .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md
+	@$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes -r tests/fuzz/requirements.lock
+	@PYTHONPATH=sidecar:tests $(PY) -m fuzz.report --keep --seconds $(or $(SECONDS),120) $(if $(CASES),--until $(CASES)) $(if $(ONLY),--only $(ONLY))
+
+thin: $(CAN_TEST) ## more messages than a line carries, which becomes thin and wide again: what waits, what does not? (root)
+	$(PY) -m pytest -s -m slow tests/e2e/test_bandwidth.py
+
+orphans: $(CAN_TEST) $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ## [COUNT=1000] [PLATFORMS="linux-64 win-64"]: kill sidecars and their hosts in every way: how soon are they gone?
+	@$(if $(filter-out dist/win-64/%,$^),$(PY) tests/peers/orphans.py $(or $(COUNT),1000) $(filter-out dist/win-64/%,$^))
+	@$(if $(filter dist/win-64/%,$^),tests/windows/orphans.sh $(or $(COUNT),1000))
+
+screenshots: $(CAN_TEST) ## take the pictures of the README anew (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/terminal/screenshots.py
+
+sim: $(CAN_PLOT) ## [NODES="100 1000"]: gossip simulations of the production core beside the Rust figures
+	PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_report --nodes $(or $(NODES),100 1000)
+	@PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_plots .cache/gossip.png
+
+sim-state: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--first 7"]: is the shared state the same everywhere after partitions, kills, restored backups and wrong clocks?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.shared_state --seeds $(or $(SEEDS),1000) $(ARGS)
+
+sim-groups: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--first 7"] [ARGS=--break]: do groups keep their invariants through partitions, crashes, wrong clocks and liars?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.groups --seeds $(or $(SEEDS),1000) $(ARGS)
+
+sim-delivery: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contract kept through stalls, kills, partitions, loss and wrong clocks?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.delivery --seeds $(or $(SEEDS),1000) $(ARGS)
+
+disk-faults: $(CAN_TEST) ## [SEEDS=30] [ARGS="--seed 7"]: does every answered write outlast kills, a full disk and failing writes?
+	DISK_SEEDS=$(or $(SEEDS),30) $(PY) -m pytest -q tests/disk/test_random_faults.py $(ARGS)
+
+life: $(CAN_TEST) ## [SEEDS=20] [ARGS="--seed 7 --released e5cf3de5"] [ARGS="--removals --old 0.3"] [ARGS=--files|--queries|--private]: is a room the same room through joins, leaves, kills, restarts and jumps of the clock?
+	@build/need.sh node
+	PYTHONPATH=sidecar:tests:packages/python $(PY) -m life.report --seeds $(or $(SEEDS),20) $(ARGS)
+
+sim-crowd: $(CAN_TEST) ## [NODES="100 1000 10000"] [ARGS="--seed 7"]: a signed topic with churn in which a fifth of the members write: losses, bytes, memory
+	PYTHONPATH=sidecar:tests $(PY) -m sim.crowd $(if $(NODES),--nodes $(NODES)) $(ARGS)
+
+sim-pool: $(CAN_TEST) ## [SEEDS=20]: 40 rooms of six different people: how soon has each a neighbour, and does it keep them?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.many_rooms --seeds $(or $(SEEDS),20)
+
+sim-presence: $(CAN_TEST) ## [NODES="50 1000"]: member lists and bytes per node as a topic grows
+	PYTHONPATH=sidecar:tests $(PY) -m sim.presence $(if $(NODES),--nodes $(NODES))
+
+sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core at scale beside the Rust policy's figures
+	PYTHONPATH=sidecar:tests $(PY) -m sim.dht_report $(if $(NODES),--nodes $(NODES)) $(ARGS)
+
+.cache/pypy/pypy3: tests/fuzz/fetch_pypy.sh
+	@$< $(@D) || echo "parsers will be fuzzed on CPython, at a fifth of the speed"
+
+mutants: $(CAN_TEST) ## [ONLY="backup freed"]: put faults into the code that deletes or seals data: does make test notice each?
+	PYTHONPATH=tests $(PY) -m mutants.report $(ONLY)

@@ -1,0 +1,54 @@
+# Packages, and builds for other systems.
+
+$(ONE_FILE): $(BINARY)
+	@echo "freezing the one-file program ..."
+	@$(FREEZE) --workpath .cache/one-file --distpath $(@D) -- --one-file
+	@touch $@
+
+# FROZEN=folder packs a program that is already frozen, for npm and pip only. That needs no .venv.
+FROZEN :=
+GIVEN := $(if $(wildcard $(call escaped,$(FROZEN))),$(call escaped,$(FROZEN)),$(FROZEN))
+# On Windows, a one-file program would outlive whoever kills it.
+PACKED_ONE_FILE := $(if $(EXE),,$(ONE_FILE))
+PACKER := $(if $(FROZEN),"$(or $(PYTHON),python3)",$(PY))
+packages: $(or $(GIVEN),$(PLATFORMS:%=dist/%/start),$(BINARY) $(PACKED_ONE_FILE)) ##* [PLATFORMS="linux-64 win-64"]: what app developers install: npm packages, wheels, archives, one-file program, SHA256SUMS
+	@$(PACKER) build/packages.py dist/packages $(or $(GIVEN),$(or $(PLATFORMS:%=dist/%/kukuri-sidecar),dist/kukuri-sidecar $(PACKED_ONE_FILE:%=--one-file %)) --archive)
+
+npm-packages: $(or $(GIVEN),$(BINARY)) ##* only the two packages that a Node app installs, in dist/npm-packages
+	@$(PACKER) build/packages.py dist/npm-packages $(or $(GIVEN),$(dir $(BINARY))) --only-npm
+
+npm-folder: $(or $(GIVEN),$(BINARY)) ## client and program in dist/npm; npm runs this when it installs from a folder or from git
+	@$(PACKER) build/npm_folder.py dist/npm $(or $(GIVEN),$(dir $(BINARY)))
+
+publish: PLATFORMS := linux-64 linux-aarch64 win-64
+publish: $(CAN_TEST) ## [PLATFORMS=linux-64]: upload the packages to npm and PyPI (maintainer; docs/releasing.md)
+	@$(MAKE) --silent $(PLATFORMS:%=dist/%/start)
+	build/publish.sh $(PLATFORMS:%=dist/%/kukuri-sidecar)
+
+dist/%/start: $(CAN_BUILD) $(SOURCES)
+	build/freeze_for.sh $*
+
+reproduce: $(BINARY) ## freeze again from nothing: is every byte the same?
+	@rm -rf .cache/again
+	@$(FREEZE) --clean --workpath .cache/again/work --distpath .cache/again
+	diff -r dist/kukuri-sidecar .cache/again/kukuri-sidecar && echo "the same, $$(find dist/kukuri-sidecar -type f | wc -l) files"
+
+freeze-with: ## [VERSION=3.14]: freeze a copy of the clone with another Python, and run its self-test (needs conda)
+	build/freeze_with.sh $(or $(VERSION),3.14)
+
+audit: $(CAN_TEST) ## known holes in everything that we use, by pip-audit, npm audit and cargo audit (internet)
+	@build/need.sh python node cargo
+	@build/audit.sh
+
+portable: PLATFORMS := linux-64 linux-aarch64 win-64
+portable: $(CAN_TEST) ## [PLATFORMS=win-64]: the program for old Linux, arm64 and Windows, in dist/PLATFORM, tried by qemu and Wine (needs conda)
+	@$(MAKE) --silent $(sort dist/linux-64/start $(PLATFORMS:%=dist/%/start))
+	PLATFORMS="$(PLATFORMS)" $(PY) -m pytest -m slow tests/e2e/test_portable.py $(ARGS)
+
+windows: $(CAN_TEST) dist/win-64/start .cache/debian/.ready ## [ARGS=tests/e2e/test_topics.py]: the end-to-end tests on the Windows program, by Wine; then its clients (needs conda and cargo)
+	@build/need.sh wine cargo
+	@tests/peers/build_rust_peers.sh >/dev/null
+	@rm -rf .cache/wine # a registry for each network namespace of the last run
+	PATIENCE=4 KUKURI_SIDECAR_BIN="$(CURDIR)/tests/windows/kukuri-sidecar" PYTHONPATH=sidecar:tests \
+		$(PY) -m pytest -p windows.known -m "not slow" $(or $(ARGS),tests/e2e tests/inputs tests/interop/test_rust_gossip.py)
+	$(if $(ARGS),,tests/windows/hosts.sh)

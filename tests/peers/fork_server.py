@@ -1,0 +1,84 @@
+"""Imports the program once, and forks a sidecar for each request of ``peers.forking``: `fork_server.py FD`.
+
+It runs no node itself, so the forks inherit no key, thread or random number, only the seed of ``hash``.
+"""
+
+import ctypes
+import gc
+import json
+import os
+import pkgutil
+import runpy
+import socket
+import sys
+from importlib import import_module
+
+CLONE_NEWNET = 0x40000000
+MAX_REQUEST_BYTES = 1 << 18
+LATE_FOLDERS = {"blobs", "group", "groups", "history", "replication", "room_files", "shared_state"}
+
+
+def preload() -> None:
+    """Import what most tests would. The program may be any release."""
+    import_module("kukuri_sidecar.rpc.server")
+    import_module("kukuri_sidecar.rpc.node_task").load()
+    import_module("anyio._backends._asyncio")
+    for layer in map(import_module, ("kukuri_sidecar.node", "kukuri_sidecar.proto")):
+        for module in pkgutil.walk_packages(layer.__path__, f"{layer.__name__}."):
+            if module.name.split(".")[2] in LATE_FOLDERS:
+                import_module(module.name)
+
+
+def serve(line: socket.socket) -> list[str]:
+    """Return only in a fork, with the arguments of its Python."""
+    line.send(b"!")
+    while True:
+        data, stdio, _, _ = socket.recv_fds(line, MAX_REQUEST_BYTES, 3)
+        if not data:
+            os._exit(0)
+        ours, theirs = socket.socketpair()
+        # The process in the middle ends at once, which hands its child to the test.
+        if not (middle := os.fork()):
+            if os.fork():
+                os._exit(0)
+            line.close()
+            ours.close()
+            with theirs:
+                take_on(request := json.loads(data), stdio)
+                theirs.send(b"%d" % os.getpid())
+                theirs.recv(1)  # The sidecar must not take the process in the middle for its host.
+            return request["words"]
+        theirs.close()
+        for fd in stdio:
+            os.close(fd)
+        with ours:
+            os.waitpid(middle, 0)
+            line.send(ours.recv(32))
+
+
+def take_on(request: dict, stdio: list[int]) -> None:
+    if request["namespace"]:
+        with open(f"/run/netns/{request['namespace']}") as namespace:
+            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
+                raise OSError(ctypes.get_errno(), "cannot enter the network namespace")
+    if request["new_session"]:
+        os.setsid()
+    elif request["group"] >= 0:
+        os.setpgid(0, request["group"])
+    os.chdir(request["cwd"])
+    os.environ.clear()
+    os.environ.update(request["env"])
+    for number, fd in enumerate(stdio):
+        os.dup2(fd, number)
+        os.close(fd)
+
+
+if __name__ == "__main__":
+    preload()
+    gc.freeze()  # A collection in a fork would otherwise copy every page.
+    sys.argv = serve(socket.socket(fileno=int(sys.argv[1])))
+    if sys.argv[0] == "-m":
+        del sys.argv[0]
+        runpy.run_module(sys.argv[0], run_name="__main__")
+    else:
+        runpy.run_path(sys.argv[0], run_name="__main__")
