@@ -43,5 +43,5 @@ def test_no_further_file_takes_its_helpers_from_a_test_file():
 
 def test_nothing_that_is_collected_needs_posix_or_the_tools_for_plots():
     modules = "fcntl|grp|pty|pwd|resource|termios|tty|PIL|matplotlib|numpy"
-    programs = {"app/photographs.py", "fuzz/report.py", "peers/isolation.py", "sim/gossip_plots.py"}
+    programs = {"fuzz/report.py", "peers/isolation.py", "sim/gossip_plots.py"}
     assert files_with(rf"^(from|import) ({modules})\b") == programs

@@ -12,7 +12,7 @@ from peers.launcher import ROOT
 
 NODE = 'import test from "node:test"; test("a", () => {}); test("b", () => {});'
 FILES = {
-    "pytest.ini": "",
+    "pytest.ini": "[pytest]\ntimeout = 600",
     "test_some.py": """import pytest
 def test_good(): assert 1
 def test_bad(): assert 0

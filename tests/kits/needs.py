@@ -26,7 +26,7 @@ def _works(*line: str) -> bool:
 
 
 def _can_build_networks() -> bool:
-    script = "ip link add a type veth peer name b && ip tuntap add c mode tun"
+    script = "ip link add name a type veth peer name b && ip tuntap add name c mode tun"
     return IS_ROOT and _works("unshare", "--net", "--mount", "sh", "-c", script)
 
 

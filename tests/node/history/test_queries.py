@@ -285,6 +285,7 @@ async def test_only_the_rooms_secret_tells_which_value_an_indexed_term_is(room):
 async def test_a_page_leaves_out_what_is_retracted_while_it_is_read(room):
     await room.join(())
     kept, *_, retracted = [room.write(one) for one in (DOGS, *[{}] * 3 * STEP_ROWS, DOGS)]
+    await anyio.sleep(5)  # Only reading from the disk makes a query pause.
     query = Query(room.history, filters.FilterParams(where=DOGS).wanted())
     steps = query.page(END, 10, 1 << 20, older=True, newer=False)
     next(steps)  # It has found the newest message, and pauses on its way to the oldest.

@@ -99,7 +99,7 @@ def _every_state_is_reached(request: pytest.FixtureRequest) -> Iterator[None]:
     """Only once this process has run the whole file: a single test reaches only some of the states."""
     yield
     _ran.add(request.node)
-    items = {item for item in request.session.items if item.module is request.module}
+    items = {item for item in request.session.items if item.path == request.path}
     whole = {name for name in globals() if name.startswith("test_")}
     if _ran == items and whole <= {item.originalname for item in items}:
         assert _reached == STATES

@@ -78,7 +78,7 @@ async def test_a_connection_that_never_had_a_lease_idles_out(world):
     a.peers.learn(b.hint, "ticket")
     a.peers.want(b.id)
     await until(lambda: a.peers.connected)
-    assert await until(lambda: not a.peers.connected) == pytest.approx(IDLE_S, abs=0.1)
+    assert await until(lambda: not a.peers.connected) == pytest.approx(IDLE_S, rel=0.025)
 
 
 async def test_a_full_pool_gives_up_an_idle_connection_but_no_leased_one(world):
@@ -112,7 +112,7 @@ async def test_another_protocols_connection_stays_for_its_own_leases_only(world)
     connection.send(0, b"more follows")
     await anyio.sleep(3 * IDLE_S)
     connection.send(0, b"", end=True)
-    assert await until(lambda: connection.is_closed) == pytest.approx(IDLE_S, abs=0.1)
+    assert await until(lambda: connection.is_closed) == pytest.approx(IDLE_S, rel=0.025)
     assert server.peers.connected == 1
 
 
