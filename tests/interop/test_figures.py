@@ -72,6 +72,7 @@ async def test_the_figures_are_those_of_the_capture() -> None:
                     with suppress(RpcError):
                         await we.call("peer.connect", peer=peer, timeout_ms=5000)
                 await we.call("config.set", patch=OFF)  # disable all sources, so that the counters stop
+                await we.call("node.set_offline", offline=True)  # Only this waits for their last packets.
                 figures = await we.call("metrics.get")
                 port = int(we.info["bound"][0].rpartition(":")[2])
         packets = space.datagrams()
