@@ -117,6 +117,8 @@ class Getting:
                     )
                 return replace(got, is_mark_lost=lost.is_set())
         finally:
+            if call.search:
+                call.search.close()
             calls.remove(call)
             if not calls:
                 del self._calls[wanted.hash]

@@ -38,6 +38,9 @@ class Providers:
         for hint in wanted.peers:
             peers.learn(hint, "ticket")
         self._named = [hint.endpoint_id for hint in wanted.peers]
+        # A topic waits for its members itself, so a call waits only for those whom the host has named.
+        hints = [*wanted.peers, *([wanted.ticket_peer] if wanted.ticket_peer and not self.topic else [])]
+        self.awaited = [hint.endpoint_id for hint in hints if wanted.wait and not wanted.is_cache]
         if wanted.ticket_peer:
             # In a topic any member may have written the ticket, so its addresses are hearsay.
             peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket")

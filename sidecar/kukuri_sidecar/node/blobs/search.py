@@ -12,12 +12,18 @@ import anyio
 from kukuri_sidecar.errors import (
     BlobCorrupt,
     DecodeError,
+    DialTimeout,
+    DnsFailure,
     HandshakeFailed,
     LimitReached,
+    NoAddresses,
+    Offline,
     Refused,
+    RelayUnavailable,
     SidecarError,
     SourceChanged,
     TransferStalled,
+    UdpBlocked,
     UnknownBlob,
 )
 from kukuri_sidecar.node.blobs.channels import Channels, Line
@@ -36,6 +42,8 @@ CHECK_S = 5.0  # A provider is left after this long without data, or with little
 RETRY_S = 0.5
 CLOSES = 2  # A provider that closes this many connections without ever answering refuses us.
 FIRST_ROUND_S, LAST_ROUND_S = 1.0, 300.0  # With `wait`, the pause between rounds doubles in this range.
+
+_NOBODY_THERE = (DialTimeout, DnsFailure, NoAddresses, Offline, RelayUnavailable, UdpBlocked)
 
 Found = tuple[EndpointId, int]
 
@@ -64,6 +72,11 @@ class Search:
         self._next_at = -inf
         self._pause_s = FIRST_ROUND_S
 
+    def close(self) -> None:
+        """Stop waiting for absent providers."""
+        for peer in self.providers.awaited:
+            self._channels.peers.waiters.remove(peer, self.member_came)
+
     def renew(self) -> None:
         """Count the time without progress from now."""
         self.deadline = anyio.current_time() + self._wanted.timeout_s
@@ -73,7 +86,7 @@ class Search:
         self.deadline += anyio.current_time() - since
 
     def member_came(self, peer: EndpointId | None) -> None:
-        """Ask a member that has shown up next. None: the topic itself has changed."""
+        """Ask a member or an awaited provider that has shown up next. None: the topic itself has changed."""
         is_welcome = peer and peer not in self._liars and self.providers.is_possible(peer)
         if peer and is_welcome and (peer in self.rates or len(self.rates) < 2 * MAX_PROVIDERS):
             if self._wanted.wait and peer not in self.rates:
@@ -202,8 +215,7 @@ class Search:
         scope, line = self._asking[peer]
         try:
             with scope, self._channels.using(peer), self.blaming(peer):
-                await self.providers.vet(peer)
-                await self._channels.open(peer)
+                await self._reach(peer)
                 async with line.slots:
                     with self.request(await self._channels.open(peer), LAST_CHUNK) as stream:
                         with anyio.fail_after(CHECK_S):
@@ -217,6 +229,27 @@ class Search:
             del self._asking[peer]
             self._next_at = -inf
             self._changed.set()
+
+    async def _reach(self, peer: EndpointId) -> None:
+        """Connect to a provider, and wait for the return of an awaited one that is away."""
+        # A dial that the call's time-out cuts short has found nobody either.
+        error: SidecarError | None = DialTimeout("the provider has not answered yet", tried=[])
+        try:
+            await self.providers.vet(peer)
+            await self._channels.open(peer)
+            error = None
+        except StreamBroken:
+            error = None
+            raise
+        except SidecarError as exc:
+            error = exc
+            raise
+        finally:
+            waiters = self._channels.peers.waiters
+            if isinstance(error, _NOBODY_THERE) and peer in self.providers.awaited:
+                waiters.add(peer, self.member_came, error)
+            else:
+                waiters.remove(peer, self.member_came)
 
     async def _pause(self, seconds: float) -> None:
         self.providers.require_topic()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from copy import copy
 from functools import partial
 from math import inf
@@ -45,6 +45,7 @@ from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
 from kukuri_sidecar.node.peers.side_dials import SideDials
 from kukuri_sidecar.node.peers.third_party_addresses import may_reach_relay, worth_learning
+from kukuri_sidecar.node.peers.waiters import Waiters
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import REACHES_MORE, NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.node.states import PeerState
@@ -111,6 +112,7 @@ class PeerPool(Service):
         )
         self._searches = PeerSearches(config=config, learn=self.learn)
         self.absences = Absences(context, self._peers, book, transport.endpoint)
+        self.waiters = Waiters(self.absences, lambda peer: bool(self._eviction.known_in(peer)))
         self._dials = DialScheduler(
             own_id=self.own_id,
             alpn=GOSSIP_ALPN,
@@ -277,9 +279,9 @@ class PeerPool(Service):
         """Connect to those of the peers that are still at a known address, whatever their backoff."""
         self._dials.roll_call(one for one in endpoint_ids if not self.reputation.refuses(one))
 
-    def let_go(self, *, but: Container[EndpointId]) -> None:
+    def let_go(self, *, but: Collection[EndpointId]) -> None:
         """Cancel the dials and close the connections that we began and that nobody needs."""
-        self.absences.nudges.keep_only(but)
+        self.absences.nudges.keep_only({*but, *self.waiters})
         for endpoint_id, peer in list(self._peers.items()):
             is_ours = peer.is_ours or peer.dial
             if is_ours and not (peer.is_for_host or peer.is_leased() or endpoint_id in but):
@@ -696,6 +698,7 @@ class PeerPool(Service):
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
             self._eviction.count_chosen()
             self.leases.watch(endpoint_id, GOSSIP_ALPN)
+            self.waiters.wake(endpoint_id)
         else:
             self._report_path(endpoint_id, peer)
         return self.links.add(connection)

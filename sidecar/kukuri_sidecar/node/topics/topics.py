@@ -580,7 +580,7 @@ class Topics(Service):
         waiting = [self._topics[one] for one in self._known_in(peer) if self._peers.shares.takes(one, peer)]
         if waiting:
             self._peers.want(peer)
-        else:
+        elif peer not in self._peers.waiters:
             self._peers.absences.nudges.stop(peer)
         for topic in waiting:
             topic.part(Joining).met(peer)
