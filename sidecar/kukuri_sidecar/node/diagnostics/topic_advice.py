@@ -109,6 +109,13 @@ ALONE_IN_GROUP = Finding(
 )
 
 
+SILENT_ADDRESS = Finding(
+    "members_unreachable",
+    "An address is announced for this room, but no member answers there. It may be a stranger's.",
+    "If a member has the app open, a firewall is in the way: check `relay.urls` on both sides.",
+)
+
+
 def finding(code: str, peers: Iterable[EndpointId] = (), **values: object) -> Finding:
     """Return a finding with the texts of its code."""
     message, remedy = TEXTS[code]

@@ -12,7 +12,7 @@ from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.node.diagnostics.findings import BootstrapPeer
 from kukuri_sidecar.node.diagnostics.probes import SETTLE_S
-from kukuri_sidecar.node.diagnostics.topic_advice import ALONE_IN_GROUP, Finding, finding
+from kukuri_sidecar.node.diagnostics.topic_advice import ALONE_IN_GROUP, SILENT_ADDRESS, Finding, finding
 from kukuri_sidecar.node.insight.insight import NodeView
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import EndpointId
@@ -81,7 +81,8 @@ def meeting_findings(
         for one in searches
     )
     answered = {peer: code for peer, one in dials.items() if (code := _dial_code(one))}
-    is_sought = bool(dials) or any(one.found for one in searches)
+    # Anybody can announce an address in the DHT, and monitors do, so that is no sign of a member.
+    is_sought = bool(dials) or any(one.found for one in searches if one.way != "announce")
     leading = set() if answered else failed
     if is_findable:
         leading &= _BARS_CONNECTING if is_sought else _BARS_MEETING
@@ -107,6 +108,8 @@ def meeting_findings(
         yield ALONE_IN_GROUP
     elif topic.access.is_admitted:
         yield finding("alone", kind="private room" if topic.keys else "public room, which has no password")
+    if not is_sought and any(one.found for one in searches):
+        yield SILENT_ADDRESS
     yield from (of_advice(one.advice_id) for one in checks if one.advice_id and one.id not in leading)
 
 
