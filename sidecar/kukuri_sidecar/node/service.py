@@ -32,7 +32,7 @@ class NetworkChange(Flag):
     HOME_RELAY = auto()
     RELAY_RETURNED = auto()  # we have a home relay, after a time without one
     REBOUND = auto()  # our sockets were replaced
-    UDP_RETURNED = auto()  # UDP was blocked and works again
+    UDP_RETURNED = auto()  # UDP was blocked, or seemed so, and works again
     DHT_RESTARTED = auto()  # the DHT was enabled, disabled or restarted, cancelling pending lookups
     # The bootstrap nodes changed, so we joined a different DHT network that does not have our records yet.
     DHT_REPLACED = auto()

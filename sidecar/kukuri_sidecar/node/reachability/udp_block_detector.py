@@ -2,7 +2,7 @@
 
 UDP counts as blocked in two cases: the OS refuses to send, or several hosts stay silent while TCP works.
 Silence alone proves nothing, because the hosts may be down or we may be offline. So we first probe hosts that
-are expected to respond.
+are expected to respond. Without such hosts, as with the DHT off, a block is only suspected.
 """
 
 from __future__ import annotations
@@ -46,6 +46,7 @@ class Seen(Struct, frozen=True):
     denied: int = 0  # Counts datagrams that a firewall on this machine refused to send.
     # Number of hosts that have failed to respond in time since we last received a UDP response.
     silent_hosts: int = 0
+    are_all_peers: bool = False  # True if none of the silent hosts is one that a probe asks.
     is_dialling: bool = False
     tcp_answered_at: float | None = None  # When a server last responded over TCP, in monotonic seconds.
 
@@ -83,6 +84,7 @@ class UdpBlockDetector:
     def restart(self, now: float) -> None:
         """Forget whether UDP is blocked. Call this after moving to another network."""
         self.udp = Udp.UNKNOWN
+        self.is_suspected = False  # True if only peers are silent, which may be a block or their own outage.
         self._looked_at = now
         # Seconds for which our datagrams have gone unanswered, or None if we expect no response.
         self._silent_s: float | None = None
@@ -99,7 +101,7 @@ class UdpBlockDetector:
         before, self._before = self._before, seen
         looked_s, self._looked_at = min(now - self._looked_at, POLL_GAP_CAP_S), now
         if seen.received > before.received:
-            self.udp = Udp.WORKS
+            self.udp, self.is_suspected = Udp.WORKS, False
             self._silent_s = self._silent_since = self._probed_s = None
             self._denied_from = seen.denied
             return Wish.NOTHING
@@ -132,7 +134,9 @@ class UdpBlockDetector:
             return self._ask_server(now)
         if online_at > self._asked_hosts_at + TOGETHER_S:
             return self._ask_hosts(now, TOGETHER_S)
-        if waited_s >= PROBE_S:
+        if waited_s >= PROBE_S and seen.are_all_peers:
+            self.is_suspected = True
+        elif waited_s >= PROBE_S:
             self.udp, self.is_local = Udp.BLOCKED, False
         return Wish.NOTHING
 

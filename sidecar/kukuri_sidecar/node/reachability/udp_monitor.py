@@ -39,7 +39,7 @@ class UdpMonitor(Service):
         self._discovery = discovery
         self._tallies = discovery.tallies
         self._detector: UdpBlockDetector | None = None  # The detector is created by the first call of look().
-        self._was_blocked = False  # Set when UDP becomes blocked, and cleared when UDP works again.
+        self._was_blocked = False  # Set when a block is found or suspected, and cleared when UDP works again.
         self._dials, self._dialled_at = 0, -inf
         self._wants_answer = anyio.Event()
 
@@ -87,11 +87,11 @@ class UdpMonitor(Service):
             self._wants_answer.set()
         if detector.is_in_doubt:
             self._context.timer_queue.set(self, now + LOOK_S, self.look)
-        if detector.udp is before:
-            return
-        self._local.is_udp_blocked = self.is_blocked
-        self._local.check()
-        if detector.udp is Udp.BLOCKED:
+        if detector.udp is not before:
+            self._local.is_udp_blocked = self.is_blocked
+            self._local.check()
+        # A suspected block may have been real, so its end also calls for new dials and direct paths.
+        if self.is_blocked or detector.is_suspected:
             self._was_blocked = True
         elif detector.udp is Udp.WORKS and self._was_blocked:
             self._was_blocked = False
@@ -128,6 +128,7 @@ class UdpMonitor(Service):
             received=udp.received,
             denied=udp.send_denied,
             silent_hosts=len(self._silent_hosts(now)) if detector.is_unanswered else 0,
+            are_all_peers=not self._dht.silent_hosts,
             tcp_answered_at=max((at for at in answers if at is not None), default=None),
         )
 
