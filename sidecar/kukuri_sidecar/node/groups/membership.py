@@ -46,6 +46,7 @@ POLL_S = 0.005  # A frame that has no room is tried again at this interval.
 RETRY_S = 5.0  # And a failing disk, or a chore that waits for a neighbour, at this one.
 # Chores wait a random part of this time for each device, so that mostly one device does them.
 CHORE_S_PER_DEVICE = 0.05
+MEET_S = 2.0  # Ours: after an admission, the few round trips that make a neighbour get this long.
 CANDIDATES = 32  # So many devices of the log are dialled when nobody else is known.
 
 _log = logging.getLogger(__name__)
@@ -92,6 +93,7 @@ class Membership:
         self._peers, self._swarm = service.peers, service.topics.swarm
         self._file, self._writer = file, service.history.disk.writer
         self._is_saving, self._save_at = False, -inf
+        self._meet_until = -inf if group.is_in else inf  # It stays inf until ``met`` first waits.
         self.access.saved = len(group.log.entries)
         self._exchange, self._gate = Exchange(group), self._new_gate()
         self._links: dict[EndpointId, Link] = {}  # The connection on which each session writes.
@@ -192,6 +194,21 @@ class Membership:
         while self._is_saving and self.access.saved < size:
             await (anyio.sleep(POLL_S) if may_cancel else self._writer.drained())
 
+    async def met(self) -> None:
+        """Wait until a member has this newly admitted device as its neighbour, for ``MEET_S`` in all."""
+        topic, is_hastened = self.topic, False
+        self._meet_until = min(self._meet_until, anyio.current_time() + MEET_S)
+        while self.group.is_in and self._links and anyio.current_time() < self._meet_until:
+            connections = list(filter(None, map(self._peers.connection, topic.join.neighbors)))
+            # A member that has asked us counts us only when our answer arrives, which its ACK shows.
+            if any(not connection.backlog() for connection in connections):
+                self._meet_until = -inf
+                return
+            for connection in () if is_hastened else connections:
+                connection.hasten_ack()
+                is_hastened = True
+            await anyio.sleep(POLL_S)
+
     async def commit(self) -> None:
         """Act on a change at once. Raises StorageError if it is not on the disk."""
         self._save_at = -inf
@@ -283,6 +300,8 @@ class Membership:
         )
         # The exchange is not polled during a save, so its deadline would stay overdue until ``_appended``.
         self._book(wait_s if self._is_saving else min(wait_s, self._exchange.deadline() - now))
+        if not self.group.is_in:
+            self._meet_until = inf
         opened = self._adjust_gate()
         if not self._is_saving:
             self._tell_parts()

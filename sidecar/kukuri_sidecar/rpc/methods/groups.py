@@ -236,11 +236,13 @@ def group_members(call: Call, params: GroupParams) -> GroupMembersResult:
 async def group_wait(call: Call, params: GroupWaitParams) -> GroupMembersResult:
     """Wait until a member has let this node in. After `timeout_ms`, `standing` is still `waiting`.
 
+    It then waits up to 2 s more until they are neighbours, so that the member can publish at once.
+
     If the invitation is refused, or this node was removed or is in doubt, the error says which.
     """
     import anyio
 
-    with anyio.move_on_after(params.timeout_ms / 1000):
+    with anyio.move_on_after(params.timeout_ms / 1000) as limit:
         while (membership := _membership(call, params)).group.standing == "waiting":
             await membership.changed.wait()
         await membership.saved(may_cancel=True)
@@ -250,7 +252,12 @@ async def group_wait(call: Call, params: GroupWaitParams) -> GroupMembersResult:
     members = _members(membership)
     if membership.is_saving_admission:  # A kill would still undo it.
         return replace(members, standing="waiting", person=None, role=None)
-    return members
+    if not membership.group.is_in:
+        return members
+    with anyio.CancelScope(deadline=limit.deadline):
+        await membership.met()
+    # The admission has happened, so what ends it during this last wait is no error of the call.
+    return _members(membership) if membership.group.is_in else members
 
 
 @rpc("group.remove", errors=_WRITE_ERRORS)
