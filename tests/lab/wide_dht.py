@@ -1,16 +1,19 @@
 """A stand-in for the public DHT: thousands of hosts on one socket, some of them dead.
 
-    python -m lab.wide_dht NODES DEAD
+    python -m lab.wide_dht
 
 It runs on the host of ``Lab.world``, prints its bootstrap addresses and ends with stdin. The nodes answer as
-if their routing tables were full. They send no queries, check no tokens or signatures, and forget nothing.
+if their routing tables were full. They send no queries, and check no tokens or signatures.
 """
 
+import copy
 import json
 import select
 import socket
 import sys
+import time
 from bisect import bisect_left
+from collections.abc import Callable
 from hashlib import sha1
 from random import Random
 from typing import Any
@@ -21,6 +24,9 @@ from kukuri_sidecar.wire import bencode
 from lab.wire import WORLD
 
 PORT = 6881
+NODES, DEAD = 10_000, 0.3
+BOOTSTRAP_NODES = 4
+PEER_S, ITEM_S = 1_800.0, 7_200.0  # how long a node keeps an announce and an item
 K = 8  # BEP 5
 IP_PKTINFO = 8  # Python 3.11 has no name for it
 Fields = dict[bytes, Any]
@@ -34,34 +40,62 @@ class WideDht:
         self._contacts = {int.from_bytes(one): one + ip + PORT.to_bytes(2) for ip, one in ids.items()}
         self._keys = sorted(self._contacts)
         self.live = dict(list(ids.items())[round(nodes * dead) :])
-        self._items: dict[tuple[bytes, bytes], Fields] = {}  # by node and target
-        self._peers: dict[tuple[bytes, bytes], dict[bytes, None]] = {}
+        self._dead = dict(list(ids.items())[: round(nodes * dead)])
+        self._clock: Callable[[], float] = time.monotonic
+        # By node and target; each entry has the time at which it expires.
+        self._items: dict[bytes, dict[bytes, tuple[Fields, float]]] = {}
+        self._peers: dict[bytes, dict[bytes, dict[bytes, float]]] = {}
+
+    def copy(self, clock: Callable[[], float]) -> "WideDht":
+        """Return the same nodes, empty and on another clock. That is quicker than making their ids again."""
+        other = copy.copy(self)
+        other.live, other._dead, other._clock = dict(self.live), dict(self._dead), clock
+        other._items, other._peers = {}, {}
+        return other
+
+    def bootstrap(self) -> list[str]:
+        return [f"{socket.inet_ntoa(ip)}:{PORT}" for ip in list(self.live)[:BOOTSTRAP_NODES]]
+
+    def churn(self, rng: Random, share: float) -> None:
+        """Let a share of the live nodes leave with all that they store, and as many dead ones return."""
+        leaving = rng.sample(list(self.live)[BOOTSTRAP_NODES:], round(share * len(self.live)))
+        for gone, back in zip(leaving, rng.sample(list(self._dead), len(leaving)), strict=True):
+            self.live[back], self._dead[gone] = self._dead.pop(back), self.live.pop(gone)
+            self._items.pop(self._dead[gone], None)
+            self._peers.pop(self._dead[gone], None)
 
     def answer(self, node: bytes, method: bytes, asked: Fields, sender: bytes) -> Fields:
         """Return a response or an error, without its transaction id."""
         result: Fields = {b"id": node}
+        now = self._clock()
         target = asked.get(b"target") or asked.get(b"info_hash", b"")
         if method == b"put":
             name = asked[b"k"] + asked.get(b"salt", b"") if b"k" in asked else bencode.encode(asked[b"v"])
-            place = node, sha1(name, usedforsecurity=False).digest()
-            if b"seq" in (old := self._items.get(place, {})):
+            target = sha1(name, usedforsecurity=False).digest()
+            if b"seq" in (old := self._item(node, target, now)):
                 if asked.get(b"cas", old[b"seq"]) != old[b"seq"]:
                     return {b"y": b"e", b"e": [301, b"cas differs"]}
                 if asked[b"seq"] < old[b"seq"] + (asked[b"v"] != old[b"v"]):
                     return {b"y": b"e", b"e": [302, b"seq is too low"]}
-            self._items[place] = {key: asked[key] for key in (b"k", b"seq", b"sig", b"v") if key in asked}
+            item = {key: asked[key] for key in (b"k", b"seq", b"sig", b"v") if key in asked}
+            self._items.setdefault(node, {})[target] = item, now + ITEM_S
         elif method == b"announce_peer":
             peer = sender if asked.get(b"implied_port") else sender[:4] + asked[b"port"].to_bytes(2)
-            self._peers.setdefault((node, target), {})[peer] = None
+            self._peers.setdefault(node, {}).setdefault(target, {})[peer] = now + PEER_S
         elif target:
             result[b"nodes"] = self._known(int.from_bytes(node), int.from_bytes(target))
             if method != b"find_node":
                 result[b"token"] = node[:4]
-            if method == b"get_peers" and (peers := self._peers.get((node, target))):
-                result[b"values"] = list(peers)
-            if method == b"get" and (item := self._items.get((node, target))):
+            announced = self._peers.get(node, {}).get(target, {}) if method == b"get_peers" else {}
+            if peers := [peer for peer, until in announced.items() if now < until]:
+                result[b"values"] = peers
+            if method == b"get" and (item := self._item(node, target, now)):
                 result |= item if item.get(b"seq", 0) > asked.get(b"seq", -1) else {b"seq": item[b"seq"]}
         return {b"y": b"r", b"r": result, b"ip": sender}
+
+    def _item(self, node: bytes, target: bytes, now: float) -> Fields:
+        item, until = self._items.get(node, {}).get(target, ({}, now))
+        return item if now < until else {}
 
     def _known(self, node: int, target: int) -> bytes:
         """Return the node's bucket for the target, filled up with the closest other nodes."""
@@ -84,7 +118,7 @@ def serve(dht: WideDht) -> None:
         udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
         udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 22)
         udp.bind(("0.0.0.0", PORT))
-        print(json.dumps([f"{socket.inet_ntoa(ip)}:{PORT}" for ip in list(dht.live)[:4]]), flush=True)
+        print(json.dumps(dht.bootstrap()), flush=True)
         while sys.stdin not in select.select([udp, sys.stdin], [], [])[0]:
             data, ((_, _, info),), _, sender = udp.recvmsg(2_048, 64)
             ip = info[8:12]
@@ -100,4 +134,4 @@ def serve(dht: WideDht) -> None:
 
 
 if __name__ == "__main__":
-    serve(WideDht(int(sys.argv[1]), float(sys.argv[2])))
+    serve(WideDht(NODES, DEAD))

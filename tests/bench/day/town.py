@@ -23,7 +23,6 @@ from peers.sidecar import LOOPBACK, Json, RpcError, Sidecar, sidecar
 
 OURS, RELEASED = "ours", "0.3.0"
 RTT_S = 0.04
-DHT_NODES, DEAD = 10_000, 0.3
 PORT = 40_000
 SET_UP_S = 120.0  # for first meetings, which are not timed
 PATIENCE_S = 60.0  # for those that are
@@ -97,7 +96,7 @@ async def open_town(programs: Mapping[str, Sequence[str]], logs: Path | None) ->
     with lab(delay_s=RTT_S / 2, network=NETWORK) as net, TemporaryDirectory() as folder:
         net.multicast(False)
         relay, pkarr, pipe = net.host(), net.host(), subprocess.PIPE
-        line = [*net.world().prefix, sys.executable, "-m", "lab.wide_dht", str(DHT_NODES), str(DEAD)]
+        line = [*net.world().prefix, sys.executable, "-m", "lab.wide_dht"]
         async with (
             await anyio.open_process(line, stdin=pipe, stdout=pipe, stderr=None) as dht,
             serving("relay", "--bind", f"{relay.address}:80", prefix=relay.prefix),

@@ -1,0 +1,83 @@
+"""Random stories of friends who must meet, and a whole day's traffic, on a virtual clock.
+
+    make town ARGS="--only stories --first 7 --seeds 1 -v"
+
+Exits with 1 if a meeting is late or a budget is broken. docs/performance.md has the method.
+"""
+
+import argparse
+import multiprocessing
+import os
+import re
+import sys
+from collections import defaultdict
+from statistics import median
+
+from sim.town import stories, traffic
+from sim.town.system import OURS, released_program
+
+PARTS = ("stories", "traffic")
+
+
+def tell(seed):
+    story = stories.tell(seed)
+    return f"seed {seed}: {story}", bool(story.late), story.ways, story.meetings
+
+
+def count(name, is_released):
+    life, program = traffic.LIVES[name], released_program() if is_released else OURS
+    return traffic.simulate(life, program=program)
+
+
+def report_stories(pool, seeds, is_verbose):
+    times, late = defaultdict(list), 0
+    for text, is_late, ways, meetings in pool.imap_unordered(tell, seeds):
+        late += is_late
+        times[ways] += [one.took_s for one in meetings if one.took_s]
+        if is_late or is_verbose:
+            print(text, flush=True)
+    for ways, took_s in sorted(item for item in times.items() if item[1]):
+        print(f"{ways}: {len(took_s)} meetings, median {median(took_s):.1f} s, at most {max(took_s):.1f} s")
+    print(f"{len(seeds) - late} of {len(seeds)} stories keep their times")
+    return not late
+
+
+def report_traffic(pool, names, is_released):
+    results = [pool.apply_async(count, (name, is_released)) for name in names]
+    is_kept = True
+    for name, result in zip(names, results, strict=True):
+        mb, most_mb = result.get(), traffic.LIVES[name].most_mb
+        causes = ", ".join(f"{cause} {value:.1f}" for cause, value in mb.items())
+        print(f"{name}: {sum(mb.values()):.1f} MB a day (budget {most_mb}): {causes}", flush=True)
+        is_kept &= sum(mb.values()) <= most_mb
+    return is_kept
+
+
+def main():
+    parser = argparse.ArgumentParser(
+        "town", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+    )
+    add = parser.add_argument
+    add("--only", nargs="+", choices=PARTS, default=PARTS, help="these parts")
+    add("--seeds", type=int, default=200, metavar="N", help="so many stories; default 200")
+    add("--first", type=int, default=0, metavar="SEED", help="the first story's seed")
+    add("-v", action="store_true", help="also print the stories that keep their times")
+    add("--match", default="", metavar="REGEX", help="only the rows of traffic whose name matches")
+    add("--released", action="store_true", help="count the traffic of version 0.4.0 instead")
+    add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
+    options = parser.parse_args()
+    released_program()
+    results = []
+    with multiprocessing.get_context("fork").Pool(options.workers) as pool:
+        if "stories" in options.only:
+            results.append(
+                report_stories(pool, range(options.first, options.first + options.seeds), options.v)
+            )
+        if "traffic" in options.only:
+            names = [name for name in traffic.LIVES if re.search(options.match, name)]
+            results.append(report_traffic(pool, names, options.released))
+    return int(not all(results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,102 @@
+"""Routers, and the way of datagrams between them."""
+
+from collections import Counter
+from dataclasses import dataclass
+
+from lab.metered import STREAM_AFTER_S, STREAM_S
+from lab.nat import UNANSWERED_S
+
+HOP_S = 0.02  # as in the lab of `make day`
+UDP_HEADER_BYTES = 28
+
+
+@dataclass(slots=True)
+class Flow:
+    began: float
+    until: float = 0.0
+    is_answered: bool = False
+
+
+class Router:
+    """The router of one laptop. It forgets flows when Linux would, and counts the bytes on its line.
+
+    A ``cone`` keeps ports, a ``symmetric`` one takes a new port for each destination, an ``open`` one lets
+    everybody in, and ``no UDP`` passes only TCP.
+    """
+
+    def __init__(self, internet, kind):
+        self.internet, self.kind = internet, kind
+        self.is_up = True
+        self.ip = None
+        self.bytes = Counter()  # by cause
+        self.restart()
+        self.lan = f"192.168.{internet.count % 256}"
+
+    def restart(self):
+        """Come back with another public address and an empty table."""
+        self.internet.routers.pop(self.ip, None)
+        self.ip = self.internet.connect(self)
+        self._flows, self._sockets, self._ports = {}, {}, {}
+
+    def entries(self):
+        return sum(self.internet.loop.now < flow.until for flow in self._flows.values())
+
+    def bind(self, socket):
+        self._sockets[socket.address.port] = socket
+
+    def send(self, socket, data, to):
+        if self.is_up and self.kind != "no UDP":
+            port = socket.address.port
+            if self.kind == "symmetric":
+                port = self._ports.setdefault((port, to), 1024 + len(self._ports))
+            self._sockets[port] = socket
+            self._passes(port, to, is_out=True)
+            self.internet.carry(self, data, (self.ip, port), to)
+
+    def receive(self, data, source, port, cause):
+        if self.is_up and self.kind != "no UDP":
+            self.bytes[cause] += UDP_HEADER_BYTES + len(data)
+            socket = self._sockets.get(port)
+            if socket and socket.laptop.router is self and self._passes(port, source, is_out=False):
+                socket.arrive(data, source)
+
+    def _passes(self, port, other, *, is_out):
+        now, flow = self.internet.loop.now, self._flows.get((port, other))
+        if flow is None or now >= flow.until:
+            if not is_out:
+                return self.kind == "open"
+            flow = self._flows[port, other] = Flow(now)
+        flow.is_answered |= not is_out
+        is_stream = flow.is_answered and now > flow.began + STREAM_AFTER_S
+        flow.until = now + (STREAM_S if is_stream else UNANSWERED_S)
+        return True
+
+
+class Internet:
+    def __init__(self, loop, dht):
+        self.loop, self.dht = loop, dht
+        self.routers = {}  # by public address
+        self.count = 0
+        self.cut_off = set()  # These routers exchange datagrams only with each other and with the DHT.
+
+    def connect(self, router):
+        """Return a new public address for a router."""
+        self.count += 1
+        self.routers[ip := f"12.{self.count // 256}.{self.count % 256}.2"] = router
+        return ip
+
+    def carry(self, sender, data, source, to):
+        if to[0].startswith("192.168."):
+            return
+        cause = "peers"
+        if self.dht.has(to):
+            cause, answer = self.dht.ask(data, source, to)
+            if answer:
+                self.loop.later(2 * HOP_S, self._arrive, answer, to, source, cause)
+        elif (sender in self.cut_off) == (self.routers.get(to[0]) in self.cut_off):
+            self.loop.later(HOP_S, self._arrive, data, source, to, cause)
+        sender.bytes[cause] += UDP_HEADER_BYTES + len(data)
+
+    def _arrive(self, data, source, to, cause):
+        if router := self.routers.get(to[0]):
+            router.receive(data, source, to[1], cause)

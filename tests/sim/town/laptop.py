@@ -1,0 +1,154 @@
+"""A laptop with its router and its profile, and what its user can do with it."""
+
+import inspect
+import json
+from asyncio import sleep
+from base64 import b64encode
+from contextlib import contextmanager
+from hashlib import sha1
+from types import SimpleNamespace
+
+import anyio
+
+from sim.town.internet import Router
+from sim.town.loop import RUNNING, Process
+
+SHUTDOWN_S = 1.0
+ROOM = {"mode": "signed", "presence": {}, "remember": True}
+
+
+class Sidecar(Process):
+    """One run of the program."""
+
+    def __init__(self, laptop):
+        super().__init__()
+        self.laptop = laptop
+        self.node = None
+        self.is_killed = False
+        self.scope, self.ended = anyio.CancelScope(), anyio.Event()
+
+    @property
+    def is_online(self):
+        return not self.is_killed and self.parked is None and self.laptop.router.is_up
+
+    async def run(self, task_status):
+        try:
+            with self.scope:
+                async with anyio.create_task_group() as tasks:
+                    await tasks.start(self.node.run)
+                    task_status.started()
+                    self._tick()
+        finally:
+            self.ended.set()
+
+    def _tick(self):
+        """Do what the RPC server does each second."""
+        if not self.is_killed:
+            self.node.udp.look()
+            self.laptop.town.loop.call_later(1, self._tick)
+
+
+class Laptop:
+    def __init__(self, town, program, config, router, ahead_s):
+        self.town, self.program, self.config, self.ahead_s = town, program, config, ahead_s
+        self.router = Router(town.internet, router)
+        self.sidecar = None
+        self.events = []
+        self.resolved = []  # The host names that it has looked up.
+        self._seed = town.rng.randbytes(32)
+        key = program.module("wire.keys").SecretKey(self._seed).endpoint_id
+        town.dht.record_keys.add(sha1(key, usedforsecurity=False).digest())
+        self.id = key.hex()
+        self.wipe()
+
+    @property
+    def ip(self):
+        return f"{self.router.lan}.2"
+
+    @property
+    def unix_s(self):
+        return self.town.unix_s + self.ahead_s
+
+    @property
+    def is_awake(self):
+        return self.sidecar is not None and self.sidecar.parked is None
+
+    @property
+    def is_online(self):
+        return self.sidecar is not None and self.sidecar.is_online
+
+    # --- the machine -------------------------------------------------------------------------------------
+
+    async def start(self):
+        self.sidecar = sidecar = Sidecar(self)
+        options = self.program.module("node.startup").NodeOptions(
+            data_dir=self._profile, secret_key_seed=self._seed, config=self.config
+        )
+        with self._running():
+            sidecar.node = await self.program.module("node.node").Node.open(options, self.events.append)
+            await self.town.tasks.start(sidecar.run)
+        return self
+
+    async def quit(self):
+        with self._running():
+            await self.sidecar.node.shutdown(SHUTDOWN_S)
+        await self.kill()
+
+    async def kill(self):
+        sidecar, self.sidecar = self.sidecar, None
+        sidecar.is_killed = True
+        self.town.loop.resume(sidecar)
+        token = RUNNING.set(sidecar)
+        sidecar.scope.cancel()
+        RUNNING.reset(token)
+        await sidecar.ended.wait()
+
+    def sleep(self):
+        self.town.loop.suspend(self.sidecar)
+
+    def wake(self, *, has_clock_stopped=True):
+        self.town.loop.resume(self.sidecar, has_clock_stopped=has_clock_stopped)
+
+    def move(self):
+        """Go to another network of the same kind."""
+        self.router = Router(self.town.internet, self.router.kind)
+
+    def wipe(self):
+        """Take an empty profile. The host still has the key."""
+        self._profile = self.town.new_folder()
+
+    # --- the host ----------------------------------------------------------------------------------------
+
+    async def call(self, method, **params):
+        server = SimpleNamespace(node=self.sidecar.node, has_node=True, emit=self.events.append)
+        call = self.program.module("rpc.call").Call(server, 1)
+        with self._running():
+            result = self.program.module("rpc.methods").contract()[method](call, params)
+            result = await result if inspect.isawaitable(result) else result
+            call.answered()
+        await sleep(0)
+        return json.loads(bytes(result))
+
+    async def join(self, **params):
+        given = {name: value for name, value in (ROOM | params).items() if value is not None}
+        return (await self.call("topic.join", **given))["topic_id"]
+
+    async def invite(self, topic_id):
+        """Return the params with which a guest joins."""
+        return {"invitation": (await self.call("topic.invite", topic_id=topic_id))["invitation"]}
+
+    async def say(self, topic_id, payload):
+        await self.call("topic.publish", topic_id=topic_id, payload_b64=b64encode(payload).decode())
+
+    def neighbors(self, topic_id):
+        """Return their ids without a call, as a call of the host may end a back-off."""
+        topic = self.sidecar.node.topics.find(bytes.fromhex(topic_id))
+        return {peer.hex() for peer in topic.join.neighbors}
+
+    @contextmanager
+    def _running(self):
+        token = RUNNING.set(self.sidecar)
+        try:
+            yield
+        finally:
+            RUNNING.reset(token)

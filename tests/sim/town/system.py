@@ -1,0 +1,176 @@
+"""The operating system as the program sees it in the town: sockets, names, interfaces, clock and threads.
+
+Nothing above that boundary is replaced, so a released version runs here as well.
+"""
+
+import contextvars
+import importlib
+import re
+import socket
+import sys
+import tempfile
+from asyncio import sleep
+from contextlib import asynccontextmanager, suppress
+from functools import cache
+from ipaddress import ip_interface
+from pathlib import Path
+from random import Random
+from types import SimpleNamespace
+
+import anyio
+
+from peers import released
+from sim.town.internet import HOP_S
+from sim.town.loop import RUNNING
+
+SYN_PAUSES_S = (1, 2, 2)  # Linux repeats an unanswered SYN like this, until the program gives up after 5 s.
+
+
+class Program:
+    """One version of the sidecar's package."""
+
+    def __init__(self, package):
+        self.package = package
+
+    def module(self, name):
+        return importlib.import_module(f"{self.package}.{name}")
+
+
+OURS = Program("kukuri_sidecar")
+
+
+@cache
+def released_program(commit=released.SIXTH):
+    """Load a release under another name, so that it runs beside ours."""
+    name, source = f"kukuri_sidecar_{commit[:7]}", released.folder_of(commit) / "sidecar/kukuri_sidecar"
+    if not (home := source.parents[1] / "renamed").exists():
+        scratch = Path(tempfile.mkdtemp(dir=home.parent))
+        for file in source.rglob("*.py"):
+            (copy := scratch / name / file.relative_to(source)).parent.mkdir(parents=True, exist_ok=True)
+            copy.write_text(re.sub(r"\bkukuri_sidecar\b", name, file.read_text("utf-8")), "utf-8")
+        with suppress(OSError):  # Another worker has been quicker.
+            scratch.rename(home)
+    sys.path.append(str(home))
+    return Program(name)
+
+
+class Socket:
+    """Takes the place of ``UdpSocket``."""
+
+    def __init__(self, wanted, counters, before=None):
+        self._process, self._counters, self._take = RUNNING.get(), counters, None
+        self.laptop, self.wanted = self._process.laptop, wanted
+        self.address = wanted._replace(port=wanted.port or self.laptop.town.rng.randrange(20_000, 60_000))
+        self.laptop.router.bind(self)
+
+    async def run(self, on_batch, *, task_status=anyio.TASK_STATUS_IGNORED):
+        self._take, self._context = on_batch, contextvars.copy_context()
+        task_status.started()
+        await anyio.sleep_forever()
+
+    def arrive(self, data, source):
+        if self._take and self._process.is_online:
+            self._counters.received += 1
+            self._context.run(self._take, [(data, source)])
+
+    def send_run(self, run, to):
+        self._counters.sent += len(run)
+        for data in run if self._process.is_online else ():
+            self.laptop.router.send(self, bytes(data), tuple(to))
+        return 0
+
+    def drain(self):
+        return []
+
+    def hold(self, is_held):
+        """Do nothing, as reading costs no system call here."""
+
+    def close(self):
+        self._take = None
+
+
+def install(patch, town, program):
+    """Put ``program`` on the town's machines, until ``patch``, a MonkeyPatch, is undone."""
+    errors, http, interfaces = map(program.module, ("errors", "net.http", "net.interfaces"))
+
+    async def handshake(url):
+        for pause_s in (2 * HOP_S, *SYN_PAUSES_S):
+            await sleep(pause_s)
+            if RUNNING.get().is_online:
+                return
+        raise errors.RelayUnavailable(f"{url}: timeout", url=url, reason="timeout")
+
+    @asynccontextmanager
+    async def connect(url, *protocols, **options):
+        await handshake(url)
+        await sleep(2 * HOP_S)
+        connection = town.relay.open(RUNNING.get())
+        try:
+            yield connection
+        finally:
+            town.relay.close(connection)
+
+    async def request(client, method, path, body=b"", headers=()):
+        await handshake(client._url)
+        reply = await town.pkarr.exchange(RUNNING.get().laptop.router, method, path, body)
+        return http.HttpAnswer(reply.status, reply.headers, reply.body)
+
+    async def getaddrinfo(name, family):
+        RUNNING.get().laptop.resolved.append(name)
+        await sleep(2 * HOP_S)
+        if name not in town.names:
+            raise socket.gaierror(socket.EAI_NONAME, "unknown name")
+        return [town.names[name]]
+
+    def links():
+        return (interfaces.Link("eth0", 2, (_interface(RUNNING.get().laptop.ip),)),)
+
+    def gateway():
+        return f"{RUNNING.get().laptop.router.lan}.1"
+
+    for name, stand_in in {
+        "net.udp.UdpSocket": Socket,
+        "net.relay_link.connect": connect,
+        "net.http.HttpClient.request": request,
+        "net.hosts._getaddrinfo": getaddrinfo,
+        "net.interfaces.links": links,
+        "node.transport.links": links,
+        "net.interfaces.default_route": lambda: ("eth0", gateway()),
+        "net.network_watch.find_gateway": gateway,
+        "net.network_watch._open_netlink": lambda: None,
+        "net.clock.time": SimpleNamespace(time_ns=lambda: int(1e9 * RUNNING.get().laptop.unix_s)),
+        "net.worker_thread.WorkerThread.put": lambda _, job: town.loop.call_soon(job()),
+        "node.node.SystemRandom": lambda: Random(town.rng.random()),
+        # Each process has its own paces, which the program keeps for each event loop.
+        "node.discovery.pkarr_pace._PACES": _PerProcess(),
+    }.items():
+        patch.setattr(f"{program.package}.{name}", stand_in)
+
+
+def install_shared(patch, town):
+    """Replace what all versions share: threads, which the virtual clock would outrun, and chance."""
+
+    async def inline(function, *arguments, **options):
+        return function(*arguments)
+
+    patch.setattr("anyio.to_thread.run_sync", inline)
+    patch.setattr("anyio.from_thread.run_sync", lambda function, *arguments: function(*arguments))
+    patch.setattr("anyio.from_thread.check_cancelled", lambda: None)
+    patch.setattr("os.fsync", lambda fd: None)
+    patch.setattr("os.urandom", Random(town.rng.random()).randbytes)
+    patch.setenv("KUKURI_TEST_GUARD", "1")
+
+
+class _PerProcess(dict):
+    """Takes the place of a ``RunVar``."""
+
+    def get(self, default):
+        return super().get(RUNNING.get(), default)
+
+    def set(self, value):
+        self[RUNNING.get()] = value
+
+
+@cache
+def _interface(ip):
+    return ip_interface(f"{ip}/24")

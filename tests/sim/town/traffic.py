@@ -1,0 +1,71 @@
+"""The bytes at the router of a laptop on which nobody does anything."""
+
+from asyncio import sleep
+from dataclasses import dataclass
+from math import inf
+
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_S
+from sim.town.system import OURS
+from sim.town.town import run
+
+DAY_S = 86_400
+FRIENDS_PER_ROOM = 3
+TOGETHER_S = 20.0  # for direct paths and rosters, before the friends quit
+SETTLE_S = 300.0
+KEEPALIVE = {"connect": {"keepalive_interval_ms": 20_000, "dead_after_ms": 60_000, "idle_timeout_ms": 60_000}}
+
+
+@dataclass(frozen=True)
+class Life:
+    most_mb: float  # a day, over a whole cycle of the rooms' keys
+    rooms: int
+    friends: int
+    are_away: bool = False
+    has_groups: bool = False
+    config: dict | None = None
+
+    def members(self, friends):
+        """Return the friends in each room."""
+        firsts = range(0, self.rooms * FRIENDS_PER_ROOM, FRIENDS_PER_ROOM)
+        return [[friends[(first + n) % self.friends] for n in range(FRIENDS_PER_ROOM)] for first in firsts]
+
+
+LIVES = {
+    "one room, three friends away": Life(10, rooms=1, friends=3, are_away=True),
+    "ten rooms, three friends away": Life(28, rooms=10, friends=3, are_away=True),
+    "ten groups, 12 friends online": Life(60, rooms=10, friends=12, has_groups=True),
+    "long keepalive, three friends online": Life(60, rooms=1, friends=3, config=KEEPALIVE),
+}
+
+
+async def measure(town, life, hour=2.0, settle_s=SETTLE_S, window_s=EPOCH_S, program=OURS):
+    """Return MB a day by cause. The laptops start ``hour`` hours after a change of keys."""
+    town.set_time(hour)
+    me, *friends = [await town.laptop(life.config, program=program).start() for _ in range(1 + life.friends)]
+    await sleep(2)
+    parties = []
+    for members in life.members(friends):
+        room = town.new_room()
+        if life.has_groups:
+            room = {"topic_id": (await me.call("group.create", name="day"))["topic_id"]}
+        topic_id = await me.join(**room)
+        for friend in members:
+            await friend.join(**await me.invite(topic_id))
+        parties.append((topic_id, [me, *members]))
+    assert await town.talk(parties) < inf
+    if life.are_away:
+        await sleep(TOGETHER_S)
+        for friend in friends:
+            await friend.quit()
+    await sleep(settle_s)
+    me.router.bytes.clear()
+    await sleep(window_s)
+    mb = {cause: count / 1e6 * DAY_S / window_s for cause, count in sorted(me.router.bytes.items())}
+    assert life.are_away or await town.talk(parties) < 1, "a laptop that has lost its friends is cheap too"
+    assert not any(getattr(event, "udp_blocked", False) for event in me.events)
+    return mb
+
+
+def simulate(life, *arguments, **options):
+    """Run ``measure`` in a town of its own."""
+    return run(lambda town: measure(town, life, *arguments, **options), 0)
