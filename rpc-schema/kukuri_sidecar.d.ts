@@ -492,7 +492,7 @@ export interface DhtConfig {
   bootstrap_nodes?: Array<string>;
   /** Whether this node answers queries of other DHT nodes. `server`: always. `client`: never. `auto`: once it has proved to be reachable from the internet. Default: "auto". */
   mode?: "auto" | "client" | "server";
-  /** Interval at which this node publishes its addresses in the DHT again, in milliseconds ± 10 %. DHT nodes delete them after two hours. Default: 3600000. */
+  /** Interval at which this node publishes its addresses in the DHT again, in milliseconds, or up to 10 % sooner. DHT nodes delete them after two hours. Default: 3600000. */
   republish_interval_ms?: number;
   /** Store up to 200 good DHT nodes per address family in the profile, for a faster start. Default: true. */
   persist_table?: boolean;
@@ -1720,7 +1720,7 @@ export interface PingResult {
 export interface PkarrConfig {
   /** URLs of the pkarr relays. All of them are asked for peers, and this node publishes its addresses at all of them. */
   relays?: Array<string>;
-  /** Interval at which this node publishes its addresses there again, in milliseconds ± 10 %; the default is that of iroh. Default: 300000. */
+  /** Interval at which this node publishes its addresses there again, in milliseconds, or up to 10 % sooner; the default is that of iroh. Default: 300000. */
   republish_interval_ms?: number;
   /** Time limit of one request, in milliseconds. Default: 10000. */
   timeout_ms?: number;

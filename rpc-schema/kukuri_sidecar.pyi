@@ -472,7 +472,7 @@ class DhtConfig(TypedDict, total=False):
     mode: Literal["auto", "client", "server"]
     """Whether this node answers queries of other DHT nodes. `server`: always. `client`: never. `auto`: once it has proved to be reachable from the internet."""
     republish_interval_ms: int
-    """Interval at which this node publishes its addresses in the DHT again, in milliseconds ± 10 %. DHT nodes delete them after two hours."""
+    """Interval at which this node publishes its addresses in the DHT again, in milliseconds, or up to 10 % sooner. DHT nodes delete them after two hours."""
     persist_table: bool
     """Store up to 200 good DHT nodes per address family in the profile, for a faster start."""
 
@@ -1592,7 +1592,7 @@ class PkarrConfig(TypedDict, total=False):
     relays: list[str]
     """URLs of the pkarr relays. All of them are asked for peers, and this node publishes its addresses at all of them."""
     republish_interval_ms: int
-    """Interval at which this node publishes its addresses there again, in milliseconds ± 10 %; the default is that of iroh."""
+    """Interval at which this node publishes its addresses there again, in milliseconds, or up to 10 % sooner; the default is that of iroh."""
     timeout_ms: int
     """Time limit of one request, in milliseconds."""
 

@@ -197,6 +197,9 @@ class SimEndpoint:
     def ping_all(self) -> None:
         """Do nothing: addresses never change here."""
 
+    def relay_url(self, address: SocketAddr) -> str | None:
+        return None
+
     def relay_address(self, endpoint_id: EndpointId, url: str) -> SocketAddr | None:
         return self.relays.get(url)
 

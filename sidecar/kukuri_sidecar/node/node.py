@@ -82,6 +82,7 @@ class Node:
         self.providers = providers = add(ProviderRegistry())
         self.peers = peers = add(PeerPool(context, transport, state.book, providers))
         self.local = local = add(LocalEndpoint(context, endpoint, dht, self.home))
+        peers.absences.home_relay = lambda: self.home.url
         transport.relays.may_reach = peers.may_reach_relay
         peers.on_punching.connect(add(AddressDiscovery(context, endpoint, self.home, local)).refresh)
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
@@ -99,7 +100,7 @@ class Node:
             is_record_due=lambda: self.discovery.is_due("pkarr"),
             has_listed_schemes=lambda: "rendezvous.schemes" in state.settings.effective.origins,
         )
-        self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers, add(self._pkarr)))
+        self.rendezvous = Rendezvous(context, local, dht, providers, nearby, peers, add(self._pkarr))
         self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
         self.disk, sender = add(Disk(state.profile)), HistorySender(context, peers)
         self.history = add(History(context, peers, topics, self.disk, sender))
@@ -115,6 +116,7 @@ class Node:
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))
         add(Restorer(context, state, peers, topics))
+        add(self.rendezvous)  # It orders the first searches, so all saved topics must be there.
         add(BootstrapDialer(context, peers))
         self.autosave = (
             add(Autosave(context, state.files, state, peers, topics, dht)) if state.files else None

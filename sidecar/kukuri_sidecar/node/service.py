@@ -29,6 +29,7 @@ class NetworkChange(Flag):
     BRIDGES = auto()  # only networks of containers or virtual machines came or went
     INTERFACE_LOST = auto()  # a local IP address disappeared, which may break connections
     ADDRESSES = auto()  # the addresses at which peers can dial us changed
+    READDRESSED = auto()  # the router has another public address, while our interfaces stayed the same
     HOME_RELAY = auto()
     RELAY_RETURNED = auto()  # we have a home relay, after a time without one
     REBOUND = auto()  # our sockets were replaced

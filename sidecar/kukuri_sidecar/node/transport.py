@@ -127,7 +127,7 @@ class Transport(Service):
 
     def network_changed(self, change: NetworkChange) -> None:
         """Replace the relay connections whose local address is gone, and check the others."""
-        if change & (NetworkChange.MOVED | NetworkChange.BRIDGES):
+        if change & (NetworkChange.MOVED | NetworkChange.BRIDGES | NetworkChange.READDRESSED):
             self.relays.network_changed({str(one.ip) for link in links() for one in link.addresses})
 
     def fill(self) -> Fill:

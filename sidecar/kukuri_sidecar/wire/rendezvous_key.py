@@ -18,6 +18,8 @@ from kukuri_sidecar.wire.ids import Target, TopicId
 EPOCH_S = 6 * 3600
 # To tolerate clock skew, we use the infohashes of both epochs for this long before and after an epoch change.
 EPOCH_OVERLAP_S = 3600.0
+# Members publish under the next key this much earlier, so that it is stored when the overlap begins.
+EPOCH_LEAD_S = 300.0
 _CONTEXT = b"kukuri-sidecar/rendezvous/announce/1\x00"
 
 
@@ -46,3 +48,8 @@ def epochs_at(unix_s: float) -> list[int]:
     if (epoch + 1) * EPOCH_S - unix_s < EPOCH_OVERLAP_S:
         epochs.append(epoch + 1)
     return epochs
+
+
+def nearest_other_epoch(unix_s: float) -> int:
+    """Return the previous epoch during the first half of the current one, and then the next."""
+    return max(0, int(unix_s // EPOCH_S) + (-1 if unix_s % EPOCH_S < EPOCH_S / 2 else 1))

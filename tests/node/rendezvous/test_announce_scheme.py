@@ -23,7 +23,7 @@ from kukuri_sidecar.node.rendezvous.pace import ROUNDS_PER_S, Pace, Turns
 from kukuri_sidecar.proto.dht.events import AnnouncePeer, GetPeers
 from kukuri_sidecar.proto.dht.storage import PEER_S
 from kukuri_sidecar.wire.addr import SocketAddr
-from kukuri_sidecar.wire.rendezvous_key import EPOCH_S, announce_key
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_LEAD_S, EPOCH_S, announce_key
 from node.rendezvous.fakes import LOOKUP_S, TOPIC, FakeDht, Network
 
 pytestmark = pytest.mark.anyio
@@ -146,7 +146,7 @@ async def test_a_record_is_renewed_before_it_lapses_and_not_much_sooner(rng: Ran
 
 @pytest.mark.parametrize(
     ("neighbors", "pause_s"),
-    [(0, EAGER_INTERVAL_S), (CALM_NEIGHBORS - 1, QUIET_INTERVAL_S), (3, CALM_INTERVAL_S)],
+    [(0, EAGER_INTERVAL_S), (CALM_NEIGHBORS - 1, QUIET_INTERVAL_S), (3, QUIET_INTERVAL_S)],
 )
 async def test_who_has_neighbours_looks_less_often(rng: Random, neighbors: int, pause_s: float) -> None:
     member = Member(Network(), A, rng, clock_s=BORDER_S + 2 * HOUR_S)
@@ -154,7 +154,7 @@ async def test_who_has_neighbours_looks_less_often(rng: Random, neighbors: int, 
     async with running(member):
         await anyio.sleep(HOUR_S)
     rounds = len(member.dht.commands)
-    expected = HOUR_S / (pause_s + LOOKUP_S)
+    expected = HOUR_S / pause_s
     assert 0.9 * expected <= rounds <= 1.1 * expected + 5
 
 
@@ -162,8 +162,8 @@ async def test_far_from_a_border_one_key_counts_near_it_two(rng: Random) -> None
     for clock_s, epochs in (
         (BORDER_S + HOUR_S - 60, {0, -1}),
         (BORDER_S + HOUR_S + 60, {0}),
-        (BORDER_S - HOUR_S - 60, {-1}),
-        (BORDER_S - HOUR_S + 60, {-1, 0}),
+        (BORDER_S - HOUR_S - EPOCH_LEAD_S - 60, {-1}),
+        (BORDER_S - HOUR_S - EPOCH_LEAD_S + 60, {-1, 0}),
     ):
         member = Member(Network(), A, rng, clock_s=clock_s)
         async with running(member):

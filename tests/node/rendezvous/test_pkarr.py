@@ -164,10 +164,10 @@ async def test_a_roster_from_the_future_is_merged_and_follows_our_relay(begin, g
 @pytest.mark.parametrize(
     ("forced", "most_puts", "most_gets"),
     [
-        ({}, 13, 130),
-        ({"PUT": HttpAnswer(204, {}, b"")}, 13, 130),
-        ({"PUT": HttpAnswer(403, {}, b"")}, 13, 130),
-        ({"PUT": HttpAnswer(429, {"retry-after": "600"}, b"")}, 6, 70),
+        ({}, 13, 200),
+        ({"PUT": HttpAnswer(204, {}, b"")}, 13, 200),
+        ({"PUT": HttpAnswer(403, {}, b"")}, 13, 200),
+        ({"PUT": HttpAnswer(429, {"retry-after": "600"}, b"")}, 6, 100),
         ({"GET": HttpAnswer(429, {"retry-after": "600"}, b"")}, 0, 6),
         ({"GET": HttpAnswer(200, {}, bytes(200))}, 0, 70),
         ({"GET": HttpAnswer(503, {}, b"")}, 0, 70),

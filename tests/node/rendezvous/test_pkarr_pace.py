@@ -9,6 +9,7 @@ import pytest
 from kukuri_sidecar.errors import RateLimited
 from kukuri_sidecar.net.http import HttpAnswer
 from kukuri_sidecar.node.discovery.pkarr import RelayClient
+from kukuri_sidecar.node.discovery.pkarr_pace import SLOW_FOR_S, TOGETHER_S, RelayPace
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.tally import Tally
 from node.rendezvous.pkarr_world import World, pkarr_world, topic
@@ -18,13 +19,13 @@ pytestmark = pytest.mark.anyio
 
 @pytest.fixture(autouse=True)
 def refused(monkeypatch):
-    limits, refusals, serve = defaultdict(lambda: TokenBucket(2, 10)), [], World._request
+    limits, refusals, serve = defaultdict(lambda: TokenBucket(2, 2)), [], World._request
 
     async def request(world, url, method, *more):
         if limits[url].take(anyio.current_time()):
             return await serve(world, url, method, *more)
         refusals.append(method)
-        return HttpAnswer(429, {}, b"")
+        return HttpAnswer(429, {"retry-after": "0"}, b"")
 
     monkeypatch.setattr(World, "_request", request)
     return refusals
@@ -51,22 +52,32 @@ async def test_look_ups_pass_the_rosters_of_many_rooms(rng, monkeypatch, refused
         ada = world.member("ada")
         for number in range(64):
             ada.join(number)
+        await anyio.sleep(5)
         for _ in range(20):
             await anyio.sleep(3)
             _, last_s = await look_up(ada, 2)
             assert last_s < 1.5
     assert world.requests["GET"] > 100
-    assert refused == []
+    assert refused.count("GET") == 1
 
 
-@pytest.mark.parametrize("count", [15, 16, 17])
-async def test_only_so_many_look_ups_wait(rng, monkeypatch, refused, count):
+@pytest.mark.parametrize("count", [21, 22, 23])
+async def test_refused_look_ups_are_repeated_while_there_is_time(rng, monkeypatch, refused, count):
     async with pkarr_world(rng, monkeypatch) as world:
-        assert len(await look_up(world.member("ada"), count)) == min(count, 16)
-    assert refused == []
+        assert len(await look_up(world.member("ada"), count)) == min(count, 22)
+    assert len(refused) <= count
 
 
-@pytest.mark.parametrize(("look_ups", "within_s"), [(0, 1.2), (30, 5.0)])
+def test_each_refusal_halves_the_pace_for_a_while():
+    pace, waits = RelayPace(), []
+    for now in (0, TOGETHER_S / 2, 10, 20, 30, 40):
+        pace.refused(now)
+        waits.append(pace.wait_s(now))
+    assert waits == [0.5, 0, 1, 2, 4, 4]
+    assert [pace.charge(40 + SLOW_FOR_S) for _ in range(30)] == [0] * 30
+
+
+@pytest.mark.parametrize(("look_ups", "within_s"), [(0, 2.5), (30, 12.0)])
 async def test_a_newcomer_passes_its_older_rooms(rng, monkeypatch, look_ups, within_s):
     async with pkarr_world(rng, monkeypatch) as world, anyio.create_task_group() as tasks:
         ben, ada = world.member().join(99), world.member("ada")

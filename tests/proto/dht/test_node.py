@@ -266,7 +266,7 @@ def hear_ip(core: Wired, seen: SocketAddr, voters: range) -> None:
     for i in voters:
         assert core.engine._client.ping(addr(i), None, None, core.now)
         core._take([SendDatagram(e.to, encode(e.message)) for e in core.engine._outbox.drain()])  # type: ignore[union-attr,arg-type]
-        ((to, query),) = core.queries()
+        to, query = core.queries()[-1]  # A disputed address has led to other pings before.
         core.receive(to, Response(query.tid, node_id_of(1_000 + i), ip=seen))
 
 

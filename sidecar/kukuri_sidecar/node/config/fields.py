@@ -308,7 +308,7 @@ class DhtConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             ge=60_000,
             le=6_000_000,
             description="Interval at which this node publishes its addresses in the DHT again, in "
-            "milliseconds ± 10 %. DHT nodes delete them after two hours.",
+            "milliseconds, or up to 10 % sooner. DHT nodes delete them after two hours.",
         ),
     ] = 3_600_000
     persist_table: Annotated[
@@ -367,8 +367,8 @@ class PkarrConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Meta(
             ge=10_000,
             le=86_400_000,
-            description="Interval at which this node publishes its addresses there again, in milliseconds ± "
-            "10 %; the default is that of iroh.",
+            description="Interval at which this node publishes its addresses there again, in milliseconds, "
+            "or up to 10 % sooner; the default is that of iroh.",
         ),
     ] = 300_000
     timeout_ms: Annotated[

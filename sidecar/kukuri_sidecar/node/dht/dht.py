@@ -259,6 +259,11 @@ class Dht:
         return tuple(SocketAddr(host, port) for host, port in self._public.values() if port is not None)
 
     @property
+    def voted(self) -> dict[bool, tuple[str, int | None]]:
+        """Our public IP address and port per address family; the port is None if DHT nodes disagree on it."""
+        return dict(self._public)
+
+    @property
     def public_ports(self) -> dict[bool, int | None]:
         """Our public port per address family (key: True for IPv6); None if DHT nodes disagree on it."""
         return {is_v6: port for is_v6, (_, port) in self._public.items()}

@@ -6,7 +6,7 @@ Sources: iroh 1.4.1 src/address_lookup/pkarr.rs; the relay specification of the 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from http import HTTPStatus
 from math import inf
@@ -29,8 +29,8 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 
-# A look-up that would wait longer for its turn fails at once. Ours: it leaves a dial most of its 10 s.
-MAX_LOOK_UP_WAIT_S = 4.0
+# A look-up that would wait longer for its turn fails at once. Ours: a search for a peer takes up to 15 s.
+MAX_LOOK_UP_WAIT_S = 10.0
 KEPT_S = 7 * 86_400.0  # We assume that a pkarr relay stores our record for a week, as iroh's server does.
 # Pause this long after an HTTP 429 without a usable Retry-After. iroh's pkarr relay (iroh-dns-server) allows
 # one write every 4 s.
@@ -183,11 +183,18 @@ class RelayClient:
         await self._client.close()
 
     async def look_up(self, endpoint_id: EndpointId) -> SignedPacket | None:
-        """Like ``get``, for callers of whom there can be many. Raises RateLimited if too many wait."""
-        wait_s = pace_of(self._url).wait_s(anyio.current_time())
-        if wait_s > MAX_LOOK_UP_WAIT_S:
-            raise self._limited(wait_s)
-        return await self.get(endpoint_id)
+        """Like ``get``, but repeated after a refusal. Raises RateLimited if its turn would come too late."""
+        deadline = anyio.current_time() + MAX_LOOK_UP_WAIT_S
+        while True:
+            now = anyio.current_time()
+            paused_s = max(0.0, self._paused_until["GET"] - now)
+            if now + (wait_s := max(paused_s, pace_of(self._url).wait_s(now))) > deadline:
+                raise self._limited(wait_s)
+            if paused_s:
+                await anyio.sleep(paused_s)
+                continue
+            with suppress(RateLimited):
+                return await self.get(endpoint_id)
 
     async def get(self, endpoint_id: EndpointId) -> SignedPacket | None:
         """Fetch the endpoint's record, or None on a 404. Raises RelayUnavailable for an invalid response."""
@@ -235,7 +242,7 @@ class RelayClient:
 
     async def _request(self, method: str, key: EndpointId, body: bytes = b"") -> HttpAnswer:
         self._check_pause(method)
-        if wait_s := pace_of(self._url).charge(anyio.current_time(), 1):
+        if wait_s := pace_of(self._url).charge(anyio.current_time()):
             await anyio.sleep(wait_s)
             self._check_pause(method)
         self._tally.asked()
@@ -257,6 +264,8 @@ class RelayClient:
         if answer.status == HTTPStatus.TOO_MANY_REQUESTS:
             pause_s = _seconds(answer.headers.get("retry-after", ""))
             self._paused_until[method] = anyio.current_time() + pause_s
+            if method == "GET":
+                pace_of(self._url).refused(anyio.current_time())
             raise self._limited(pause_s)
         if answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             raise self._unavailable(f"status {answer.status}")

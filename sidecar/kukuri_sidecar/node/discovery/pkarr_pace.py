@@ -1,22 +1,64 @@
-"""The one pace that look-ups, publishing and rosters keep at each pkarr relay."""
+"""The one pace that look-ups, publishing and rosters keep at each pkarr relay.
+
+iroh-dns-server limits no GET, and pkarr-relay allows two requests a second. So we begin fast, and slow down
+when a relay refuses a GET.
+"""
 
 from __future__ import annotations
 
+from math import inf
+
 from anyio.lowlevel import RunVar
 
-from kukuri_sidecar.proto.buckets import BucketPerKey, TokenBucket
+from kukuri_sidecar.proto.buckets import TokenBucket
 
-# pkarr-relay grants an IP address this rate for GET and PUT together, after a burst of 10. We leave two of
-# those unused, because requests that wait for a connection arrive together with later ones.
-REQUESTS_PER_S = 2.0
-REQUESTS_BURST = 8.0
-MAX_PACED_RELAYS = 64  # Ours: more than a configuration can name.
+REQUESTS_PER_S, REQUESTS_BURST = 20.0, 32.0  # Ours.
+SLOW_PER_S, SLOW_BURST = 2.0, 2.0  # These are the defaults of pkarr-relay 2.1.0, for GET and PUT together.
+# The rest is ours. Others may share our IP address, so each further refusal halves the rate.
+SLOWEST_PER_S = 0.25
+TOGETHER_S = 2.0  # Refusals within this time belong to one burst.
+SLOW_FOR_S = 600.0
+MAX_PACED_RELAYS = 64  # More than a configuration can name.
 
-_PACES = RunVar[BucketPerKey]("pkarr paces")
+
+class RelayPace:
+    """A token bucket whose rate follows the relay's refusals."""
+
+    def __init__(self) -> None:
+        self._fast = TokenBucket(REQUESTS_PER_S, REQUESTS_BURST)
+        self._slow = TokenBucket(SLOW_PER_S, SLOW_BURST)
+        self._slow_per_s = SLOW_PER_S
+        self._slowed_at = -inf
+
+    def wait_s(self, now: float, *, gives_way: bool = False) -> float:
+        """Return the wait for a turn. Whoever ``gives_way`` also leaves one for the next in line."""
+        return self._bucket(now).wait_s(now, 1 + gives_way)
+
+    def charge(self, now: float) -> float:
+        """Take the next turn, and return the wait for it."""
+        return self._bucket(now).charge(now, 1)
+
+    def refused(self, now: float) -> None:
+        """Slow down after status 429."""
+        if now >= self._slowed_at + TOGETHER_S:
+            is_slow = self._bucket(now) is self._slow
+            self._slow_per_s = max(SLOWEST_PER_S, self._slow_per_s / 2) if is_slow else SLOW_PER_S
+            self._slow, self._slowed_at = TokenBucket(self._slow_per_s, SLOW_BURST), now
+            self._slow.charge(now, SLOW_BURST)
+
+    def _bucket(self, now: float) -> TokenBucket:
+        return self._slow if now < self._slowed_at + SLOW_FOR_S else self._fast
 
 
-def pace_of(url: str) -> TokenBucket:
-    """Return the relay's bucket, which the whole process shares and which outlasts a new configuration."""
+_PACES = RunVar[dict[str, RelayPace]]("pkarr paces")
+
+
+def pace_of(url: str) -> RelayPace:
+    """Return the relay's pace, which the whole process shares and which outlasts a new configuration."""
     if (paces := _PACES.get(None)) is None:
-        _PACES.set(paces := BucketPerKey(REQUESTS_PER_S, REQUESTS_BURST, MAX_PACED_RELAYS))
-    return paces.of(url.rstrip("/"))
+        _PACES.set(paces := {})
+    key = url.rstrip("/")
+    paces[key] = pace = paces.pop(key, None) or RelayPace()
+    if len(paces) > MAX_PACED_RELAYS:
+        del paces[next(iter(paces))]
+    return pace

@@ -25,8 +25,8 @@ from kukuri_sidecar.wire.endpoint_info import EndpointData
 # Addresses change in bursts, so we debounce publishing. The delay is random between these two bounds.
 DEBOUNCE_MIN_S = 0.5
 DEBOUNCE_MAX_S = 1.0
-# The republish interval varies by this fraction, so that nodes started together do not publish together.
-JITTER = 0.1
+# We republish within these shares of the interval, so that nodes started together do not publish together.
+SOONEST, LATEST = 0.9, 0.99
 # The first retry comes soon, because a common cause of failure is that the DHT is still bootstrapping.
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 600.0
@@ -56,7 +56,7 @@ class Publication(Struct, frozen=True):
 
 
 class Publishing(Struct, frozen=True):
-    """Configures which addresses we publish to a discovery service, and how often (with ±10% jitter)."""
+    """Configures which addresses we publish to a discovery service, and how often at least."""
 
     policy: Policy
     interval_s: float
@@ -195,7 +195,7 @@ class RecordPublisher:
             self._earlier.set()
 
     def _pause_s(self) -> float:
-        return self._publishing.interval_s * (1 + JITTER * (2 * self._rng.random() - 1))
+        return self._publishing.interval_s * (SOONEST + (LATEST - SOONEST) * self._rng.random())
 
     async def _publish(self) -> Publication:
         self._published = data = self._own_data(self._publishing.policy)

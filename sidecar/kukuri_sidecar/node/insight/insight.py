@@ -298,7 +298,8 @@ class Insight(Service):
             candidates=counters.candidates,
             meetings=counters.meetings,
             announces=counters.announces,
-            merges=self._services.topics.swarm.totals().probes_answered,
+            merges=self._services.topics.swarm.totals().probes_answered
+            + self._services.topics.counters.reunions,
         )
 
     def _bootstrap(self) -> BootstrapFigures:

@@ -9,8 +9,7 @@ change on our side, such as waking. Meanwhile ``nudges`` keeps our router open f
 
 from __future__ import annotations
 
-import ipaddress
-from contextlib import suppress
+from collections.abc import Callable
 from math import inf
 
 import anyio
@@ -20,10 +19,10 @@ from kukuri_sidecar.errors import IdentityMismatch, LimitReached, Refused, Sidec
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS, AddressBook
 from kukuri_sidecar.node.peers.dial_backoff import DialBackoff
-from kukuri_sidecar.node.peers.nudges import MAX_NUDGED, Nudges
+from kukuri_sidecar.node.peers.nudges import MAX_NUDGED, Nudges, Place
 from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
 
 # All of these are ours.
@@ -54,6 +53,7 @@ class Absences:
         self.on_news: Signal[EndpointId] = Signal()
         self.on_answer: Signal[SocketAddr] = Signal()
         self.nudges = Nudges(context, endpoint.send_nudges, self._heard)
+        self.home_relay: Callable[[], str | None] = lambda: None
         self._endpoint = endpoint
         self._context = context
         self._records = records
@@ -83,24 +83,42 @@ class Absences:
             peer.backoff.unanswered(now, config, rng, will_call=self._will_call(endpoint_id, peer))
         peer.backoff.note_tried((*self._book.hosts(endpoint_id), *self._book.relays(endpoint_id)))
 
-    def wait_for(self, endpoint_id: EndpointId, error: SidecarError) -> None:
-        """Nudge the last address of a topic's member, if its dial found nobody there."""
+    def wait_for(
+        self,
+        endpoint_id: EndpointId,
+        error: SidecarError | None,
+        *,
+        may_call: bool = True,
+        most_s: float = inf,
+    ) -> None:
+        """Nudge a peer that is gone, unless its dial has found somebody there.
+
+        ``may_call`` is False if the peer has no way to find us once it has forgotten us.
+        """
         peer = self._records.get(endpoint_id)
         if peer is None or _is_for_lack_of_room(error) or isinstance(error, IdentityMismatch):
             self.nudges.stop(endpoint_id)
             return
-        hosts = self._book.from_host(endpoint_id).hosts[:MAX_NAMED]
-        for_s = NAMED_FOR_S - max(0.0, anyio.current_time() - peer.backoff.first_at)
+        now, named = anyio.current_time(), self._book.from_host(endpoint_id).hosts[:MAX_NAMED]
+        # For a peer that cannot call, the rare dials would be the only other way.
+        named_for_s = NAMED_FOR_S - (max(0.0, now - peer.backoff.first_at) if may_call else 0.0)
+        places: dict[Place, float] = dict.fromkeys(named, named_for_s)
         if proof := self._book.proof(endpoint_id):
-            hosts, for_s = proof[:1], NUDGE_FOR_S - max(0, self._context.wall_ms() - proof[1]) / 1000
-        for host, port in hosts:
-            with suppress(ValueError):  # A name would cost a look-up each time.
-                self.nudges.start(SocketAddr(str(ipaddress.ip_address(host)), port), endpoint_id, for_s)
+            places = {host: named_for_s for host in named if not (may_call and is_ip_literal(host))}
+            places[proof[0]] = NUDGE_FOR_S - max(0, self._context.wall_ms() - proof[1]) / 1000
         # Up to 0.3.0, a sidecar may wake believing that it is still connected, and then never calls.
-        asleep_for_s = ASLEEP_FOR_S - (anyio.current_time() - peer.vanished_at)
-        for url in self._book.relays(endpoint_id)[:1] if asleep_for_s > 0 else ():
+        relay_for_s = ASLEEP_FOR_S - (now - peer.vanished_at)
+        urls = self._book.relays(endpoint_id)
+        if not (may_call and self._will_call(endpoint_id, peer)):
+            relay_for_s = max(relay_for_s, named_for_s)
+            # The users of one app often have the same relay, so ours is the best guess.
+            urls = urls or tuple(filter(None, [self.home_relay()]))
+        for url in urls[:1] if relay_for_s > 0 else ():
             if address := self._endpoint.relay_address(endpoint_id, url):
-                self.nudges.start(address, endpoint_id, asleep_for_s)
+                places[address] = relay_for_s
+        for place, for_s in places.items():
+            if for_s <= most_s or self.nudges.peer_at(place) != endpoint_id:  # Somebody may wait for longer.
+                self.nudges.start(place, endpoint_id, min(for_s, most_s))
 
     def end(self, endpoint_id: EndpointId, news_at: float = inf) -> None:
         """End the peer's back-off, unless a dial has failed since ``news_at``."""
@@ -173,6 +191,8 @@ class Absences:
 
     def _heard(self, address: SocketAddr, endpoint_id: EndpointId | None) -> None:
         if endpoint_id:
+            if url := self._endpoint.relay_url(address):
+                self._book.learn(endpoint_id, (), "inbound", [url])
             self.tell(endpoint_id)
         else:
             self.on_answer(address)
@@ -184,7 +204,7 @@ class Absences:
         return self._book.proof(endpoint_id) is not None if peer.is_iroh is None else not peer.is_iroh
 
 
-def _is_for_lack_of_room(error: SidecarError) -> bool:
+def _is_for_lack_of_room(error: SidecarError | None) -> bool:
     if isinstance(error, LimitReached):
         return error.details["limit"] != "dials_per_address"
     return isinstance(error, Refused)

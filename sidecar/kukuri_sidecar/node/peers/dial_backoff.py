@@ -41,6 +41,11 @@ class DialBackoff(Struct):
         most_s = min(config.backoff_max_ms / 1000, REFUSED_PAUSE_S)
         self.retry_at = now + backoff(self.failures, rng, least_s=config.backoff_min_ms / 1000, most_s=most_s)
 
+    @property
+    def is_routine(self) -> bool:
+        """Whether the next dial is only a check on a peer that has long been silent, without any news."""
+        return self.failures > QUICK_DIALS and self.retry_at > -inf
+
     def end(self) -> None:
         """Begin again with quick dials."""
         self.failures, self.first_at, self.last_at, self.retry_at = 0, inf, inf, -inf

@@ -43,6 +43,8 @@ MEET_TIMEOUT_S = 3.0
 # Such dials have slots of their own, so that peers who are gone do not hold up the search for those who are
 # here. One topic takes at most half of them.
 MAX_MEET_DIALS = 64
+# Ours: a dial of a peer that is away ends early, as each repetition of its first packet takes 1,200 bytes.
+ROUTINE_TIMEOUT_S = 2.5
 # Of the peers in ``roll_call``, this many are dialled at once, each for ROLL_CALL_S, and this many wait.
 MAX_ROLL_CALL_DIALS = 32
 MAX_ROLL_CALLED = 1_024
@@ -394,12 +396,15 @@ class DialScheduler:
             self._eviction.require_place(endpoint_id, for_host=dial.is_urgent)
             if not peer.connections:  # A peer that is already connected must not be reported as "connecting".
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
+            timeout_s = self._config.connect.timeout_ms / 1000
+            if peer.backoff.is_routine and not dial.is_urgent:
+                timeout_s = min(timeout_s, ROUTINE_TIMEOUT_S)
             return await dial.run(
                 self._alpn,
                 lambda connection: self._established(connection, None),
                 [(host, self._book.is_vouched_for(endpoint_id, host)) for host in hosts],
                 partial(self._searches.run, endpoint_id) if can_search else None,
                 relay_urls=relays,
-                timeout_s=self._config.connect.timeout_ms / 1000,
+                timeout_s=timeout_s,
                 is_here=is_here,
             )

@@ -9,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable
 
 import anyio
+from anyio.abc import TaskGroup
 from msgspec import Struct
 
+from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.net.relay_paths import is_relayed
 from kukuri_sidecar.net.udp import Datagram
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.buckets import BucketPerKey, TokenBucket
 from kukuri_sidecar.proto.demux import NUDGE_ANSWER_BYTES, NUDGE_BYTES
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
 
 PAUSE_MIN_S, PAUSE_MAX_S = 20.0, 25.0  # Linux routers forget an unanswered flow after 30 s.
@@ -24,6 +27,8 @@ MAX_NUDGED = 32  # These cost 6 MB a day.
 ANSWERS_PER_S = 10
 # Anybody can forge a nudge, so those of one address lead to this many dials, and then to one in this time.
 NEWS_BURST, NEWS_EVERY_S = 3, 900.0
+
+Place = SocketAddr | HostPort
 
 
 class _Wait(Struct, frozen=True):
@@ -40,17 +45,19 @@ class Nudges:
         send: Callable[[list[Datagram]], None],
         heard: Callable[[SocketAddr, EndpointId | None], None],
     ) -> None:
+        self.tasks: TaskGroup | None = None  # Host names are looked up here.
         self._context = context
         self._send = send
         self._heard = heard
-        self._waits: dict[SocketAddr, _Wait] = {}
+        self._waits: dict[Place, _Wait] = {}
+        self._names: dict[Place, Place] = {}  # The host name behind each address of the latest round.
         self._answers = TokenBucket(ANSWERS_PER_S, ANSWERS_PER_S)
         self._news = BucketPerKey(1 / NEWS_EVERY_S, NEWS_BURST, 2 * MAX_NUDGED)
 
     def __len__(self) -> int:
         return len(self._waits)
 
-    def start(self, address: SocketAddr, peer: EndpointId | None, for_s: float) -> None:
+    def start(self, address: Place, peer: EndpointId | None, for_s: float) -> None:
         """Nudge the address for this long. If there are too many, the one that ends first is left out."""
         now, waits = anyio.current_time(), self._waits
         if peer is None and self.peer_at(address):
@@ -61,12 +68,12 @@ class Nudges:
         if len(waits) > MAX_NUDGED:
             del waits[min(reversed(waits), key=lambda one: waits[one].until)]
 
-    def peer_at(self, address: SocketAddr) -> EndpointId | None:
+    def peer_at(self, address: Place) -> EndpointId | None:
         """Return the peer for which we wait at the address."""
         wait = self._waits.get(address)
         return wait.peer if wait and anyio.current_time() < wait.until else None
 
-    def addresses_of(self, peer: EndpointId) -> list[SocketAddr]:
+    def addresses_of(self, peer: EndpointId) -> list[Place]:
         """Return the addresses at which we wait for a peer."""
         return [address for address, wait in self._waits.items() if wait.peer == peer]
 
@@ -74,7 +81,7 @@ class Nudges:
         """Stop waiting for a peer."""
         self._waits = {address: wait for address, wait in self._waits.items() if wait.peer != peer}
 
-    def stop_at(self, address: SocketAddr) -> None:
+    def stop_at(self, address: Place) -> None:
         """Stop waiting at an address, where a handshake has shown who is there."""
         self._waits.pop(address, None)
         self._news.forget(address)
@@ -86,17 +93,18 @@ class Nudges:
     def received(self, batch: Iterable[Datagram]) -> None:
         """Handle nudges and their answers."""
         now = anyio.current_time()
-        for data, source in batch if self._is_on else ():
-            address = SocketAddr(*source)
+        for data, source in batch:
+            if not self._may_use(address := SocketAddr(*source)):
+                continue
             if len(data) == NUDGE_BYTES and self._answers.take(now):
                 self._send([(self._noise(NUDGE_ANSWER_BYTES), address)])
-            if (wait := self._waits.get(address)) and self._news.of(address).take(now):
+            place = address if address in self._waits else self._names.get(address, address)
+            if (wait := self._waits.get(place)) and self._news.of(place).take(now):
                 self._heard(address, wait.peer)
 
-    @property
-    def _is_on(self) -> bool:
+    def _may_use(self, place: Place) -> bool:
         config = self._context.config
-        return not config.offline and config.relay.mode != "only"
+        return not config.offline and (config.relay.mode != "only" or is_relayed(place))
 
     def _book(self, now: float) -> None:
         pause_s = PAUSE_MIN_S + (PAUSE_MAX_S - PAUSE_MIN_S) * self._context.rng.random()
@@ -104,10 +112,23 @@ class Nudges:
 
     def _nudge(self, now: float) -> None:
         self._waits = {address: wait for address, wait in self._waits.items() if now < wait.until}
+        self._names = {}
         if self._waits:
             self._book(now)
-            if self._is_on:
-                self._send([(self._noise(NUDGE_BYTES), address) for address in self._waits])
+        addresses = []
+        for place in filter(self._may_use, self._waits):
+            if is_ip_literal(host := HostPort(*place)):
+                addresses.append(place)
+            elif self.tasks:
+                self.tasks.start_soon(self._nudge_name, host)
+        if addresses:
+            self._send([(self._noise(NUDGE_BYTES), address) for address in addresses])
+
+    async def _nudge_name(self, name: HostPort) -> None:
+        """Look the name up each time, as it may only exist while its machine runs."""
+        addresses = [*filter(self._may_use, await resolve_host(name))]
+        self._names |= dict.fromkeys(addresses, name)
+        self._send([(self._noise(NUDGE_BYTES), address) for address in addresses])
 
     def _noise(self, size: int) -> bytes:
         """Return random bytes that begin with the bits 010: a QUIC short header, but never KRPC's 'd'."""

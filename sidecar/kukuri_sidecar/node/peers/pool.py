@@ -242,6 +242,7 @@ class PeerPool(Service):
         """Run the pool's background tasks (dials, path upgrades and eviction) until cancelled."""
         async with anyio.create_task_group() as tasks:
             self._dials.open(tasks)
+            self.absences.nudges.tasks = tasks
             self.admission.open(tasks)
             tasks.start_soon(self._upgrades.run)
             task_status.started()
@@ -249,6 +250,7 @@ class PeerPool(Service):
                 await self._eviction.run()
             finally:  # Disable dialling, because connections that close at shutdown may trigger redials.
                 self._dials.close()
+                self.absences.nudges.tasks = None
 
     # --- methods called by the protocols ---------------------------------------------------------------
 

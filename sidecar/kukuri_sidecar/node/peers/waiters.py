@@ -31,7 +31,7 @@ class Waiters:
     def add(self, peer: EndpointId, wake: Wake, error: SidecarError) -> None:
         """Wait until ``remove``. Call this after each dial that has found nobody."""
         self._wakes.setdefault(peer, {})[wake] = None
-        self._absences.wait_for(peer, error)
+        self._absences.wait_for(peer, error, may_call=False)
         nudges = self._absences.nudges
         # A topic gives up on an address after some days, but a waiter decides that itself.
         for address in nudges.addresses_of(peer):

@@ -85,7 +85,10 @@ class Saving(Part):
         is_remembered, trace = topic.settings.remember, files.topics.traces.of(topic.topic_id)
         saved = files.entries.get(topic.topic_id.hex())
         if is_remembered:
-            is_changed = saved is None or saved != replace(RememberedTopic.of(topic), members=saved.members)
+            now = RememberedTopic.of(topic)
+            is_changed = not saved or saved != replace(
+                now, members=saved.members, expected_ms=saved.expected_ms
+            )
         else:
             is_changed = topic.is_forgotten and files.drop(topic)
         if is_changed or trace != self._trace or topic.unsaved:

@@ -46,6 +46,7 @@ class LocalEndpoint(Service):
         self._interfaces: Sequence[str] = ()
         self._outer: frozenset[str] = frozenset()  # Those of ``_interfaces`` that lead out of this machine.
         self._reported: NodeChangedEvent | None = None
+        self._voted: dict[bool, tuple[str, int | None]] = {}
         context.check_addresses.connect(self.check)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -72,6 +73,8 @@ class LocalEndpoint(Service):
             change |= NetworkChange.WOKE
         if not before <= set(self._interfaces):
             change |= NetworkChange.INTERFACE_LOST
+        if self._is_readdressed() and NetworkChange.MOVED not in change:
+            change |= NetworkChange.READDRESSED
         status = self.status()
         if self._reported and status.addresses != self._reported.addresses:
             change |= NetworkChange.ADDRESSES
@@ -84,6 +87,16 @@ class LocalEndpoint(Service):
         if status != self._reported:
             self._reported = status
             self._context.emit(status)
+
+    def _is_readdressed(self) -> bool:
+        """Take note of the DHT's vote, and return whether it has replaced an earlier result."""
+        before, self._voted, is_new = self._voted, self._dht.voted, False
+        for is_v6, (host, port) in self._voted.items():
+            old_host, old_port = before.get(is_v6, (host, port))
+            # While the votes change over, no port has a majority for a moment.
+            self._voted[is_v6] = host, port or (old_port if host == old_host else None)
+            is_new |= host != old_host or bool(port and old_port and port != old_port)
+        return is_new
 
     def status(self) -> NodeChangedEvent:
         """Return this node's identity, addresses and connectivity as an event for the host application."""

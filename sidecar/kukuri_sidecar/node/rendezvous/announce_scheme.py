@@ -16,6 +16,7 @@ from functools import partial
 from math import inf
 
 import anyio
+from msgspec import Struct, field
 
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
@@ -34,10 +35,11 @@ from kukuri_sidecar.proto.dht.events import (
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import Target, TopicId
-from kukuri_sidecar.wire.rendezvous_key import announce_key, epochs_at
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_LEAD_S, announce_key, epochs_at
 
 # We announce our address at this interval, because DHT nodes forget it after 30 minutes.
-ANNOUNCE_INTERVAL_S = 25 * 60.0
+ANNOUNCE_INTERVAL_S = 28 * 60.0
+RENEWAL_JITTER = 0.1
 # Delays between the first DHT lookups after we join a topic. The first delay is 0, because a peer may have
 # announced itself during our first lookup. The later lookups find peers that join soon after us.
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
@@ -49,15 +51,31 @@ SLOW_INTERVAL_S = 240.0
 SETTLE_S = 260.0
 # Normal pause between DHT polls; it must stay below 30 s. If our NAT blocks a new member's dial, we have 30 s
 # to find the member and dial back. After that, the member's NAT mapping expires.
-QUIET_INTERVAL_S = 25.0
-# Pause between DHT polls once we have enough neighbours. We still poll so that a partitioned topic heals
-# within a minute.
+QUIET_INTERVAL_S = 20.0
+# Pause between DHT polls once we have a relay and enough neighbours. We still poll so that a partitioned
+# topic heals within a minute.
 CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
 # We poll only this many of the DHT nodes closest to the infohash. Each topic member announces to 8 nodes, but
 # only the closest few are likely to receive every member's announcement.
 POLLED_NODES = 4
 JITTER = 0.2
+
+
+class _Key(Struct):
+    """What we know under one infohash. The dicts have an entry for each address family, True for IPv6."""
+
+    renew_at: float = -inf
+    polled: dict[bool, deque[NodeInfo]] = field(default_factory=dict)  # The nodes that we poll in turn.
+    holders: dict[bool, set[SocketAddr]] = field(default_factory=dict)  # They stored our latest announce.
+
+    @property
+    def is_due(self) -> bool:
+        return anyio.current_time() >= self.renew_at
+
+    @property
+    def can_poll(self) -> bool:
+        return bool(self.polled) and all(self.polled.values())
 
 
 class AnnounceScheme:
@@ -89,13 +107,7 @@ class AnnounceScheme:
         self._rng = rng
         self._wall_ms = wall_ms
         self._counters = counters
-        # Key: an infohash that we have announced. Value: the time of the next announce.
-        self._renew_at: dict[Target, float] = {}
-        # The DHT nodes that we poll in turn, per address family. The key is True for IPv6.
-        self._polled: dict[bool, deque[NodeInfo]] = {}
-        self._polled_key: Target | None = None
-        # The DHT nodes that stored our latest announce, per address family.
-        self._holders: dict[bool, set[SocketAddr]] = {}
+        self._known: dict[Target, _Key] = {}
         self._last_neighbors, self._settled_at = 0, anyio.current_time() + SETTLE_S
         self._polled_at = -inf
 
@@ -107,57 +119,52 @@ class AnnounceScheme:
         while True:
             # If our port forwarding has changed, the announced port is stale and we must announce again.
             if forwarded != self._forwarded():
-                forwarded, self._renew_at = self._forwarded(), {}
-            keys = self._keys()
-            self._renew_at = {key: self._renew_at.get(key, -inf) for key in keys}
-            # The topic's infohash rotates. Around a rotation, members announce under both the old and the new
-            # infohash, so we need to poll only one.
-            current = keys[0]
-            wanted = [key for key in keys if is_newcomer or self._is_due(key)]
-            if current not in wanted and self._is_poll_due():
-                self._polled_at = anyio.current_time()
-                for peer in await self._poll(current):
-                    yield peer
-                if not self._can_poll(current):
-                    wanted.insert(0, current)
+                forwarded, self._known = self._forwarded(), {}
+            self._known = known = {key: self._known.get(key) or _Key() for key in self._keys()}
+            wanted = [key for key in known if is_newcomer or known[key].is_due]
+            if anyio.current_time() >= self._polled_at + self._pause_s():
+                self._polled_at = anyio.current_time() + JITTER * EAGER_INTERVAL_S * (
+                    self._rng.random() - 0.5
+                )
+                # Without a relay we must find a newcomer ourselves, whose clock may give it the other key.
+                for key in [key for key in [*known][: 1 if self._has_relay() else None] if key not in wanted]:
+                    for peer in await self._poll(key):
+                        yield peer
+                    if not known[key].can_poll:
+                        wanted.insert(0, key)
             if wanted:
-                await self._pace.turn(partial(self._is_due, current))
-            async with aclosing(self._look_up(wanted, current)) as peers:
-                async for peer in peers:
-                    yield peer
+                await self._pace.turn(self._is_urgent)
+                async with aclosing(self._look_up(wanted)) as peers:
+                    async for peer in peers:
+                        yield peer
             if self._pace.is_crowded:
                 first_pauses.clear()
             is_newcomer = bool(first_pauses) and self._neighbors() < CALM_NEIGHBORS
-            pause_s = first_pauses.popleft() if is_newcomer else self._paced_pause_s(current)
-            await anyio.sleep(pause_s * (1 + JITTER * (self._rng.random() - 0.5)))
+            if is_newcomer:
+                await anyio.sleep(first_pauses.popleft() * (1 + JITTER * (self._rng.random() - 0.5)))
+            else:
+                # We wake often, so that a long pause ends soon after the loss of a neighbour or the relay.
+                left_s = self._polled_at + self._pause_s() - anyio.current_time()
+                await anyio.sleep(left_s if 0 < left_s < 1.5 * EAGER_INTERVAL_S else EAGER_INTERVAL_S)
 
-    def _paced_pause_s(self, key: Target) -> float:
-        """Return the pause among many topics, which must not delay the renewal of the announcement."""
-        pause_s = self._pause_s(key)
-        return max(pause_s, min(self._pace.stretched(pause_s), self._renew_at[key] - anyio.current_time()))
+    def _pause_s(self) -> float:
+        """Return the pause between two polls."""
+        if self._is_settled():
+            pause_s = SLOW_INTERVAL_S
+        elif self._neighbors() >= CALM_NEIGHBORS and self._has_relay():
+            pause_s = CALM_INTERVAL_S
+        else:
+            pause_s = QUIET_INTERVAL_S if self._neighbors() else EAGER_INTERVAL_S
+        return self._pace.stretched(pause_s)
 
-    def _pause_s(self, key: Target) -> float:
-        neighbors = self._neighbors()
-        if neighbors >= CALM_NEIGHBORS:
-            return CALM_INTERVAL_S
-        is_quiet = neighbors or self._is_settled()
-        return QUIET_INTERVAL_S if is_quiet and not self._is_due(key) else EAGER_INTERVAL_S
-
-    def _is_poll_due(self) -> bool:
-        """Slow polling skips turns instead of sleeping, so that it ends soon after the relay is lost."""
-        return not self._is_settled() or anyio.current_time() >= self._polled_at + SLOW_INTERVAL_S
+    def _is_urgent(self) -> bool:
+        return not self._neighbors() and any(one.is_due for one in self._known.values())
 
     def _is_settled(self) -> bool:
         now, neighbors = anyio.current_time(), self._neighbors()
         if neighbors != self._last_neighbors:
             self._last_neighbors, self._settled_at = neighbors, now + SETTLE_S
         return self._has_relay() and now >= self._settled_at
-
-    def _is_due(self, key: Target) -> bool:
-        return anyio.current_time() >= self._renew_at[key]
-
-    def _can_poll(self, key: Target) -> bool:
-        return key == self._polled_key and bool(self._polled) and all(self._polled.values())
 
     async def _poll(self, key: Target) -> list[SocketAddr]:
         """Return the peers announced under ``key``, asking one DHT node per address family.
@@ -166,7 +173,7 @@ class AnnounceScheme:
         nothing, we stop polling that node and ask another.
         """
         found: list[SocketAddr] = []
-        for is_v6, nodes in self._polled.items() if self._can_poll(key) else ():
+        for is_v6, nodes in self._known[key].polled.items() if self._known[key].can_poll else ():
             while nodes:
                 node = nodes.popleft()
                 self._counters.lookups += 1
@@ -180,19 +187,18 @@ class AnnounceScheme:
                     break
         return found
 
-    async def _look_up(self, keys: list[Target], current: Target) -> AsyncGenerator[SocketAddr, None]:
+    async def _look_up(self, keys: list[Target]) -> AsyncGenerator[SocketAddr, None]:
         """Look up the infohashes in ``keys``, renew any announcements that are due, and yield the peers.
 
-        A topic's infohash changes every six hours, and ``current`` is the one in use now. We remember the DHT
-        nodes closest to ``current``, so that we can poll them later.
+        We remember the DHT nodes closest to each, so that we can poll them later.
         """
-        if current in keys and (current != self._polled_key or self._is_due(current)):
-            self._polled_key, self._polled = current, {}
         async with AsyncExitStack() as stack:
             rounds = []
             for key in keys:
                 self._counters.lookups += 1
-                command = partial(self._announce, key) if self._is_due(key) else partial(_get, key)
+                if is_due := self._known[key].is_due:
+                    self._known[key].polled = {}
+                command = partial(self._announce if is_due else _get, key)
                 rounds.append((key, await stack.enter_async_context(self._dht.lookup(command))))
             for key, findings in rounds:
                 is_stored = False
@@ -203,13 +209,13 @@ class AnnounceScheme:
                                 yield peer
                         case LookupFinished(_, report):
                             is_stored |= report.write is not None and report.write.stored > 0
-                            if key == current and report.closest:
+                            if report.closest:
                                 self._select(key, report)
                 # After a successful announcement, schedule its renewal. After a failure, it stays due.
                 if is_stored:
                     self._counters.announces += 1
-                    pause_s = ANNOUNCE_INTERVAL_S * (1 - JITTER * self._rng.random())
-                    self._renew_at[key] = anyio.current_time() + pause_s
+                    pause_s = ANNOUNCE_INTERVAL_S * (1 - RENEWAL_JITTER * self._rng.random())
+                    self._known[key].renew_at = anyio.current_time() + pause_s
 
     def _select(self, key: Target, report: LookupReport) -> None:
         """Choose the DHT nodes to poll for new members: those closest to the topic's infohash, ``key``.
@@ -217,22 +223,25 @@ class AnnounceScheme:
         If none of these nodes stored our last announcement, schedule a new announcement.
         """
         nodes = sorted(report.closest, key=lambda node: key_of(node.node_id) ^ key_of(key))
-        is_v6 = nodes[0].addr.is_ipv6
-        self._polled[is_v6] = deque(nodes[:POLLED_NODES])
+        is_v6, known = nodes[0].addr.is_ipv6, self._known[key]
+        known.polled[is_v6] = deque(nodes[:POLLED_NODES])
         if report.write:
-            self._holders[is_v6] = {node.addr for node in nodes}
-        elif self._holders.get(is_v6, set()).isdisjoint(node.addr for node in self._polled[is_v6]):
-            self._renew_at[key] = -inf
+            known.holders[is_v6] = {node.addr for node in nodes}
+        elif known.holders.get(is_v6, set()).isdisjoint(node.addr for node in known.polled[is_v6]):
+            known.renew_at = -inf
 
     def _announce(self, key: Target, lookup: LookupId) -> AnnouncePeer:
-        return AnnouncePeer(lookup, key, self._port, forwarded=self._forwarded())
+        is_renewal = self._known[key].renew_at > -inf
+        return AnnouncePeer(lookup, key, self._port, forwarded=self._forwarded(), is_routine=is_renewal)
 
     def _keys(self) -> list[Target]:
         """Return the topic's valid infohashes, starting with the current infohash.
 
         The infohash changes every six hours. Near a change, both the old and the new value are valid.
         """
-        return [announce_key(self._topic_id, self._secret, e) for e in epochs_at(self._wall_ms() / 1000)]
+        now_s = self._wall_ms() / 1000
+        epochs = dict.fromkeys([*epochs_at(now_s), *epochs_at(now_s + EPOCH_LEAD_S)])
+        return [announce_key(self._topic_id, self._secret, epoch) for epoch in epochs]
 
 
 def _get(key: Target, lookup: LookupId, only: NodeInfo | None = None) -> GetPeers:

@@ -20,6 +20,8 @@ from kukuri_sidecar.wire.pkarr_roster import Entry
 ANSWER_S = 3.0  # Listed members have this long to answer before we list ourselves.
 SPREAD_S = 3.0  # Neighbours learn the same news together; within this time one writes and the others see it.
 ALONE_S, JOINED_S = 120.0, 600.0  # The longest pauses between reads, without and with a neighbour.
+# Among several calm topics, each reads less often: up to so long a pause for each topic, and so long in all.
+PER_TOPIC_S, CALMEST_S = 300.0, 2_400.0
 SETTLING_READS = 5  # After so many, a member that is listed with its relay waits as if it had a neighbour.
 EARLY_READS = 2  # So many reads after a join or a write go before the routine ones of other topics.
 RECALL_MIN_S, RECALL_MAX_S = 10.0, 3_600.0
@@ -54,6 +56,7 @@ class PkarrRoster:
         self.reads = 0
         self.quiet_reads = 0  # Those since the join, our last write or other news.
         self.entries: Sequence[Entry] = ()
+        self.epoch_delay_s = JOINED_S * rng.random()  # Spreads the writes after a change of epochs.
         self._rng = rng
         self._calls: dict[Entry, Call] = {}
         self._epoch = self._writes = 0
@@ -94,14 +97,23 @@ class PkarrRoster:
             self._patient_until = max(self._patient_until, now + ANSWER_S)
         return due
 
-    def was_read(self, epoch: int, entries: Sequence[Entry], own: Entry, now: float) -> None:
-        """Take the current epoch's roster, and plan the next read and write."""
+    def is_calm(self, own: Entry) -> bool:
+        """Return whether we have a neighbour, or have been listed for a while so that others can call us."""
+        is_callable = own.relay_url and own in self.entries and self.quiet_reads >= SETTLING_READS
+        return bool(self.search.neighbors() or is_callable)
+
+    def has_vanished(self, epoch: int, entries: Sequence[Entry]) -> bool:
+        """Return whether the relay has lost a roster that it has shown us before."""
+        return epoch == self._epoch and bool(self.entries) and not entries
+
+    def was_read(self, epoch: int, entries: Sequence[Entry], own: Entry, now: float, topics: int = 1) -> None:
+        """Take the current epoch's roster, and plan the next read and write, as one of so many topics."""
         if epoch != self._epoch:
             self._epoch, self._writes = epoch, 0
         self.entries = entries
         self.reads += 1
-        is_callable = own.relay_url and own in entries and self.quiet_reads >= SETTLING_READS
-        self._plan_read(now, is_calm=bool(self.search.neighbors() or is_callable))
+        calm_s = min(CALMEST_S, max(JOINED_S, PER_TOPIC_S * topics))
+        self._plan_read(now, calm_s if self.is_calm(own) else None)
         if self._leads_to_us(own):
             self.write_at = inf
         elif self.write_at == inf:
@@ -110,7 +122,7 @@ class PkarrRoster:
 
     def read_failed(self, now: float) -> None:
         """Let other topics go first. Nothing is written without a read."""
-        self._plan_read(now, is_calm=False)
+        self._plan_read(now, None)
         self.write_at = inf
 
     def was_written(self, now: float) -> None:
@@ -120,9 +132,9 @@ class PkarrRoster:
         self.write_at = inf
         self.read_soon(now + 0.5 + self._rng.random())
 
-    def _plan_read(self, now: float, *, is_calm: bool) -> None:
+    def _plan_read(self, now: float, calm_s: float | None) -> None:
         self.quiet_reads += 1
-        least_s, most_s = (JOINED_S / 2, JOINED_S) if is_calm else (1.5, ALONE_S)
+        least_s, most_s = (calm_s / 2, calm_s) if calm_s else (1.5, ALONE_S)
         self.read_at = now + backoff(self.quiet_reads, self._rng, least_s=least_s, most_s=most_s)
 
     def _leads_to_us(self, own: Entry) -> bool:

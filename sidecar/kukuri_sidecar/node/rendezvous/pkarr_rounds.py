@@ -29,7 +29,7 @@ from kukuri_sidecar.wire.hpke import KEY_BYTES
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.pkarr_roster import Entry, entries_in, packet_keys, roster_packet
-from kukuri_sidecar.wire.rendezvous_key import epochs_at
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_S, nearest_other_epoch
 from kukuri_sidecar.wire.roster import RosterKeys
 
 # Ours, as the default relay is shared. The burst of GETs reads two epochs of 64 topics beside the reserve.
@@ -38,7 +38,6 @@ PUTS_PER_HOUR, PUTS_BURST, PUTS_RESERVE = 60, 16, 8
 # For this long the latest join may use all of the reserves, and the two before it half.
 FRESH_S = 60.0
 KEPT_SHARES = (0.0, 0.5, 0.5)
-PACE_RESERVE = 6  # Of the burst at the relay, older joins leave this much to look-ups and to the latest join.
 VISIT_GAP_S = 0.05
 # iroh-dns-server grants an IP address one PUT in 4 s. Older topics leave every other one to somebody else.
 PUT_GAP_S = 4.0
@@ -112,6 +111,8 @@ class RelayRounds:
     def relay_changed(self) -> None:
         """Read all rosters again, as our entries name our home relay."""
         now = anyio.current_time()
+        if self._home.url:  # An outage may have ended.
+            self._failures, self._down_until = 0, -inf
         for roster in self._rosters.values():
             roster.read_soon(now if self._home.url else now + ALONE_S)
         self._news.set()
@@ -129,6 +130,7 @@ class RelayRounds:
         # A client of its own, so that a refused roster does not pause the look-ups of addresses.
         client = RelayClient(self._url, proxy_url, timeout_s, Tally())
         self._failures, self._down_until = 0, -inf
+        self._rosters = dict(sorted(self._rosters.items(), key=lambda one: one[1].search.expected_ms()))
         for one in self._rosters.values():
             one.begin_again(anyio.current_time())
         try:
@@ -155,7 +157,7 @@ class RelayRounds:
         fresh = [([one], share) for one, share in latest if now < one.joined_at + FRESH_S]
         for group, share in (*fresh, (rosters, 1.0)):
             # The latest join queues with the look-ups, or a stream of them would keep a newcomer out.
-            turn_s = pace_of(self._url).wait_s(now, 1 + share * PACE_RESERVE) if share else 0.0
+            turn_s = pace_of(self._url).wait_s(now, gives_way=True) if share else 0.0
             get_at = max(self._gets.ready_at(now, share), self._down_until, now + turn_s)
             if now < get_at:
                 return None, False, min(next_at, get_at)
@@ -175,14 +177,15 @@ class RelayRounds:
     ) -> None:
         """Read a roster, call its members, and add our entry if none has answered."""
         search = roster.search
-        epoch, *adjacent = epochs_at(self._context.wall_ms() / 1000)
+        unix_s = self._context.wall_ms() / 1000
+        epoch, own = int(unix_s // EPOCH_S), Entry.of(self._peers.own_id, self._home.url)
         keys = packet_keys(search.topic_id, search.plan.secret, epoch)
         nearby: list[Entry] = []
         try:
-            if adjacent and not search.neighbors():
-                _, nearby = await self._read(
-                    client, packet_keys(search.topic_id, search.plan.secret, adjacent[0])
-                )
+            # A friend's clock may be hours off. Before a write, a third request would exceed a relay's burst.
+            if not (roster.is_calm(own) or (may_write and anyio.current_time() >= roster.write_at)):
+                other = packet_keys(search.topic_id, search.plan.secret, nearest_other_epoch(unix_s))
+                _, nearby = await self._read(client, other)
             timestamp_us, entries = await self._read(client, keys)
         except SidecarError as exc:
             self._failed(exc, self._gets)
@@ -193,7 +196,12 @@ class RelayRounds:
         now, own = anyio.current_time(), Entry.of(self._peers.own_id, self._home.url)
         for entry, call in roster.to_call(self._others(entries + nearby), now).items():
             calls.start_soon(self._call, roster, entry, call)
-        roster.was_read(epoch, entries, own, now)
+        if roster.has_vanished(epoch, entries):  # The relay has restarted, so the others are gone too.
+            for one in self._rosters.values():
+                one.entries = ()
+                one.read_soon(now)
+        roster.was_read(epoch, entries, own, now, topics=len(self._rosters))
+        roster.read_at = min(roster.read_at, now + EPOCH_S - unix_s % EPOCH_S + roster.epoch_delay_s)
         if may_write and now >= roster.write_at:
             await self._write(client, roster, keys, timestamp_us, [own, *self._others(entries)])
 

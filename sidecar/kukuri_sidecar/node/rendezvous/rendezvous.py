@@ -26,11 +26,14 @@ from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
 from kukuri_sidecar.node.rendezvous.roster import Roster
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
+from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 Candidates: TypeAlias = AsyncGenerator[SocketAddr, None] | AsyncGenerator[EndpointId, None]
 
+# Ours: behind a router with two lines, the vote on our address can turn again and again.
+READDRESSINGS_PER_S, READDRESSINGS_BURST = 1 / 600, 4
 
 OBSERVABLE: dict[Scheme, str] = {
     "announce": "whoever knows a topic's name (and secret) finds our IP address in the DHT, for 30 min; "
@@ -68,6 +71,7 @@ class Rendezvous(Service):
         self._tasks: TaskGroup | None = None
         self._running: dict[TopicId, tuple[Plan, anyio.CancelScope, Roster]] = {}
         self._wanted: dict[TopicId, TopicSearch] = {}
+        self._readdressings = TokenBucket(READDRESSINGS_PER_S, READDRESSINGS_BURST)
         self._turns = Turns(lambda: len(self._running), dht.load)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -75,8 +79,7 @@ class Rendezvous(Service):
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             tasks.start_soon(self._turns.run)
-            for search in self._wanted.values():
-                self._begin(search)
+            self._begin_all()
             task_status.started()
             await anyio.sleep_forever()
 
@@ -136,6 +139,12 @@ class Rendezvous(Service):
         """Return what each way of meeting that a topic uses now has done for it."""
         return {way: self._counters_of(topic_id, way) for way in self.disclosed().get(topic_id, ())}
 
+    def can_be_found(self, topic_id: TopicId) -> bool:
+        """Return whether a member that knows nobody can find us in the DHT or at a pkarr relay."""
+        search = self._wanted.get(topic_id)
+        is_in_dht = search and any(scheme != "provider" for scheme in self._usable(search.plan))
+        return bool(is_in_dht or (self.pkarr and self.pkarr.serves(topic_id)))
+
     def nearby(self, topic_id: TopicId) -> int | None:
         """Count a topic's members on the local network; None if we do not search there."""
         return self._nearby.members(topic_id)
@@ -165,18 +174,28 @@ class Rendezvous(Service):
         self._wake_rosters()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Restart all searches if we switched networks, UDP works again or the DHT restarted.
+        """Restart all searches if our network or address is new, UDP works again or the DHT restarted.
 
         A new home relay only wakes the rosters. A roster is a DHT item that lists the topic members that have
         a relay, so we may now need to add ourselves.
         """
         if NetworkChange.HOME_RELAY in change:
             self._wake_rosters()
-        if not change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
-            return
-        self._nearby.network_changed()
-        for topic_id, search in self._wanted.items():
-            if running := self._running.pop(topic_id, None):
+        if change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
+            self._nearby.network_changed()
+            self._begin_all()
+        elif NetworkChange.READDRESSED in change:
+            now = anyio.current_time()
+            self._context.timer_queue.set(self, now + self._readdressings.wait_s(now), self._readdressed)
+
+    def _readdressed(self, now: float) -> None:
+        self._readdressings.charge(now, 1)
+        self._begin_all()
+
+    def _begin_all(self) -> None:
+        """Restart the searches. Later ones get their turns first, so the most promising begins last."""
+        for search in sorted(self._wanted.values(), key=lambda one: one.expected_ms()):
+            if running := self._running.pop(search.topic_id, None):
                 running[1].cancel()
             self._begin(search)
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from math import inf
 
 import anyio
@@ -28,13 +29,14 @@ from kukuri_sidecar.proto.dht.events import GetMutable, ItemFound, LookupFinishe
 from kukuri_sidecar.wire.hpke import KEY_BYTES
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
-from kukuri_sidecar.wire.rendezvous_key import epochs_at
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_LEAD_S, epochs_at
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, roster_keys
 
 # We republish the topic's member list at this interval. DHT nodes keep an item for two hours.
 RENEW_S = 3_600.0
 # First pause before retrying a write that no DHT node stored; the pause doubles up to RENEW_S.
 RETRY_MIN_S = 1.0
+KEY_CHECK_S = 60.0  # We look this often whether a new key has begun.
 # While we have no neighbour, we reread the topic's member list in the DHT after each of these delays. Their
 # sum must exceed 45 s, because a member may take that long to notice us and add its id to the list.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
@@ -71,9 +73,11 @@ class Roster:
         self._reads = TokenBucket(READS_PER_S, READS_BURST)
         self._pauses: Iterator[float] = iter(())
         self._is_read_wanted = False
-        self._last_read_at = self._renew_at = -inf
+        self._last_read_at = -inf
+        self._renew_at: dict[int, float] = {}  # For each epoch in which we list ourselves.
         self._reread_at = inf
         self._failures = 0
+        self._has_written = False
         self._last_neighbors: set[EndpointId] = set()
         self._news = anyio.Event()
 
@@ -105,33 +109,38 @@ class Roster:
         """
         while True:
             now = anyio.current_time()
-            read_at, renew_at = self._read_at(now), self._renew_at if self._has_relay() else inf
-            if now < min(read_at, renew_at):
+            due_at = min(self._read_at(now), *self._renewals().values(), now + KEY_CHECK_S)
+            if now < due_at:
                 self._news = anyio.Event()
-                with anyio.CancelScope(deadline=min(read_at, renew_at)):
+                with anyio.CancelScope(deadline=due_at):
                     await self._news.wait()
                 continue
             await self._pace.turn(lambda: self._is_read_wanted)
             now = anyio.current_time()
-            read_at = self._read_at(now)  # A dial may have timed out while we waited.
-            if now >= read_at:
+            is_reading = now >= self._read_at(now)  # A dial may have timed out while we waited.
+            if is_reading:
                 self._reads.take(now)
                 self._is_read_wanted, self._last_read_at = False, now
                 self._reread_at = now + next(self._pauses, inf)
-            stored = []
-            for epoch in epochs_at(self._wall_ms() / 1000):
+            due = [epoch for epoch, renew_at in self._renewals().items() if now >= renew_at]
+            for epoch in dict.fromkeys([*epochs_at(self._wall_ms() / 1000), *due] if is_reading else due):
                 keys = roster_keys(self._search.topic_id, self._search.plan.secret, epoch)
-                seq, members = await self._read(keys)
+                is_routine = not is_reading and self._has_written
+                seq, members = await self._read(keys, is_routine)
                 others = [member for member in members if member != self._own_id]
-                if now >= read_at:
-                    for member in others:
-                        yield member
+                for member in others if is_reading else ():
+                    yield member
                 leads_to_us = not {self._own_id, *self._search.neighbors()}.isdisjoint(members)
-                if self._has_relay() and (now >= renew_at or not leads_to_us):
-                    stored.append(seq is not None and await self._write(keys, seq, others))
-            if now >= renew_at:
-                self._failures = 0 if stored and all(stored) else self._failures + 1
-                self._renew_at = anyio.current_time() + self._renewal_pause_s()
+                if self._has_relay() and (epoch in due or not leads_to_us):
+                    is_stored = seq is not None and await self._write(keys, seq, others, is_routine)
+                    self._failures = 0 if is_stored else self._failures + 1
+                    self._renew_at[epoch] = anyio.current_time() + self._renewal_pause_s()
+
+    def _renewals(self) -> dict[int, float]:
+        """Return when to write the roster of each epoch. The last write outlasts the end of the overlap."""
+        epochs = epochs_at(self._wall_ms() / 1000 + EPOCH_LEAD_S)
+        self._renew_at = {epoch: self._renew_at.get(epoch, -inf) for epoch in epochs}
+        return self._renew_at if self._has_relay() else {}
 
     def _read_at(self, now: float) -> float:
         if self._is_read_wanted:
@@ -145,14 +154,15 @@ class Roster:
             return backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=RENEW_S)
         return RENEW_S
 
-    async def _read(self, keys: RosterKeys) -> tuple[int | None, list[EndpointId]]:
+    async def _read(self, keys: RosterKeys, is_routine: bool) -> tuple[int | None, list[EndpointId]]:
         """Read the topic's member list from the DHT and return (sequence number, member ids).
 
         Returns (None, []) if no DHT node answered.
         """
         self._counters.lookups += 1
         newest, answers = None, 0
-        async with self._dht.lookup(lambda lookup: GetMutable(lookup, keys.owner.endpoint_id)) as findings:
+        get = partial(GetMutable, public_key=keys.owner.endpoint_id, is_routine=is_routine)
+        async with self._dht.lookup(get) as findings:
             async for finding in findings:
                 if isinstance(finding, LookupFinished):
                     answers += finding.report.answers
@@ -165,7 +175,9 @@ class Roster:
             return newest.seq, members_in(keys, newest)
         return newest.seq, []
 
-    async def _write(self, keys: RosterKeys, last_seq: int, others: Sequence[EndpointId]) -> bool:
+    async def _write(
+        self, keys: RosterKeys, last_seq: int, others: Sequence[EndpointId], is_routine: bool
+    ) -> bool:
         """Publish our id and ``others`` in the DHT; return whether any DHT node stored the list."""
         # Using the clock gives concurrent writers different sequence numbers, so all DHT nodes agree on which
         # write wins.
@@ -173,9 +185,12 @@ class Roster:
         ephemeral = self._rng.getrandbits(8 * KEY_BYTES).to_bytes(KEY_BYTES, "big")
         item = roster_item(keys, [self._own_id, *others], seq, ephemeral)
         is_stored = False
-        async with self._dht.lookup(lambda lookup: PutMutable(lookup, item)) as findings:
+        # Whoever could aim Sybil nodes at this key knows it, and so could simply overwrite the item.
+        put = partial(PutMutable, item=item, resists_sybils=False, is_routine=is_routine)
+        async with self._dht.lookup(put) as findings:
             async for finding in findings:
                 if isinstance(finding, LookupFinished) and finding.report.write:
                     is_stored |= finding.report.write.stored > 0
         self._counters.announces += is_stored
+        self._has_written |= is_stored
         return is_stored

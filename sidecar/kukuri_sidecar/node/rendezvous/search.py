@@ -34,3 +34,5 @@ class TopicSearch(Struct, frozen=True):
     message_hashes: Callable[[], Sequence[bytes]]
     # Returns whether a connected peer has shown that it is in the topic.
     has_shown: Callable[[EndpointId], bool] = lambda _: False
+    # Returns the Unix time until which a member was or is expected; after a start, the latest goes first.
+    expected_ms: Callable[[], int] = lambda: 0

@@ -24,6 +24,7 @@ from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.common_topics import CommonTopics
 from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
+from kukuri_sidecar.node.topics.reunion import Reunion
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import Part, Topic
 from kukuri_sidecar.proto.gossip.events import JoinTopic, PeersDiscovered, QuitTopic
@@ -90,6 +91,8 @@ class Joining(Part):
         """Look for members, first among the peers that a join has ``named``."""
         topic, now = self.topic, anyio.current_time()
         topic.bootstrap |= dict.fromkeys(hint.endpoint_id for hint in named)
+        if named:
+            topic.expect()
         if is_new and not topic.access.is_admitted:
             self._inviters_until = now + INVITERS_FIRST_S
         self.extend((*named, *(bootstrap_peers(self._context.config) if is_new else ())), now)
@@ -122,6 +125,7 @@ class Joining(Part):
         """Report the new neighbour."""
         topic = self.topic
         topic.join.neighbor_up(peer)
+        topic.expect()
         topic.last_error, self._inviters_until = None, -inf
         self._context.emit(NeighborUpEvent(topic.topic_id.hex(), peer.hex(), role=topic.role_of(peer)))
         topic.on_member(peer)
@@ -132,6 +136,7 @@ class Joining(Part):
         """If the topic has no neighbour left, start rejoining at once."""
         topic, now = self.topic, anyio.current_time()
         topic.join.neighbor_down(peer, now)
+        topic.expect()
         if self._finders.rendezvous:
             self._finders.rendezvous.neighbor_down(topic.topic_id, peer)
         if not topic.join.neighbors:
@@ -141,6 +146,8 @@ class Joining(Part):
             if reason == "evicted_us" and any(other != peer for other in known):
                 topic.join.rest(now)
             self._consider([other for other in self._peers.links.peers if other != peer], now)
+        elif reason in ("left", "connection_lost") and not self._can_be_found():
+            self._peers.absences.wait_for(peer, None, may_call=False)
         link = self._peers.links.get(peer)
         if reason == "connection_lost" and link and not link.connection.is_closed:
             self._swarm.handle(JoinTopic(topic.topic_id, (peer,)))  # Our answer may have died with the other.
@@ -148,10 +155,13 @@ class Joining(Part):
         self._book_attempt()
 
     def offer(self, peer: EndpointId) -> None:
-        """Send a connected peer a Join, if we have no neighbour and it may learn the topic's id."""
-        if not self.topic.join.neighbors:
+        """Send a connected peer a Join, if we need it and it may learn the topic's id."""
+        topic = self.topic
+        if not topic.join.neighbors:
             self._consider([peer], anyio.current_time())
             self._book_attempt()
+        elif self._finders.common.has_shown(peer, (topic.topic_id, topic.settings.rendezvous_secret)):
+            topic.part(Reunion).found(peer)
 
     def join_released(self) -> None:
         """Give a newcomer's Join, which has waited for its admission, the time of a whole attempt."""
@@ -179,6 +189,8 @@ class Joining(Part):
             self._swarm.handle(PeersDiscovered(topic.topic_id, (peer,)))
             if len(topic.join.neighbors) < FEW_NEIGHBORS:
                 self._swarm.handle(JoinTopic(topic.topic_id, (peer,)))
+            else:
+                topic.part(Reunion).found(peer)
         self.supervise(now)
 
     def call(self, peer: EndpointId) -> None:
@@ -191,7 +203,7 @@ class Joining(Part):
         topic = self.topic
         if peer in topic.join.candidates:
             topic.last_error = error.kind
-            self._peers.absences.wait_for(peer, error)
+            self._peers.absences.wait_for(peer, error, may_call=self._can_be_found())
             topic.join.unreachable(peer, anyio.current_time())
             self._book_attempt()
 
@@ -225,6 +237,7 @@ class Joining(Part):
                 neighbors=lambda: tuple(topic.join.neighbors),
                 message_hashes=lambda: tuple(topic.latest or ()),
                 has_shown=lambda peer: self._finders.common.has_shown(peer, listed),
+                expected_ms=lambda: max(topic.expected_ms, topic.settings.joined_at_ms or 0),
             )
         )
 
@@ -238,6 +251,11 @@ class Joining(Part):
                 self._swarm.handle(JoinTopic(topic.topic_id, tuple(chosen)))
         self._show(now, topic.last_error)
         self._book_attempt()
+
+    def _can_be_found(self) -> bool:
+        """Return whether a member that has forgotten us can still find us."""
+        rendezvous = self._finders.rendezvous
+        return rendezvous is None or rendezvous.can_be_found(self.topic.topic_id)
 
     def _inviters_first(self, chosen: list[EndpointId], now: float) -> list[EndpointId]:
         named, listed = self.topic.join.named, (self.topic.topic_id, self.topic.settings.rendezvous_secret)

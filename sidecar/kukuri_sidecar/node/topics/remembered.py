@@ -20,6 +20,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
 MAX_MEMBERS_PER_TOPIC = 64
+EXPECTED_STEP_MS = 3_600_000  # A finer time would rewrite the file whenever a neighbour comes or goes.
 
 
 class RememberedPlan(Struct, frozen=True):
@@ -96,6 +97,7 @@ class RememberedTopic(Entry, frozen=True):
     index: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     group: RememberedGroup | msgspec.UnsetType = msgspec.UNSET
     joined_at_ms: int | msgspec.UnsetType = msgspec.UNSET
+    expected_ms: int | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
@@ -120,6 +122,7 @@ class RememberedTopic(Entry, frozen=True):
             free_files=settings.free_files or msgspec.UNSET,
             index=settings.index or msgspec.UNSET,
             joined_at_ms=settings.joined_at_ms or msgspec.UNSET,
+            expected_ms=topic.expected_ms // EXPECTED_STEP_MS * EXPECTED_STEP_MS or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
             group=RememberedGroup(keys.is_keeper, keys.ticket.hex(), keys.person.hex(), keys.nonce.hex())
             if isinstance(keys, GroupKeys)

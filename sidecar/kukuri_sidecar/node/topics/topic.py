@@ -37,6 +37,7 @@ class TopicTotals(Struct):
     """Counters of all topics for ``metrics.get``; they only grow."""
 
     joins: int = 0
+    reunions: int = 0  # Members that seemed to be in another half of a swarm, and answered our Join.
     delivered: int = 0  # Messages delivered to the application.
     limited: int = 0  # Publish calls that were refused with ``RateLimited``.
     last_received_ms: int | None = None  # Unix time at which the last message was received.
@@ -62,6 +63,7 @@ class Place(IntEnum):
     SAVING = auto()
     GROUP = auto()  # The parts below need its access when they load.
     JOINING = auto()
+    REUNION = auto()
     DELIVERY = auto()
     PRESENCE = auto()
     OUTBOX = auto()
@@ -162,6 +164,7 @@ class Topic:
         # Fires when a peer becomes a neighbour or is listed as present, and with None when we have left.
         self.on_member: Signal[[EndpointId | None]] = Signal()
         self.unsaved: str | None = None  # Why the disk lacks the latest settings, and the remedy.
+        self.expected_ms = 0  # The Unix time until which a member was here, or an invitation is open.
         self.last_error: str | None = None
         self.last_received_ms: int | None = None
         self.messages_in = self.messages_out = self.invalid = 0
@@ -194,6 +197,10 @@ class Topic:
         """Return whether a peer has proved that it can read. A released sidecar does so only by writing."""
         role = self.role_of(peer)
         return role == "member" or (role == "unknown" and peer in self.access.writers)
+
+    def expect(self, until_ms: int = 0) -> None:
+        """Note that a member is likely to come, now or until a later time."""
+        self.expected_ms = max(self.expected_ms, until_ms, self.context.wall_ms())
 
     def part(self, type_: type[_PartT]) -> _PartT:
         """Return the part of this class."""

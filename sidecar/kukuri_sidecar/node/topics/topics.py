@@ -45,6 +45,7 @@ from kukuri_sidecar.node.topics.receipts import Receipt, Receipts
 from kukuri_sidecar.node.topics.remembered import (
     RememberedTopic,
 )
+from kukuri_sidecar.node.topics.reunion import Reunion
 from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings, settle
 from kukuri_sidecar.node.topics.streams import Told, TopicStreams
 from kukuri_sidecar.node.topics.swarm import Swarm
@@ -149,6 +150,7 @@ class Topics(Service):
             Place.JOINING: partial(
                 Joining, finders=Finders(peers, swarm, common, rendezvous, self, instants)
             ),
+            Place.REUNION: partial(Reunion, peers=peers, swarm=swarm, totals=self.counters),
             Place.DELIVERY: partial(Delivery, around=self._around),
             Place.PRESENCE: partial(Presence, streams=streams),
             Place.OUTBOX: partial(Outbox, publisher=self._publisher, turns=self._turns),
@@ -420,6 +422,7 @@ class Topics(Service):
         """Restore a saved topic as joined or paused. Its saved members become join candidates."""
         settings = remembered.settings(remember=remember)
         topic = await self._load(None, settings)
+        topic.expected_ms = remembered.expected_ms or 0
         topic.part(Joining).recall(remembered.member_ids, remembered.named_ids)
         if remembered.is_paused:
             self._paused[topic.topic_id] = topic

@@ -30,6 +30,14 @@ class AddressVote:
     def __len__(self) -> int:
         return len(self._votes)
 
+    def is_disputed_by(self, seen: SocketAddr) -> bool:
+        """Return whether a report contradicts the majority."""
+        return self.host is not None and (seen.host != self.host or self.port not in (None, seen.port))
+
+    def agrees(self, voter: SocketAddr, seen: SocketAddr) -> bool:
+        """Return whether the network of ``voter`` has already reported ``seen``."""
+        return self._votes.get(network_of(voter.host)) == seen
+
     def vote(self, voter: SocketAddr, seen: SocketAddr) -> bool:
         """Record that the node ``voter`` sees us at ``seen``; return whether the majority address changed."""
         network = network_of(voter.host)

@@ -11,7 +11,8 @@ from itertools import islice
 from math import inf
 from typing import assert_never
 
-from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.core import Rng, sample
 from kukuri_sidecar.proto.dht.address_vote import MAX_VOTES, AddressVote
 from kukuri_sidecar.proto.dht.client import MAX_LOOKUPS, DhtClient
 from kukuri_sidecar.proto.dht.closest_cache import MAX_TARGETS
@@ -72,6 +73,8 @@ SILENT_S = 1.0
 # The DHT's size predicts how far the k-th closest node is from a target. If the node is closer by this
 # factor, we suspect a Sybil attack. False alarms occur in one of 900 look-ups.
 SYBIL_DISTANCE_FACTOR = 4
+# Ours: an answer that disputes our public address leads to this many pings, within this rate and burst.
+WITNESSES, WITNESS_PINGS_PER_S, WITNESS_PINGS_BURST = 3, 0.2, 2 * MAX_VOTES
 STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
 # Internal look-ups have negative ids: -1 is the look-up of our own node id, and the rest refresh buckets.
@@ -97,6 +100,7 @@ class Engine:
         "_silent_at",
         "_upkeep",
         "_vote",
+        "_witness_pings",
         "counters",
         "storage",
         "table",
@@ -126,6 +130,7 @@ class Engine:
         server = QueryResponder(config, self.table, storage, is_v6, rng)
         self._registry = QueryHandler(config, self.table, server, self._client, self._outbox, self.counters)
         self._vote = AddressVote()
+        self._witness_pings = TokenBucket(WITNESS_PINGS_PER_S, WITNESS_PINGS_BURST)
         self._mode = ModeKeeper(config.mode)
         self._client.is_read_only = not self._mode.is_serving
         self._probe = ConnectivityProbe(self._client)
@@ -166,7 +171,8 @@ class Engine:
             case GetImmutable():
                 task = ValueTask(command)
             case PutMutable():
-                task, goal = ItemTask(command), self._storing_goal()
+                task = ItemTask(command)
+                goal = self._storing_goal() if command.resists_sybils else Goal(self._config.item_copies)
             case PutImmutable():
                 task, goal = ValueTask(command), self._storing_goal()
             case GetPeers():
@@ -179,6 +185,7 @@ class Engine:
             case _:
                 assert_never(command)
         addresses = self._bootstrap if self._knows_few(now) else ()
+        goal.is_routine = isinstance(command, GetMutable | PutMutable | AnnouncePeer) and command.is_routine
         is_urgent = isinstance(command, GetMutable | PutMutable) and command.is_urgent
         self._client.start(command.lookup, task, goal, now, addresses=addresses, is_urgent=is_urgent)
         return self._drain(now)
@@ -289,12 +296,11 @@ class Engine:
             return
         self._probe.stop()
         self._silent_at = inf
-        if (
-            message.ip is not None
-            and message.ip.is_ipv6 is self._is_v6
-            and self._vote.vote(sender, message.ip)
-        ):
-            self._moved(now)
+        if message.ip is not None and message.ip.is_ipv6 is self._is_v6:
+            if self._vote.vote(sender, message.ip):
+                self._moved(now)
+            if self._vote.is_disputed_by(message.ip):
+                self._ask_witnesses(message.ip, now)
         if isinstance(message, krpc.Error):
             self._client.refused(transaction, message, now)
         else:
@@ -303,6 +309,13 @@ class Engine:
             if other and len(self.table) < FEW_CONTACTS:
                 self._outbox.tell(OtherFamilyHeard(tuple(node.addr for node in other)))
         self._registry.ended(transaction.purpose, sender, now)
+
+    def _ask_witnesses(self, seen: SocketAddr, now: float) -> None:
+        """Ping a few contacts. If our address has changed, each answer brings more, until the vote turns."""
+        others = [one for one in self.table if not self._vote.agrees(one.info.addr, seen)]
+        for contact in sample(self._rng, [one for one in others if not one.failures], WITNESSES):
+            if self._witness_pings.take(now):
+                self._client.ping(contact.info.addr, contact.info, None, now)
 
     # --- routing table maintenance ---------------------------------------------------------------------
 
@@ -317,10 +330,12 @@ class Engine:
         want = krpc.Want.NODES | krpc.Want.NODES6 if is_small else krpc.Want.NOTHING
         saved, self._saved = self._saved, ()
         extra, self._extra = self._extra, ()
+        goal = Goal(self._config.k)
+        goal.is_routine = not (is_small or self.is_serving)
         self._client.start(
             _HOME,
             WalkTask(Target(self.table.own_id), want),
-            Goal(self._config.k),
+            goal,
             now,
             seeds=saved,
             addresses=extra + (self._bootstrap if is_small else ()),

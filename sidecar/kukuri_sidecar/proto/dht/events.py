@@ -87,6 +87,8 @@ class GetMutable(Struct, frozen=True):
     """If set, only items with a sequence number above this value are requested and reported."""
     is_urgent: bool = False
     """Whether its queries go first when look-ups wait for the rate limits."""
+    is_routine: bool = False
+    """Whether nobody waits for it, so that it may be slow to save queries."""
 
 
 class GetImmutable(Struct, frozen=True):
@@ -108,6 +110,10 @@ class PutMutable(Struct, frozen=True):
     cas: int | None = None
     is_urgent: bool = False
     """Whether its queries go first when look-ups wait for the rate limits."""
+    resists_sybils: bool = True
+    """Whether to store further copies if the closest nodes may all belong to one attacker."""
+    is_routine: bool = False
+    """Whether nobody waits for it, so that it may be slow to save queries."""
 
 
 class PutImmutable(Struct, frozen=True):
@@ -145,6 +151,8 @@ class AnnouncePeer(Struct, frozen=True):
     We announce a mapped port instead of our source port where possible. For each DHT node, we use the first
     mapping that matches the node's IP version and scope (public or private).
     """
+    is_routine: bool = False
+    """Whether nobody waits for it, so that it may be slow to save queries."""
 
 
 class FindNode(Struct, frozen=True):

@@ -84,7 +84,7 @@ class Candidate:
 class Goal:
     """Conditions that end a look-up."""
 
-    __slots__ = ("beyond", "k", "max_k", "max_questions", "only", "regions")
+    __slots__ = ("beyond", "is_routine", "k", "max_k", "max_questions", "only", "regions")
 
     def __init__(
         self,
@@ -114,6 +114,8 @@ class Goal:
         """
         self.only = only
         """If set, the look-up queries this node and no other."""
+        self.is_routine = False
+        """If set, we ask no more nodes than we need answers. Dead nodes then cost time instead of queries."""
 
 
 class Lookup:
@@ -208,7 +210,8 @@ class Lookup:
                 if self.questions >= self._goal.max_questions:
                     continue
                 blocked = True
-                if under_way >= alpha:
+                is_covered = self._goal.is_routine and under_way and answered + under_way >= self._goal.k
+                if under_way >= alpha or is_covered:
                     break
                 if (at := claim(candidate.addr.host)) > now:
                     self.wake_at = min(self.wake_at, at)

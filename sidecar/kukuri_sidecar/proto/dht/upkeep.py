@@ -16,6 +16,7 @@ from kukuri_sidecar.proto.dht.routing_table import RECHECK_S, Contact, RoutingTa
 from kukuri_sidecar.wire.compact import NodeInfo
 
 WALK_S = 900.0  # BEP 5: a bucket without changes for 15 minutes is refreshed
+CLIENT_WALK_S = 2 * WALK_S  # Ours: nobody else relies on the table of a client.
 # Refresh intervals vary randomly by this fraction, so that nodes started together do not refresh together.
 JITTER = 0.1
 # Bounds of the backoff before retrying a bootstrap that no node answered.
@@ -25,8 +26,8 @@ WARM_WALKS = 3
 # Pause between maintenance pings, and between the bucket refreshes that follow the bootstrap.
 CHECK_SPACING_S = 2.0
 # A client passes its contacts on to nobody, so it pings at this slower rate while ENOUGH_GOOD are good.
-# The rate keeps 45 good, and a ping that fails brings the next one forward.
-CLIENT_SPACING_S, ENOUGH_GOOD = 20.0, 32
+# The rate keeps 36 good, and a ping that fails brings the next one forward.
+CLIENT_SPACING_S, ENOUGH_GOOD = 25.0, 32
 
 
 class LookUpOwnId(Struct, frozen=True):
@@ -80,13 +81,14 @@ class Upkeep:
 
     def due(self, table: RoutingTable, now: float, *, is_serving: bool = True) -> Chore | None:
         """Return the next maintenance step, None if nothing is due."""
+        walk_s = WALK_S if is_serving else CLIENT_WALK_S
         if now >= self._home_at:
-            self._home_at = now + self._jittered(WALK_S)
+            self._home_at = now + self._jittered(walk_s)
             self._into_at = min(self._into_at, self._home_at)
             self.hurry(now)
             return LookUpOwnId()
         if now >= self._into_at:
-            self._into_at = now + self._jittered(WALK_S)
+            self._into_at = now + self._jittered(walk_s)
             if self._warm_walks:
                 self._warm_walks -= 1
                 if self._warm_walks:

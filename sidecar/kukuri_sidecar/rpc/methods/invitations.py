@@ -81,8 +81,9 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
 
     node = call.server.node
     topic = node.topics.require(read_topic_id(params.topic_id, "topic_id"))
+    expires_ms = node.context.wall_ms() + (params.expires_in_ms or WEEK_MS)
+    topic.expect(expires_ms)
     if membership := node.groups.open.get(topic.topic_id):
-        expires_ms = node.context.wall_ms() + (params.expires_in_ms or WEEK_MS)
         name, seed = membership.group.invite(params.role, params.uses or 1, expires_ms)
         text = invite_to_group(topic, own_ticket(call), node.peers, params.role, seed, expires_ms)
 
