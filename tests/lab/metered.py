@@ -44,7 +44,12 @@ class MeteredNat(Nat):
         return sent
 
     def into(self, packet: bytes) -> bytes | None:
-        return super().into(packet) if self._passes(packet, is_out=False) else None
+        is_ours = packet[16:20] == self._outer
+        return super().into(packet) if is_ours and self._passes(packet, is_out=False) else None
+
+    def restarted(self) -> "MeteredNat":
+        """Return this router with an empty table and the next public address."""
+        return MeteredNat(self._inner, self._outer[:3] + bytes([self._outer[3] + 1]), self._clock)
 
     def read(self) -> Reading:
         size = peak = 0

@@ -108,6 +108,10 @@ class Lab:
         reading: Reading = self._tell("meter", host.number)
         return reading
 
+    def restart_router(self, host: Host) -> None:
+        """Give the metered router of a host another public address, which the host is not told."""
+        self._tell("restart", host.number)
+
     def link(self, *, delay_s: float, loss: float) -> None:
         """Change every link, for packets sent from now on."""
         self._tell("link", delay_s, loss)

@@ -160,6 +160,11 @@ class Wire:
         assert isinstance(nat, MeteredNat)
         return nat.read()
 
+    def do_restart(self, number: int) -> None:
+        nat = self._nats[self._fds[number]]
+        assert isinstance(nat, MeteredNat)
+        self._nats[self._fds[number]] = nat.restarted()
+
     def do_multicast(self, is_on: bool) -> None:
         self._has_multicast = is_on
 

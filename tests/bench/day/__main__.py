@@ -23,6 +23,7 @@ from peers import released
 from peers.sidecar import command
 
 PARTS = ("traffic", "meeting", "start")
+START_S = 150.0
 
 
 def innermost(error: Exception) -> Exception:
@@ -71,21 +72,15 @@ def main() -> int:
     add("--source", action="store_true", help="run ours from source instead of the frozen program")
     add("--no-released", action="store_true", help="leave out the comparison; friends on 0.3.0 stay")
     add("--settle", type=float, default=300, metavar="S", help="wait before traffic is counted; default 300")
-    add(
-        "--window",
-        type=float,
-        default=300,
-        metavar="S",
-        help="count bytes so long, flows half as long; default 300",
-    )
+    add("--window", type=float, default=3600, metavar="S", help="count bytes so long; default 3600")
     add("--away", type=float, default=150, metavar="S", help="the shortest absence; default 150")
     add("--wakings", type=int, default=20, metavar="N", help="trials of waking without a relay; default 20")
     add("--logs", type=Path, metavar="DIR", help="keep each sidecar's debug log and events there")
     options = parser.parse_args()
     versions = (OURS,) if options.no_released else (OURS, RELEASED)
     parts = {
-        "traffic": traffic.cases(versions, options.settle, options.window),
-        "start": start.cases(versions, options.window / 2),
+        "traffic": traffic.cases(options.settle, options.window),
+        "start": start.cases(versions, START_S),
         "meeting": meeting.cases(versions, options.away, options.wakings),
     }
     chosen = {
@@ -99,7 +94,7 @@ def main() -> int:
         programs[RELEASED] = released.command(frozen=True, commit=released.FIFTH)
     if options.logs:
         options.logs.mkdir(parents=True, exist_ok=True)
-    print(f"{len(cases)} cases; the first results take some minutes", file=sys.stderr)
+    print(f"{len(cases)} cases; meetings take some minutes, and traffic an hour", file=sys.stderr)
     anyio.run(run, chosen, programs, options.logs)
     rows = [row for case in cases for row in case.rows()]
     print(f"\n{table(rows)}\n\nload {os.getloadavg()[1]:.1f} on {os.cpu_count()} cores")

@@ -10,11 +10,22 @@ from math import inf
 import anyio
 
 from bench.day.cases import Case, Trial
-from bench.day.town import OURS, PATIENCE_S, RELEASED, SET_UP_S, Town, core_percent, enter, heard, new_room
+from bench.day.town import (
+    OURS,
+    PATIENCE_S,
+    RELEASED,
+    ROOM,
+    SET_UP_S,
+    Town,
+    core_percent,
+    enter,
+    heard,
+    new_room,
+)
 from peers.sidecar import Json, Sidecar
 
 NEW_PORT, SAME_PORT, KEEPER = RESTARTS = "restart on a new port", "restart on the same port", "keeper restart"
-OUTAGE, CUT = FAULTS = "outage upstream", "cut path"
+OUTAGE, CUT, NEW_ADDRESS = FAULTS = "outage upstream", "cut path", "new public address"
 WAKING = "waking"
 MIXED = f"ours, friend on {RELEASED}"
 SECONDS, CPU = "s", "% of a core afterwards"
@@ -23,6 +34,7 @@ MOST_CPU_PERCENT = 10  # far below a loop that spins, even on a busy machine
 TOGETHER_S = 15.0  # for a direct path and published addresses
 ALONE_S = 1.5
 CPU_S = 5.0
+WITHOUT_DHT = {"no DHT": {"enable_dht": False}, "relay only": {"relay": {"mode": "only"}}}
 
 
 def cases(versions: Sequence[str], away_s: float, wakings: int) -> Iterator[Case]:
@@ -38,6 +50,31 @@ def cases(versions: Sequence[str], away_s: float, wakings: int) -> Iterator[Case
         repeats = wakings if (kind, has_relay, version) == (WAKING, False, OURS) else 1
         name = f"{kind}, {'with' if has_relay else 'no'} relay"
         yield Case(name, version, budgets, partial(measure, kind, has_relay, away_s), repeats)
+    for (name, config), version in product(WITHOUT_DHT.items(), versions):
+        yield Case(f"late inviter, {name}", version, {SECONDS: SLOW_S}, partial(late_inviter, config, away_s))
+
+
+async def late_inviter(config: Json, away_s: float, town: Town, case: Case) -> Trial:
+    """The inviter quits before it has ever heard of its guest."""
+    config = config | {"relay": town.config["relay"] | config.get("relay", {})}
+    figures = {SECONDS: inf}
+    async with AsyncExitStack() as stack:
+        async with town.turn:
+            here, there = (town.laptop(f"{case} {one}", case.version, config) for one in ("waits", "returns"))
+            async with there.app() as inviter:
+                await inviter.wait("node.changed", relay_url=config["relay"]["urls"][0])
+                topic = await enter(inviter, new_room())
+                invitation = (await inviter.call("topic.invite", topic_id=topic))["invitation"]
+            guest = await stack.enter_async_context(here.app())
+            await enter(guest, ROOM | {"invitation": invitation})
+        await anyio.sleep(away_s)
+        async with town.turn:
+            began, there.port = anyio.current_time(), there.port + 1
+            inviter = await stack.enter_async_context(there.app())
+        with anyio.move_on_after(PATIENCE_S):
+            await heard(guest, inviter, topic)
+            figures[SECONDS] = anyio.current_time() - began
+    return Trial(figures)
 
 
 async def measure(kind: str, has_relay: bool, away_s: float, town: Town, case: Case) -> Trial:
@@ -83,6 +120,8 @@ async def measure(kind: str, has_relay: bool, away_s: float, town: Town, case: C
             if kind in RESTARTS:
                 friend = await start_friend(other)
             else:
+                if kind == NEW_ADDRESS:
+                    town.net.restart_router(there.host)
                 town.net.unblock(*ends)
             if sleeper:
                 sleeper.process.send_signal(signal.SIGCONT)

@@ -3,49 +3,28 @@
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address
-from itertools import pairwise, product
+from itertools import pairwise
 
 import anyio
+import anyio.to_process
 
 from bench.day.cases import Case, Trial
-from bench.day.town import ROOM, SET_UP_S, Laptop, Town, core_percent, enter, heard, new_room
-from kukuri_sidecar.wire.rendezvous_key import EPOCH_OVERLAP_S, EPOCH_S
+from bench.day.town import OURS, ROOM, SET_UP_S, Laptop, Town, core_percent, enter, heard, new_room
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_S
 from lab.wire import WORLD
-from peers.sidecar import Json, Sidecar
+from peers.sidecar import Sidecar
+from sim.town.traffic import DAY_S, LIVES, TOGETHER_S, Life, simulate
 
-MB, CPU, BLOCKED = "MB a day", "% of a core", "false udp_blocked"
-DAY_S = 86_400
-FRIENDS_PER_ROOM = 3
-KEY_CHANGE_S = 720.0  # until every room has read and written its new rosters
-TOGETHER_S = 20.0  # for direct paths and rosters, before the friends quit
-KEEPALIVE = {"connect": {"keepalive_interval_ms": 20_000, "dead_after_ms": 60_000, "idle_timeout_ms": 60_000}}
+MB, APART, CPU, BLOCKED = "MB a day", "% from the simulation", "% of a core", "false udp_blocked"
 
 
-@dataclass(frozen=True)
-class Life:
-    most_mb: float
-    rooms: int
-    friends: int
-    are_away: bool = False
-    has_groups: bool = False
-    config: Json | None = None
-
-
-LIVES = {
-    "one room, three friends away": Life(25, rooms=1, friends=3, are_away=True),
-    "ten rooms, three friends away": Life(35, rooms=10, friends=3, are_away=True),
-    "ten groups, 12 friends online": Life(60, rooms=10, friends=12, has_groups=True),
-    "long keepalive, three friends online": Life(60, rooms=1, friends=3, config=KEEPALIVE),
-}
-
-
-def cases(versions: Sequence[str], settle_s: float, window_s: float) -> Iterator[Case]:
-    for (name, life), version in product(LIVES.items(), versions):
-        budgets = {MB: life.most_mb, CPU: None, BLOCKED: 0}
-        yield Case(name, version, budgets, partial(measure, life, settle_s, window_s))
+def cases(settle_s: float, window_s: float) -> Iterator[Case]:
+    """The budgets hold for a whole cycle of keys, which only `make town` runs. Here we check its count."""
+    for name, life in LIVES.items():
+        budgets = {MB: None, APART: 25, CPU: None, BLOCKED: 0}
+        yield Case(name, OURS, budgets, partial(measure, life, settle_s, window_s))
 
 
 async def measure(life: Life, settle_s: float, window_s: float, town: Town, case: Case) -> Trial:
@@ -60,8 +39,7 @@ async def measure(life: Life, settle_s: float, window_s: float, town: Town, case
                 for _ in range(life.friends)
             ]
         seats = []
-        for first in range(0, life.rooms * FRIENDS_PER_ROOM, FRIENDS_PER_ROOM):
-            members = [friends[(first + n) % life.friends] for n in range(FRIENDS_PER_ROOM)]
+        for members in life.members(friends):
             topic = await found(me, members, life.has_groups)
             seats += [(friend, topic) for friend in members]
         await all_hear(me, seats)
@@ -69,7 +47,7 @@ async def measure(life: Life, settle_s: float, window_s: float, town: Town, case
             await anyio.sleep(TOGETHER_S)
             await others.aclose()
         await anyio.sleep(settle_s)
-        await anyio.sleep(until_keys_rest(time.time(), window_s))
+        hour = (time.time() - settle_s) % EPOCH_S / 3600
         before = bytes_by_kind(laptop)
         cpu = await core_percent(me, window_s)
         mb = {
@@ -79,16 +57,14 @@ async def measure(life: Life, settle_s: float, window_s: float, town: Town, case
         await all_hear(me, [] if life.are_away else seats)
     flags = [event["udp_blocked"] for event in me.events if event["type"] == "node.changed"]
     blocked = sum(new and not old for old, new in pairwise([False, *flags]))
-    note = ", ".join(f"{kind} {value:.1f}" for kind, value in mb.items())
-    return Trial({MB: sum(mb.values()), CPU: cpu, BLOCKED: blocked}, note)
+    simulated = await anyio.to_process.run_sync(simulate, life, hour, settle_s, window_s)
+    real, model = sum(mb.values()), sum(simulated.values())
+    note = f"{listed(mb)}; simulated {model:.1f}: {listed(simulated)}"
+    return Trial({MB: real, APART: 100 * abs(real - model) / model, CPU: cpu, BLOCKED: blocked}, note)
 
 
-def until_keys_rest(unix_s: float, window_s: float) -> float:
-    """Return the wait that keeps a short window clear of the six-hourly change of keys."""
-    for step_s in (-EPOCH_OVERLAP_S, 0) if window_s < EPOCH_OVERLAP_S else ():
-        if (left_s := (step_s + KEY_CHANGE_S - unix_s) % EPOCH_S) < KEY_CHANGE_S + window_s:
-            return left_s
-    return 0.0
+def listed(mb: dict[str, float]) -> str:
+    return ", ".join(f"{kind} {value:.1f}" for kind, value in mb.items())
 
 
 async def found(me: Sidecar, members: Sequence[Sidecar], is_group: bool) -> str:
