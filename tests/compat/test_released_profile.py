@@ -84,6 +84,7 @@ async def test_it_opens_whole_and_is_written_back_whole(profile: Path) -> None:
         await host.call("shutdown", deadline_ms=5_000)
 
     new = read(profile)
+    assert [one["name"] for one in new["topics"]["topics"] if one.pop("expected_ms", None)] == ["garden"]
     assert set(os.listdir(profile)) - {"peer-hints.json"} == {*os.listdir(FIXTURE), "lock"}, (
         "no file was set aside"
     )
