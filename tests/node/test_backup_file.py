@@ -46,6 +46,12 @@ def test_tar_reads_it(tmp_path):
         assert {one.name: tar.extractfile(one).read() for one in tar.getmembers()[1:-1]} == FILES
 
 
+def test_each_encrypted_backup_has_a_salt_of_its_own(cheap_keys):
+    heads = [next(encryption.encrypted([], "roses")) for _ in range(2)]
+    first, second = (head[len(encryption.MAGIC) + 1 :][: encryption.SALT_BYTES] for head in heads)
+    assert first != second
+
+
 def test_a_password_hides_it_and_may_come_in_another_normal_form(tmp_path):
     backup = made(tmp_path, "caf\u00e9")
     assert b"rose" not in backup.read_bytes()

@@ -1,6 +1,7 @@
 """The formats of private topics stay those of the vectors, which a decoder in Node reads as well."""
 
 import hashlib
+import hmac
 import json
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.topics.invitation import PREFIX, decode_invitation
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
+from kukuri_sidecar.wire.private_topic import TopicKeys
 from wire.private_vectors import vectors
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors" / "private.json").read_text())
@@ -29,6 +31,12 @@ def test_openssl_derives_the_same_key_from_the_password():
     salt = hashlib.sha256(b"kukuri-sidecar/private/1/salt" + bytes.fromhex(password["named"])).digest()[:16]
     argon = Argon2id(salt=salt, length=32, iterations=6, lanes=1, memory_cost=32_768)
     assert argon.derive(password["text"].encode()).hex() == VECTORS["key"]
+
+
+def test_the_keys_of_the_state_follow_from_the_topics_key_which_a_keeper_lacks():
+    keys = TopicKeys(key := bytes.fromhex(VECTORS["key"]))
+    wanted = [hmac.digest(key, b"kukuri-sidecar/private/1/" + use, "sha256") for use in (b"state", b"tags")]
+    assert [keys._state, keys._tags] == wanted
 
 
 def changed(text, index, value):

@@ -78,6 +78,14 @@ def test_each_message_has_keys_of_its_own(cast):
     assert first.isdisjoint(second)
 
 
+def test_the_same_text_to_all_is_sealed_differently_each_time(cast):
+    ada, numbers = cast[0], {"ts_ms": NOW_MS, "session": 4, "seq": 1}
+    first, second = (
+        GroupAccess(ada).seal(ada.device, b"hi", ada.rng.getrandbits, **numbers) for _ in range(2)
+    )
+    assert parse_envelope(first).payload != parse_envelope(second).payload
+
+
 def test_an_empty_note_to_oneself_reaches_ones_own_devices(cast):
     _, ben, *_ = cast
     note, wanted = private(ben, person(ben), b""), (b"", person(ben), person(ben))
