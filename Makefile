@@ -173,7 +173,7 @@ $(DOCS)/node/.ready: build/site/package-lock.json
 	@cd $(@D) && npm ci --no-audit --no-fund --ignore-scripts --loglevel=error
 	@touch $@
 
-interop: $(CAN_TEST) $(BINARY) .cache/debian/.ready ## real Rust iroh-gossip peers (needs cargo; the build is cached outside the clone)
+interop: $(CAN_TEST) $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready ## real Rust iroh-gossip peers (needs cargo; the build is cached outside the clone)
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
 	$(PY) -m pytest -m interop $(or $(ARGS),-q -n 2 $(BY_FILE))
