@@ -39,7 +39,7 @@ from kukuri_sidecar.wire.rendezvous_key import EPOCH_LEAD_S, announce_key, epoch
 
 # We announce our address at this interval, because DHT nodes forget it after 30 minutes.
 ANNOUNCE_INTERVAL_S = 28 * 60.0
-RENEWAL_JITTER = 0.1
+RENEWAL_JITTER = 0.03
 # Delays between the first DHT lookups after we join a topic. The first delay is 0, because a peer may have
 # announced itself during our first lookup. The later lookups find peers that join soon after us.
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
