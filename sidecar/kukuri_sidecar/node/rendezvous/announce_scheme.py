@@ -214,7 +214,9 @@ class AnnounceScheme:
                 # After a successful announcement, schedule its renewal. After a failure, it stays due.
                 if is_stored:
                     self._counters.announces += 1
-                    pause_s = ANNOUNCE_INTERVAL_S * (1 - RENEWAL_JITTER * self._rng.random())
+                    lead_s = self._pace.lead_s
+                    spread_s = RENEWAL_JITTER * ANNOUNCE_INTERVAL_S + lead_s
+                    pause_s = ANNOUNCE_INTERVAL_S - lead_s - spread_s * self._rng.random()
                     self._known[key].renew_at = anyio.current_time() + pause_s
 
     def _select(self, key: Target, report: LookupReport) -> None:

@@ -31,6 +31,7 @@ ROUNDS_PER_S = 2.0  # The limit to that rule: at about 30 queries a look-up, it 
 START_S = 0.01  # The time that a round gets to start its look-ups, before we count them.
 RECHECK_S = 0.1
 FULLY_POLLED_TOPICS = 64  # Ours: their polls take about 250 entries.
+PROMPT_TOPICS, LEAD_PER_TOPIC_S, LONGEST_LEAD_S = 10, 4.0, 240.0  # Ours: ten renew within two minutes.
 LONGEST_PAUSE_S = 300.0  # Ours: a topic must notice in time that its infohash changes.
 
 
@@ -122,6 +123,11 @@ class Pace:
     def stretched(self, pause_s: float) -> float:
         """Return a pause between polls, so lengthened that more topics do not poll more in all."""
         return min(pause_s * max(1.0, self._turns.topics() / FULLY_POLLED_TOPICS), LONGEST_PAUSE_S)
+
+    @property
+    def lead_s(self) -> float:
+        """How much earlier a renewal must begin, as it may wait behind those of the other topics."""
+        return min(LONGEST_LEAD_S, LEAD_PER_TOPIC_S * max(0, self._turns.topics() - PROMPT_TOPICS))
 
     async def turn(self, is_urgent: Callable[[], bool]) -> None:
         """Wait until the topic may run a round of full look-ups; ``is_urgent`` if a meeting needs it."""
