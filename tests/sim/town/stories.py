@@ -109,7 +109,7 @@ class Story:
             name = f"{town.now:4.0f} s: {town.laptops.index(laptop)} {event}"
             await self._happen(laptop, event)
             parties = [party for room in self.rooms for party in self._parties(room)]
-            self.meetings.append(Meeting(name, await town.talk(parties), self._limit_s(laptop, event)))
+            self.meetings.append(Meeting(name, await town.talk(parties), self._limit_s(event)))
             self._note_meetings(parties)
             await sleep(rng.choice((rng.uniform(0, 20), rng.uniform(20, 90), rng.uniform(90, 330))))
         return self
@@ -202,8 +202,13 @@ class Story:
                     self._known.setdefault((one, other, topic_id), self.town.now)
                     self._known.setdefault((other, one, topic_id), self.town.now)
 
-    def _limit_s(self, laptop, event):
-        return AT_ONCE_S if self.ways == "defaults" and event.startswith(("starts", "wakes")) else SOON_S
+    def _limit_s(self, event):
+        # Without UDP only the rosters at the pkarr relay help, and it lets a node write few of them.
+        waits_for_roster = len(self.rooms) > 10 and any(
+            one.router.kind == "no UDP" for one in self.town.laptops
+        )
+        is_quick = self.ways == "defaults" and event.startswith(("starts", "wakes")) and not waits_for_roster
+        return AT_ONCE_S if is_quick else SOON_S
 
 
 def tell(seed):
