@@ -125,7 +125,7 @@ async def names(kinds: Sequence[str]) -> list[Row]:
         internet(rtt_s=RTT_S, nodes=DHT_NODES, has_pkarr=True) as (net, config),
         anyio.create_task_group() as tasks,
     ):
-        pairs = Pairs(net, released.FIFTH)
+        pairs = Pairs(net, released.SIXTH)
         for row, column, version in product(kinds, kinds, VERSIONS):
             tasks.start_soon(cell, version, (row, column))
     rows = []
