@@ -1090,6 +1090,8 @@ export interface HistoryMessage {
   to_person: string | null;
   /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
   delivery: "acked" | "queued" | null;
+  /** The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message. */
+  other_person: string | null;
 }
 
 /** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. */
@@ -2320,6 +2322,8 @@ export interface TopicEntryEvent {
   to_person: string | null;
   /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
   delivery: "acked" | "queued" | null;
+  /** The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message. */
+  other_person: string | null;
 }
 
 /** Params of `topic.follow`. */
@@ -2523,6 +2527,8 @@ export interface TopicInviteParams {
   uses?: number | null;
   /** Only in a group: how long the invitation is valid. null: 7 days. Default: null. */
   expires_in_ms?: number | null;
+  /** Only with `role` `device`. true: the new device can also read this person's earlier private messages, once this node has heard of it. Default: false. */
+  private_messages?: boolean;
 }
 
 /** Result of `topic.invite`. */

@@ -1011,6 +1011,8 @@ class HistoryMessage(TypedDict, total=False):
     """The receiver of a private message; null for any other message."""
     delivery: Required[Literal["acked", "queued"] | None]
     """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
+    other_person: Required[str | None]
+    """The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
@@ -2141,6 +2143,8 @@ class TopicEntryEvent(EventHeader, total=False):
     """The receiver of a private message; null for any other message."""
     delivery: Required[Literal["acked", "queued"] | None]
     """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
+    other_person: Required[str | None]
+    """The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message."""
 
 class TopicFollowParams(TypedDict, total=False):
     """Params of `topic.follow`."""
@@ -2335,6 +2339,8 @@ class TopicInviteParams(TypedDict, total=False):
     """Only in a group: how many times the invitation can be used. null: one."""
     expires_in_ms: int | None
     """Only in a group: how long the invitation is valid. null: 7 days."""
+    private_messages: bool
+    """Only with `role` `device`. true: the new device can also read this person's earlier private messages, once this node has heard of it."""
 
 class TopicInviteResult(TypedDict, total=False):
     """Result of `topic.invite`."""

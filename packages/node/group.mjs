@@ -68,19 +68,19 @@ export class Group {
     throw this.#node.errorOf("group.wait", NOT_ADMITTED);
   }
 
-  async invite(options = {}) {
+  async invite(options = {}, more = {}) {
     checkOptions("invite", options, ["role", "uses", "expires"]);
     const { role = "member", uses, expires } = typeof options === "string" ? { role: options } : options;
     // JSON turns these into null, which would silently be the default.
     if ([uses, expires].some((one) => one != null && !Number.isFinite(one))) throw new TypeError("`uses` and `expires` must be finite numbers");
     // An older sidecar refuses params that it does not know, even as null.
     const terms = { ...(uses != null && { uses }), ...(expires != null && { expires_in_ms: Math.ceil(expires) }) };
-    return (await this.#node.inTopic("topic.invite", { role, ...terms })).invitation;
+    return (await this.#node.inTopic("topic.invite", { role, ...terms, ...more })).invitation;
   }
 
   async link(options = {}) {
-    checkOptions("link", options, ["expires"]);
-    return await this.invite({ role: "device", expires: options.expires });
+    checkOptions("link", options, ["expires", "privateMessages"]);
+    return await this.invite({ role: "device", expires: options.expires }, options.privateMessages ? { private_messages: true } : {});
   }
 
   async invitations() {

@@ -9,7 +9,7 @@ import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./p
 import { countOptionsOf, explainOlder, filtersOf, FROM_NOW, paramsOf, readPages, SCAN_MS, UNASKED } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
-import { checkOptions, warn } from "./warnings.mjs";
+import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
 
 const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
@@ -161,6 +161,7 @@ export class Room {
   }
 
   async send(data, options = {}) {
+    refuseReceiver("send", options, "sendPrivate(person, data)");
     checkOptions("send", options, ["keep", "to"]);
     if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
@@ -273,6 +274,8 @@ export class Room {
   }
 
   async share(source, options = {}) {
+    // A string in place of the options has always been ignored, and is likelier a name than a person.
+    if (typeof options !== "string" || /^[0-9a-f]{64}$/i.test(options.trim())) refuseReceiver("share", options, "sharePrivate(person, file)", ["to"]);
     checkOptions("share", options, ["name", "fields", "copy", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
     const { name, fields, copy, onProgress, signal } = options;
     const file = await this.add(source, isBlob(source) ? { name, onProgress, signal } : { name, copy });
@@ -449,6 +452,7 @@ export class Room {
       author: told.author,
       ...personOf(told),
       toPerson: told.to_person ?? null,
+      ...(told.other_person && { otherPerson: told.other_person }),
       delivery: told.delivery ?? null,
       own: told.own ?? told.author === this.#node.id(),
       time: told.author_time_ms ?? told.ts_ms,

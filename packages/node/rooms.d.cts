@@ -146,6 +146,8 @@ export interface RoomMessage<Data = any> {
   person?: string;
   /** The receiver of a private message; null for all others. */
   toPerson: string | null;
+  /** Only of a private message: the one of its two people who is not us, and so the `withPerson` of its conversation. */
+  otherPerson?: string;
   /** Of a stored message that this device has sent: `acked` once another node has it. Otherwise null. */
   delivery: "queued" | "acked" | null;
   /** This device has sent it. */
@@ -477,8 +479,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
    * `invitation_expired`, `invitation_withdrawn` or `removed`; after `timeoutMs` (30 s, may be `Infinity`) with `not_admitted`.
    */
   admitted(options?: { timeoutMs?: number }): Promise<void>;
-  /** Returns a secret string for `join`, with which one more device becomes this node's person. */
-  link(options?: Pick<InviteOptions, "expires">): Promise<string>;
+  /** Returns a secret string for `join`, with which one more device becomes this node's person. With `privateMessages`, it also gets the earlier conversations. */
+  link(options?: Pick<InviteOptions, "expires"> & { privateMessages?: boolean }): Promise<string>;
   /** Returns a group's invitations and links, whoever has made them. */
   invitations(): Promise<RoomInvitation[]>;
   /** Withdraws one of `invitations`. `note` is a warning in English. */

@@ -14,6 +14,16 @@ export function warnOnce(text, cause = text) {
   warn(text);
 }
 
+const RECEIVERS = ["person", "toPerson", "withPerson", "otherPerson", "to_person", "with_person", "private"];
+
+/** Throws if the options of a call that reaches everybody name one receiver. `advice` names the right call. */
+export function refuseReceiver(what, options, advice, others = []) {
+  const isId = typeof options === "string" || Array.isArray(options);
+  if (isId ? options.length > 0 : [...RECEIVERS, ...others].some((name) => options?.[name])) {
+    throw new TypeError(`${what} takes no person, and would go to everybody: use ${advice}`);
+  }
+}
+
 /** Names each unknown option once. It does not throw, as programs that pass one have always run. */
 export function checkOptions(what, options, names) {
   for (const name of typeof options === "object" ? Object.keys(options ?? {}) : []) {

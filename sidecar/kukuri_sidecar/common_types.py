@@ -189,6 +189,13 @@ DeliveryMark = Annotated[
 ToPerson = Annotated[
     PersonHex | None, Meta(description="The receiver of a private message; null for any other message.")
 ]
+OtherPerson = Annotated[
+    PersonHex | None,
+    Meta(
+        description="The one of a private message's two people who is not us, as `with_person` names its "
+        "conversation; null for any other message."
+    ),
+]
 NeighborDownReason = Literal["evicted", "left", "evicted_us", "connection_lost", "local"]
 LogLevel = Literal["debug", "info", "warning", "error"]
 

@@ -22,6 +22,7 @@ from kukuri_sidecar.common_types import (
     Nat,
     NeighborDownReason,
     Online,
+    OtherPerson,
     Path,
     PeerState,
     PersonHex,
@@ -557,6 +558,7 @@ class TopicEntryEvent(Event, tag="topic.entry"):
     cursor_name: Annotated[str | None, Meta(description="The `name` of the cursor, if it has one.")]
     to_person: ToPerson
     delivery: DeliveryMark
+    other_person: OtherPerson
 
 
 class TopicRetractedEvent(Event, tag="topic.retracted"):

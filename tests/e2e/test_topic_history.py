@@ -51,7 +51,7 @@ async def test_a_late_joiner_reads_what_an_absent_author_said() -> None:
         assert await late.wait_messages(topic, len(said)) == said[::-1]
         event = await late.wait("topic.message", late=True, author=author.endpoint_id)
         (row,) = (await keeper.call("topic.history", topic_id=topic, limit=1))["messages"]
-        assert row.items() <= {**event, "delivery": None, "to_person": None}.items()
+        assert row.items() <= {**event, "delivery": None, "to_person": None, "other_person": None}.items()
         assert (await late.call("metrics.get"))["limits"]["history_messages"]["used"] == len(said)
         privacy = "\n".join((await late.call("privacy.describe"))["observable"])
         assert f"the last 24 h of topic {topic} are kept in memory; every neighbour" in privacy

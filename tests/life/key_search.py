@@ -15,7 +15,7 @@ from pathlib import Path
 from nacl import bindings as sodium
 from nacl.exceptions import CryptoError
 
-from kukuri_sidecar.node.groups.log_file import LogFile
+from kukuri_sidecar.node.groups.log_file import NOTE, LogFile
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.group_log import Epoch, Share, decode_record
@@ -34,14 +34,28 @@ def search(folder: Path, topic_id: str) -> dict[str, list[bytes]]:
     (path,) = folder.glob(f"history-{topic_id}*.sqlite2")
     with closing(sqlite3.connect(path)) as sql:
         contents = [content for (content,) in sql.execute("SELECT envelope FROM entries")]
+        has_saved = sql.execute("SELECT 1 FROM sqlite_master WHERE name = 'secrets'").fetchall()
+        saved = sql.execute("SELECT * FROM secrets").fetchall() if has_saved else []
+    given = {_xor(one, _derive(key, b"saved-secret/1/" + number)) for number, one in saved for key in secrets}
+    outer = {}
     for content in contents:
         envelope = parse_envelope(content)
         head, nonce, text = envelope.payload[:56], envelope.payload[56:80], envelope.payload[80:]
         binding = bytes.fromhex(topic_id) + envelope.author + head
         layers = [*_tried(_decrypt, [text], [binding], [nonce], keys)] if len(text) >= 16 else []
-        layers += [plain for one in layers for plain in _open_inner(one, binding, keys, scalars)]
-        found[message_id(content).hex()] = layers
+        outer[message_id(content).hex()] = layers, binding
+        for one in layers:
+            for handover in _open_inner(one, binding + b"/handover", keys, scalars):
+                given.update(entry[40:] for entry in _cut(handover[32:], 72))
+    for name, (layers, binding) in outer.items():
+        found[name] = layers + [
+            plain for one in layers for plain in _open_inner(one, binding, keys | given, scalars)
+        ]
     return found
+
+
+def _xor(data: bytes, mask: bytes) -> bytes:
+    return bytes(one ^ other for one, other in zip(data, mask, strict=False))
 
 
 def _open_inner(inner: bytes, binding: bytes, keys: set[bytes], scalars: set[bytes]) -> Iterator[bytes]:
@@ -51,7 +65,9 @@ def _open_inner(inner: bytes, binding: bytes, keys: set[bytes], scalars: set[byt
         secrets = keys | {inner[at : at + 32] for at in range(end - 31)}
         secrets |= _open_boxes(inner[:32], _cut(inner[66:end], 48), scalars)
         derived = {_derive(one, b"private-message/1/text" + binding) for one in secrets}
-        yield from _tried(_decrypt, [inner[end:]], [b""], [_NONCE], secrets | derived)
+        yield from _tried(
+            _decrypt, [inner[end:]], [b""], [_NONCE], (one for one in secrets | derived if len(one) == 32)
+        )
 
 
 def _secrets(folder: Path, topic_id: str) -> set[bytes]:
@@ -60,7 +76,8 @@ def _secrets(folder: Path, topic_id: str) -> set[bytes]:
     fresh = {bytes.fromhex(one) for one in re.findall("[0-9a-f]{64}", text)}
     fresh |= {b64decode(one) for one in re.findall('"([A-Za-z0-9+/]{43}=)"', text)}
     with closing(Profile.open(folder)) as profile:
-        bodies = [decode_record(one).body for one in LogFile(profile, f"group-{topic_id}.log").read() if one]
+        entries = list(LogFile(profile, f"group-{topic_id}.log").read())
+    bodies = [decode_record(one).body for one in entries if one and not one.startswith(NOTE)]
     secrets: set[bytes] = set()
     while fresh := fresh - secrets:
         secrets |= fresh

@@ -1,10 +1,11 @@
-"""A random life of private messages, in a group with two members and a keeper of 0.3.0.
+"""A random life of private messages, beside two members of 0.3.0, and a member and a keeper of 0.4.0.
 
-- `read`: a device reads exactly those of its person that were written while it was in, and not retracted.
-  That also holds if only 0.3.0 has carried them, and for `dan`, who is upgraded at the end while alone.
+- `read`: a device reads exactly those of its person that were written while it was in, were handed over or
+  open by the person's key, and are not retracted. That also holds if only a release has carried them, and
+  for `dan`, who is upgraded at the end while alone.
 - `quiet`: no host hears of one without asking, nor of a gap, nor, if it is upgraded, of an invalid message.
 - `warned`: a sender who is connected to the receiver is warned if, and only if, that runs 0.3.0.
-- `sealed`: every device stores all of them, and the keys in its profile open only those that it reads.
+- `sealed`: every device stores all of them, and the keys in its profile open only those that it has read.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ SAVED_S = 1.0  # A history is promised to be on disk after this.
 @dataclass(eq=False)
 class Device:
     name: str
-    is_old: bool = False
+    release: str | None = None
     hosts: list[Sidecar] = field(default_factory=list)
     person: str | None = None  # A keeper has none.
     is_online: bool = True
@@ -40,14 +41,20 @@ class Device:
     def host(self) -> Sidecar:
         return self.hosts[-1]
 
+    @property
+    def is_old(self) -> bool:
+        return self.release == released.FIFTH
+
 
 @dataclass(eq=False)
 class Letter:
     id: str
     text: bytes
     sender: Device
+    from_person: str
     to_person: str
     readers: list[Device]
+    former_readers: list[Device] = field(default_factory=list)
     is_retracted: bool = False
 
 
@@ -58,7 +65,9 @@ class PrivateLife:
         self.seed, self.steps, self.faults, self.meetings, self.seen = seed, [], {}, [], Counter()
         self._rng, self._folder, self._stack = Random(seed), folder, AsyncExitStack()
         self._new = [Device(name) for name in ("ada", "ben", "cem")]
-        self._old = [Device(name, is_old=True) for name in ("dan", "eve", "keeper")]
+        self._old = [Device(name, released.FIFTH) for name in ("dan", "eve")]
+        self._old += [Device(name, released.SIXTH) for name in ("fay", "keeper")]
+        self._handovers = 0
         self._devices: list[Device] = []
         self._letters: list[Letter] = []
         self._posts: list[bytes] = []
@@ -67,8 +76,8 @@ class PrivateLife:
         return "\n  ".join([f"seed {self.seed}, private messages: {self.faults}", *self.steps])
 
     async def live(self) -> PrivateLife:
-        acts = [(self._carry, one) for one in self._old] + [(self._talk, self._old[0])]
-        acts += [(act, self._rng.choice(self._new)) for act in (self._talk, self._link, self._kill)]
+        acts = [(self._carry, one) for one in self._old] + [(self._talk, one) for one in self._old[::2]]
+        acts += [(act, self._rng.choice(self._new)) for act in (self._move, self._link, self._kill)]
         self._rng.shuffle(acts)
         async with self._stack:
             try:
@@ -93,22 +102,25 @@ class PrivateLife:
         self._devices.append(owner)
         for device in self._new[1:] + self._old:
             await self._bring(owner, device, "keeper" if device.name == "keeper" else "member")
-        for device in self._new + self._old[:2]:
+        for device in self._new + self._old[:3]:
             await self._listen(device)
 
-    async def _bring(self, inviter: Device, device: Device, role: str) -> None:
-        await self._start(device)
-        members = await enter(device.host, await invite(inviter.host, self._topic, role=role), remember=True)
+    async def _bring(self, inviter: Device, device: Device, role: str, **options) -> None:
+        if not device.hosts:
+            await self._start(device)
+        members = await enter(
+            device.host, await invite(inviter.host, self._topic, role=role, **options), remember=True
+        )
         device.person = members["person"]
         self._devices.append(device)
+        await self._news_of(device)
+
+    async def _news_of(self, device: Device) -> None:
+        """Wait until all know whether a device is in the group."""
 
         async def all_know() -> bool:
-            return all(
-                [
-                    device.host.endpoint_id in str(await self._call(one, "group.members"))
-                    for one in self._devices
-                ]
-            )
+            lists = [str(await self._call(one, "group.members")) for one in self._devices]
+            return all((device.host.endpoint_id in one) == (device in self._devices) for one in lists)
 
         await until(all_know, f"news of {device.name}")
 
@@ -134,9 +146,46 @@ class PrivateLife:
 
     async def _link(self, device: Device) -> None:
         await self._talk(device)
-        self._new.append(Device(f"{device.name}2"))
-        await self._bring(device, self._new[-1], "device")
+        self._new.append(phone := Device(f"{device.name}2"))
+        hands_over = self._rng.random() < 0.7
+        await self._bring(device, phone, "device", private_messages=hands_over)
+        self._handovers += hands_over
+        for letter in self._kept if hands_over else ():
+            letter.readers += [phone] * (device in letter.readers)
+        await self._meet(*self._devices)
         await self._talk(device)
+        if self._rng.random() < 0.5:
+            await self._hand_on(phone, next(one for one in self._new if one.person != phone.person))
+
+    async def _hand_on(self, phone: Device, other: Device) -> None:
+        self.steps.append(f"{phone.name} leaves, and {other.name} links it")
+        await self._call(phone, "group.remove", endpoint_id=phone.host.endpoint_id, device_only=True)
+        self._devices.remove(phone)
+        for letter in self._letters:
+            if phone in letter.readers:
+                letter.readers.remove(phone)
+                is_shared = other.person in (letter.from_person, letter.to_person)
+                (letter.readers if is_shared else letter.former_readers).append(phone)
+        await self._news_of(phone)
+        await self._bring(other, phone, "device")
+        await self._talk(phone)
+
+    async def _move(self, device: Device) -> None:
+        """A laptop joins with the recovery key, and a sender who has not heard of it writes."""
+        sender = self._rng.choice([one for one in self._new if one.person != device.person])
+        await self._meet(*self._devices)
+        await self._meet(device)
+        await self._start(laptop := Device(f"{device.name}3", person=device.person))
+        await enter(laptop.host, (await self._call(device, "group.export"))["recovery"], remember=True)
+        self._devices.append(laptop)
+        for letter in self._kept:
+            letter.readers += [laptop] * (device.person in (letter.from_person, letter.to_person))
+        await self._meet(device, laptop)
+        await self._meet(sender)
+        await self._write(sender, device)
+        await self._meet(*self._devices)
+        await self._call(laptop, "group.export", forget=True)
+        await self._news_of(laptop)
 
     async def _kill(self, device: Device) -> None:
         """It dies just after writing, with the only copies."""
@@ -152,7 +201,7 @@ class PrivateLife:
         await self._meet(*self._devices)
         await self._meet(device)
         await device.host.process.stdin.aclose()
-        device.is_old = False
+        device.release = None
         await self._start(device)
         await self._meet(device)
 
@@ -165,9 +214,13 @@ class PrivateLife:
             sent = await self._call(
                 sender, "group.send_private", person=receiver.person, payload_b64=b64(text)
             )
-            self._letters.append(Letter(sent["message_id"], text, sender, receiver.person, readers))
+            self._letters.append(
+                Letter(sent["message_id"], text, sender, sender.person, receiver.person, readers[:])
+            )
             if number == 0:
-                letter = self._rng.choice([one for one in self._kept if one.sender is sender])
+                letter = self._rng.choice(
+                    [one for one in self._kept if one.sender is sender and one.from_person == sender.person]
+                )
                 await self._call(sender, "topic.retract", message_id=letter.id)
                 letter.is_retracted = True
             self._posts.append(b"post %d" % len(self._posts))
@@ -210,16 +263,17 @@ class PrivateLife:
 
     async def _misread(self, device: Device, is_alone: bool) -> str | None:
         sync, total = await self._call(device, "topic.sync", timeout_ms=0), len(self._posts + self._kept)
+        total += self._handovers
         if sync["messages"] != total or not (is_alone or sync["state"] == "synced"):
             return f"{sync}, of {total} messages"
         if device.person and (posts := await texts(device.host, self._topic)) != sorted(self._posts):
             return f"the plain history is {posts}"
         others = sorted({one.person for one in self._devices} - {None, device.person})
-        for asked in () if device.is_old else (True, *others):
+        for asked in () if device.is_old or not device.person else (True, *others):
             due = sorted(
-                (one.text, one.sender.person, one.to_person)
+                (one.text, one.from_person, one.to_person)
                 for one in self._kept
-                if device in one.readers and asked in (True, one.sender.person, one.to_person)
+                if device in one.readers and asked in (True, one.from_person, one.to_person)
             )
             page = (await self._call(device, "topic.history", with_person=asked))["messages"]
             came = sorted((b64decode(one["payload_b64"]), one["person"], one["to_person"]) for one in page)
@@ -243,7 +297,7 @@ class PrivateLife:
         raw += "".join(line for host in device.hosts for line in host.log).encode()
         found = search(folder, self._topic)
         for letter in self._letters:
-            layers, is_reader = found.get(letter.id), device in letter.readers
+            layers, is_reader = found.get(letter.id), device in letter.readers + letter.former_readers
             came = None if layers is None else [letter.text in one for one in layers]
             due = None if letter.is_retracted else [False] * bool(device.person) + [True] * is_reader
             if came != due or letter.text in raw or b64(letter.text).encode() in raw:
@@ -263,7 +317,7 @@ class PrivateLife:
             await device.host.process.wait()
         folder = str(self._folder / device.name)
         run = (
-            released.node(commit=released.FIFTH, data_dir=folder) if device.is_old else node(data_dir=folder)
+            released.node(commit=device.release, data_dir=folder) if device.release else node(data_dir=folder)
         )
         device.hosts.append(await self._stack.enter_async_context(run))
         if device in self._devices:

@@ -39,7 +39,7 @@ LATER = {
     "payload_b64": ["roles"],
     "reason": ["role"],
     "before": ["after"],
-    "cursor_name": ["to_person", "delivery"],
+    "cursor_name": ["to_person", "delivery", "other_person"],
     "keepers": ["in_doubt", "doubt", "is_last_admin"],
 }
 OF_GROUPS = ("person", "standing")  # It may leave these out where null.

@@ -153,3 +153,17 @@ def test_a_doubt_is_settled_the_key_exported_and_the_last_admin_asked(tmp_path, 
                 ask(ann, f"/unlink {ann_id[:10]}", "last admin")
                 assert "you were removed" not in ann.seen
                 ask(ann, f"/unlink {ann_id[:10]}", "you were removed")
+
+
+def test_private_messages_are_shown_and_marked(tmp_path, monkeypatch):
+    with hosting(tmp_path, monkeypatch) as (host, _):
+        made = host.call("group.create", name="notes")
+        note = {"topic_id": made["topic_id"], "payload_b64": "c2VjcmV0"}
+        host.call("group.send_private", **note, person=made["person"])
+        host.call("topic.publish", **note | {"payload_b64": "b3Blbg=="}, if_isolated="queue")
+    command = ("chat", "notes", "--group", "--data-dir", str(tmp_path))
+    ended = run(*command, "--json")
+    lines = [[one["payload_b64"] for one in lines_of(ended, kind)] for kind in ("private", "history")]
+    assert lines == [["c2VjcmV0"], ["b3Blbg=="]]
+    with terminal(*command) as chat:
+        chat.until(r"(?s)\[private, to \w+ \(you\)\].*secret.*goes to everybody.*open")

@@ -139,8 +139,8 @@ export function fateOf({ fates }: World, { id, delivery }: Message): World["fate
 
 /** Take a private message in. `me` is our person, and `open` the conversation that is being read. */
 export function hearPrivate(world: World, topic: string, me: string, heard: RoomMessage, open: string | null) {
-  const own = heard.own || heard.person === me;
-  const partner = (own ? heard.toPerson : heard.person)!;
+  const partner = heard.otherPerson!;
+  const own = heard.person !== partner || partner === me;
   const partners = (world.partners[topic] ??= []);
   if (!partners.includes(partner)) partners.push(partner);
   if (heard.position) world.privatePositions[topic] = heard.position;

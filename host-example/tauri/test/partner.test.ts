@@ -6,7 +6,7 @@ import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
 import { conversation, emptyWorld, hearPrivate, messageOf, restore, save } from "../src/world.ts";
 
 const between = (person: string, toPerson: string, time: number) =>
-  ({ id: `${time}`, author: `${person}'s phone`, person, toPerson, data: { text: "secret" }, time, seq: null, position: `${time}.0` }) as RoomMessage;
+  ({ id: `${time}`, author: `${person}'s phone`, person, toPerson, otherPerson: person === "ada" ? toPerson : person, data: { text: "secret" }, time, seq: null, position: `${time}.0` }) as RoomMessage;
 
 test("private messages stand under the other person, and are unread while only the group is open", () => {
   const world = emptyWorld();

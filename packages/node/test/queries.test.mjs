@@ -159,7 +159,7 @@ test("private and ordinary messages never mix", LIMIT, async (t) => {
   const { id } = await ada.sendPrivate(ben.person, dog(1));
   await ada.send(dog(2));
   assert.deepEqual(await Promise.all(loops.map(next)), [2, 2, 1]);
-  await eventually(() => sent().data.map(({ toPerson, delivery }) => [toPerson, delivery]), [[ben.person, "acked"]]);
+  await eventually(() => sent().data.map(({ toPerson, otherPerson, delivery }) => [toPerson, otherPerson, delivery]), [[ben.person, ben.person, "acked"]]);
   await ada.send(dog(3), { to: benNode.id });
   await ben.sendPrivate(ada.person, dog(4));
   await eventually(() => [numbers(ordinary().data), numbers(hidden().data), count().data], [[2, 3], [1, 4], 2]);
@@ -173,6 +173,18 @@ test("private and ordinary messages never mix", LIMIT, async (t) => {
   const later = ben.messages(withAda);
   const { warnings } = await ben.sendPrivate(ada.person, { n: 5, file: await ben.add(new Uint8Array(3)) });
   assert.deepEqual([warnings.length, warned.mock.calls[0].arguments[0], await next(later)], [1, warnings[0], 5]);
+});
+
+test("what is meant for one person does not go to everybody", LIMIT, async (t) => {
+  const room = await group(t);
+  const { person } = room;
+  for (const options of [{ withPerson: person }, { toPerson: person }, person, room.people[0], [person]]) {
+    await assert.rejects(room.send(dog(1), options), { name: "TypeError", message: /sendPrivate/ });
+  }
+  for (const options of [{ to: person }, { toPerson: person }, person]) {
+    await assert.rejects(room.share(new Uint8Array(3), options), { name: "TypeError", message: /sharePrivate/ });
+  }
+  assert.deepEqual([await room.count(), (await room.fileUsage()).files], [0, 0]);
 });
 
 test("an undefined value does not widen a filter, and a page that only reads cannot send", LIMIT, async (t) => {

@@ -255,9 +255,12 @@ class Room(RoomBase):
         """
         self._node._run(self._state.group.admitted(timeout_s))
 
-    def link(self, *, expires_s: float | None = None) -> str:
-        """Return a secret string for ``join``, with which one more device becomes this node's person."""
-        return self._node._run(self._state.group.invite("device", None, expires_s))
+    def link(self, *, expires_s: float | None = None, private_messages: bool = False) -> str:
+        """Return a secret string for ``join``, with which one more device becomes this node's person.
+
+        With ``private_messages``, that device also gets the earlier conversations.
+        """
+        return self._node._run(self._state.group.invite("device", None, expires_s, private_messages))
 
     def invitations(self) -> list[Invitation]:
         """Return a group's invitations and links, whoever has made them."""

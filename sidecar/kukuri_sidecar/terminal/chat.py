@@ -58,6 +58,7 @@ class Chat:
         self._sorting = threading.Lock()
         self._topic_id: str | None = None
         self._early: list[Json] = []
+        self._has_shown_private = False
 
     def attend(self, topic_id: str) -> None:
         """Take only this topic's events, also those that came before its id was known."""
@@ -100,7 +101,15 @@ class Chat:
 
     def _show_message(self, message: Json) -> None:
         head, text = self._head_and_text(message)
-        self.say(f"{head}  ", text, style="bold cyan")
+        if not (self.group and message.get("to_person")):
+            return self.say(f"{head}  ", text, style="bold cyan")
+        self.say(
+            f"[private, to {self.group.label(message['to_person'])}] {head}  ", text, style="bold magenta"
+        )
+        if not self._has_shown_private:
+            self._has_shown_private = True
+            self.note("that was a private message; what you type here goes to everybody")
+        return None
 
     def _head_and_text(self, message: Json) -> tuple[str, str]:
         chosen, text = _read(message)
@@ -268,7 +277,9 @@ def run(arguments: argparse.Namespace) -> int:
                 label = None if arguments.group else arguments.topic  # A group may be given by its id.
                 chat.introduce(label or joined["name"] or "(no name)", joined, hint, invitations)
                 if chat.history:
-                    stack.enter_context(chat.history.following(host, joined, own_id))
+                    stack.enter_context(
+                        chat.history.following(host, joined, own_id, is_group=bool(chat.group))
+                    )
                 try:
                     chat.send_lines(host, topic_id, arguments.name, lines)
                 except UnusableInput as exc:
@@ -287,7 +298,9 @@ def _cursor_types() -> list[str]:
 
 
 def _as_line(message: Json, *, is_past: bool) -> Json:
-    """Return an entry of the cursor as the line of ``--json``: of type history, or like a topic.message."""
+    """Return an entry of the cursor as the line of ``--json``: private, history, or like a topic.message."""
+    if message["to_person"]:  # A script that passes on lines of the other types must not publish it.
+        return {**message, "type": "private"}
     if is_past:
         return {**message, "type": "history"}
     scope = "neighbors" if message["round"] is None and not message["stored"] else "swarm"

@@ -124,7 +124,7 @@ class ChatGroup:
         elif event["type"] == "group.doubt":
             self._show_doubts(event)
         elif event["type"] == "group.late":
-            who, by = self._label(event["person"]), event["brought_by"][:SHORT]
+            who, by = self.label(event["person"]), event["brought_by"][:SHORT]
             undo = f"; to undo its writes: /revert {event['endpoint_id']}" if event["replaced"] else ""
             self._say(f"{by} has brought data from a device of {who} that is out of the group{undo}", "")
         elif event["type"] == "group.changed":
@@ -185,7 +185,7 @@ class ChatGroup:
     def _call(self, method: str, **params: object) -> Json:
         return self._host.call(method, topic_id=self.topic_id, **params)
 
-    def _label(self, person: str) -> str:
+    def label(self, person: str) -> str:
         """The id comes first, so that no name can pass for another person's id."""
         name = "you" if person == self._own_person else self._names.get(person)
         return f"{person[:SHORT]} ({name})" if name else person[:SHORT]
@@ -194,7 +194,7 @@ class ChatGroup:
         whole = {one["person"] for one in changes if one["change"] in ("joined", "removed")}
         for one in changes:
             if not (one["endpoint_id"] and one["person"] in whole):
-                who, device = self._label(one["person"] or ""), (one["endpoint_id"] or "")[:SHORT]
+                who, device = self.label(one["person"] or ""), (one["endpoint_id"] or "")[:SHORT]
                 self._say(_CHANGES[one["change"]].format(who=who, device=device, role=one["role"]), "")
 
     def _show_people(self) -> None:
@@ -202,7 +202,7 @@ class ChatGroup:
         for one in members["people"]:
             devices = " ".join(device[:SHORT] for device in one["devices"]) or "none"
             excess = "; came by an invitation that was used too often" if one["excess"] else ""
-            self._say(f"{one['role']:<7}", f"{self._label(one['person'])}  devices: {devices}{excess}")
+            self._say(f"{one['role']:<7}", f"{self.label(one['person'])}  devices: {devices}{excess}")
         for keeper in members["keepers"]:
             self._say("keeper ", keeper[:SHORT])
         self._show_doubts(members)
@@ -213,7 +213,7 @@ class ChatGroup:
             return
         for one in told["in_doubt"]:
             device = one["endpoint_id"][:SHORT]
-            who = self._label(one["person"]) if one["person"] else "a keeper"
+            who = self.label(one["person"]) if one["person"] else "a keeper"
             step = "it is confirmed" if one["confirmed"] else f"an admin can /confirm or /refuse {device}"
             self._say(f"the device {device} of {who} is in doubt: {DOUBT_TEXTS[one['reason']]}; {step}", "")
 

@@ -24,6 +24,7 @@ KNOWN_MESSAGES = 10_000  # A retraction is shown if its message is among the las
 QUIET_S = 0.3  # Missed messages are printed when none has come for this long.
 STALLED_S = 5.0  # The stored messages are taken to be complete when the cursor is silent for this long.
 CURSOR_NAME = "chat"
+PRIVATE: Json = {"with_person": True}
 _Key = tuple[int, int, str]
 
 
@@ -65,10 +66,17 @@ class ChatHistory:
             self._events.put(event)
 
     @contextmanager
-    def following(self, host: Host, joined: Json, own_id: str) -> Iterator[None]:
-        """Print the stored messages, and then follow the cursor of ``joined`` in a thread."""
+    def following(self, host: Host, joined: Json, own_id: str, *, is_group: bool) -> Iterator[None]:
+        """Print the stored messages, and then follow the cursor of ``joined`` in a thread.
+
+        In a group, a second cursor gives the private messages.
+        """
         self._host, self._topic_id, self._own_id = host, joined["topic_id"], own_id
-        self._cursor: Json = joined["follow"]
+        self._filters: dict[str, Json] = {CURSOR_NAME: {}}
+        self._cursors: dict[str, Json] = {CURSOR_NAME: joined["follow"]}
+        if is_group:
+            self._filters["private chat"] = PRIVATE
+            self._open_cursor("private chat", past=not self._has_pages)
         if self._has_pages:
             self._show_last_page()
         else:
@@ -113,11 +121,18 @@ class ChatHistory:
             if len(page) < PAGE_MESSAGES:
                 self._screen.note("nothing older is stored here")
 
+    def _open_cursor(self, name: str, **start: object) -> None:
+        params = {"name": name, **self._filters[name], **start}
+        self._cursors[name] = self._host.call("topic.follow", topic_id=self._topic_id, **params)
+
     def _stored(self) -> Iterator[Json]:
         """Yield the stored messages, newest first."""
+        return iter(heapq.merge(*map(self._pages, self._filters.values()), key=_key, reverse=True))
+
+    def _pages(self, filters: Json) -> Iterator[Json]:
         before = None
         while True:
-            page = self._host.call("topic.history", topic_id=self._topic_id, before=before)
+            page = self._host.call("topic.history", topic_id=self._topic_id, before=before, **filters)
             yield from page["messages"]
             if (before := page["before"]) is None:
                 return
@@ -134,6 +149,12 @@ class ChatHistory:
     def _show_all_stored(self) -> None:
         """Print what the cursor begins with, before input is read: an empty input ends the chat at once."""
         left = self._host.call("topic.sync", topic_id=self._topic_id, timeout_ms=0)["messages"]
+        if len(self._filters) > 1:  # That number includes the private messages of others.
+            counts = (
+                self._host.call("topic.count", topic_id=self._topic_id, **one)
+                for one in self._filters.values()
+            )
+            left = sum(one["count"] for one in counts)
         with suppress(Empty):
             while left > 0 and (event := self._events.get(timeout=STALLED_S)):
                 if self._is_ours(event) and event["kind"] == "message":
@@ -161,20 +182,22 @@ class ChatHistory:
                     self._show_what_is_due()
 
     def _is_ours(self, event: Json) -> bool:
-        return bool(event["type"] == "topic.entry" and event["cursor"] == self._cursor["cursor"])
+        cursor = self._cursors.get(event["cursor_name"]) if event["type"] == "topic.entry" else None
+        return cursor is not None and event["cursor"] == cursor["cursor"]
 
     def _take(self, event: Json) -> None:
         if event["type"] == "lagged":
-            after = self._cursor["position"]
-            self._cursor = self._host.call(
-                "topic.follow", topic_id=self._topic_id, after=after, name=CURSOR_NAME
-            )
+            for name, cursor in list(self._cursors.items()):
+                self._open_cursor(name, after=cursor["position"])
         elif event["type"] in ("topic.syncing", "topic.synced"):
             self._is_syncing = event["type"] == "topic.syncing"
             self._synced = None if self._is_syncing else event
             self._late_at = time.monotonic()  # The cursor passes the fetched messages after this event.
         elif self._is_ours(event):
-            self._cursor["position"], message_id = event["position"], event["message_id"]
+            self._cursors[event["cursor_name"]]["position"], message_id = (
+                event["position"],
+                event["message_id"],
+            )
             if event["kind"] == "retraction":
                 self._missed.pop(message_id, None)
                 if (message := self._printed.pop(message_id, None)) and not event["own"]:

@@ -52,6 +52,11 @@ class TopicAccess:
         """How many of a group's secrets we have. ``is_locked`` changes only when this grows."""
         return 0
 
+    @property
+    def own_persons(self) -> tuple[bytes, ...]:
+        """The persons that this device's user is or has been in a group, the present one first."""
+        return ()
+
     def is_locked(self, envelope: Envelope) -> bool:
         """Return whether we lack the secret of a stored envelope. That is no damage: it may come back."""
         return False

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import hmac
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
@@ -29,6 +29,14 @@ _HEAD = struct.Struct(">32s32sH")
 _EMPTY_TEXT_BYTES = ID_BYTES + 16
 MAX_ADDED_BYTES = _HEAD.size + MAX_BOXES * BOX_BYTES + _EMPTY_TEXT_BYTES
 _NONCE = bytes(NONCE_BYTES)  # Each key encrypts once.
+# A handover's binding ends with this, so that no version takes it for a message.
+HANDOVER = b"/handover"
+_NUMBER_BYTES = ID_BYTES + 8  # an author, a session and a number in it
+_SECRET = struct.Struct(f"{_NUMBER_BYTES}s{KEY_BYTES}s")
+
+
+class Heir(bytes):
+    """The device that a handover is for. It takes the place of a message's receiving person."""
 
 
 class Boxed(NamedTuple):
@@ -41,7 +49,10 @@ class Boxed(NamedTuple):
 
     def open(self, device: SecretKey, binding: bytes) -> tuple[bytes, bytes] | None:
         """Return the receiving person and the payload, or None if ``device`` cannot read them."""
-        secret = device.open_any_box(self.sender, self.boxes)
+        return self.open_with(device.open_any_box(self.sender, self.boxes), binding)
+
+    def open_with(self, secret: bytes | None, binding: bytes) -> tuple[bytes, bytes] | None:
+        """Do as ``open`` does, with the message's own secret."""
         # Poly1305 alone would let a sender craft one text that opens differently under two secrets.
         if secret is None or not hmac.compare_digest(self.commitment, _derive(secret, b"seal", binding)):
             return None
@@ -87,6 +98,16 @@ def decode_boxed(data: bytes) -> Boxed:
         raise DecodeError("private_message", len(data), "the boxes or the text are cut short")
     boxes = tuple(data[at : at + BOX_BYTES] for at in range(_HEAD.size, end, BOX_BYTES))
     return Boxed(sender, commitment, boxes, data[end:])
+
+
+def encode_handover(secrets: Mapping[bytes, bytes]) -> bytes:
+    """Return the text of a handover: the secrets of messages, by their authors and numbers."""
+    return b"".join(_SECRET.pack(*one) for one in secrets.items())
+
+
+def decode_handover(text: bytes) -> dict[bytes, bytes]:
+    """Reverse ``encode_handover``. An incomplete entry is left out."""
+    return dict(_SECRET.iter_unpack(text[: len(text) - len(text) % _SECRET.size]))
 
 
 def _derive(secret: bytes, use: bytes, binding: bytes) -> bytes:

@@ -277,7 +277,7 @@ async def test_only_the_rooms_secret_tells_which_value_an_indexed_term_is(room):
     assert await room.count(where=DOGS) == 1
     query = room.history.store.query
     salt = index_tables.read_state(query, len(index_tables.definitions(len(FIELDS)))).salt
-    keys = index_keys.Keys(KEYS.tag(b"\0index" + salt), FIELDS, room.member.id, None)
+    keys = index_keys.Keys(KEYS.tag(b"\0index" + salt), FIELDS, room.history.ours)
     term = keys.term("channel", term_of(DOGS["channel"]), is_private=False)
     assert query("SELECT field0 FROM terms", ()) == [(term,)]
 

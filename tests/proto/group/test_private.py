@@ -63,8 +63,8 @@ def test_only_the_devices_of_the_two_people_open_it(cast):
         access = GroupAccess(one)
         assert (access.admit(sent), access.open(sent), access.is_private(sent)) == (True, None, one in cast)
     boxed = wire.decode_boxed(GroupAccess(eve)._inner_layer(sent))
-    assert boxed.open(ben.device, binding(ada))
-    for key in (eve.device, eve.person_key, ben.person_key, *map(SecretKey, eve.keyring.secrets.values())):
+    assert all(boxed.open(key, binding(ada)) for key in (ben.device, ben.person_key, ada.person_key))
+    for key in (eve.device, eve.person_key, *map(SecretKey, eve.keyring.secrets.values())):
         assert boxed.open(key, binding(ada)) is None
 
 
@@ -98,7 +98,7 @@ def test_the_bytes_do_not_show_the_receiver(cast):
     assert len(set(map(len, layers))) == 1
     boxes = [wire.decode_boxed(one).boxes for one in layers]
     assert all(list(one) == sorted(one) for one in boxes)
-    assert len({box[:4] for one in boxes for box in one}) == 4 * 3
+    assert len({box[:4] for one in boxes for box in one}) == 4 * 5
     for one in cast:
         assert person(one)[:4] not in b"".join(layers)
         assert one.device.endpoint_id[:4] not in b"".join(layers)
@@ -117,6 +117,43 @@ def test_it_is_sealed_for_the_devices_that_the_sender_knows_as_active(cast):
     assert [bool(opened(one, after)) for one in (ben, phone, tablet)] == [True, False, True]
     tablet.keyring.former = [phone.device]  # as after restoring a backup as a new device
     assert opened(tablet, before)
+
+
+def test_a_persons_key_opens_nothing_new_after_one_of_their_devices_was_removed(cast):
+    ada, ben, phone, eve = cast
+
+    def by_keys():
+        layers = [
+            GroupAccess(eve).layer_of(private(*pair)) for pair in ((ada, person(ben)), (ben, person(ada)))
+        ]
+        keys = (ada.person_key, ben.person_key)
+        return [[bool(one.secret_for(key)) for key in keys] + [len(one.boxed.boxes)] for one in layers]
+
+    tablet = admitted(ben, "device")
+    tablet.leave()
+    level(*cast, tablet)
+    for one in cast:
+        one.epoch()
+        level(*cast)
+    eve.keyring.update()
+    assert by_keys() == [[True, True, 5]] * 2
+    ben.end([ben.roster.active[phone.device.endpoint_id]])
+    level(*cast)
+    eve.keyring.update()
+    assert by_keys() == [[True, False, 4]] * 2
+
+
+def test_a_handover_opens_for_its_device_alone_and_as_no_message(cast):
+    ada, ben, phone, eve = cast
+    secrets = {bytes(40): b"s" * 32}
+    sent = private(ben, wire.Heir(phone.device.endpoint_id), wire.encode_handover(secrets) + b"rest")
+    layer = GroupAccess(eve).layer_of(sent)
+    keys = (phone.device, ben.device, ben.person_key, ada.device, eve.device)
+    assert [layer.handed_over(key) for key in keys] == [secrets, {}, {}, {}, {}]
+    assert [opened(one, sent) for one in cast] == [None] * 4
+    assert len(layer.boxed.boxes) == len(GroupAccess(eve).layer_of(private(ben, person(ada))).boxed.boxes)
+    with pytest.raises(UnknownMember):
+        GroupAccess(ben).require_receiver(wire.Heir(eve.device.endpoint_id))
 
 
 def test_a_receiver_without_an_active_device_is_refused(cast):

@@ -251,9 +251,12 @@ class AsyncRoom(RoomBase):
         """
         await self._node._run(self._state.group.admitted(timeout_s))
 
-    async def link(self, *, expires_s: float | None = None) -> str:
-        """Return a secret string for ``join``, with which one more device becomes this node's person."""
-        return await self._node._run(self._state.group.invite("device", None, expires_s))
+    async def link(self, *, expires_s: float | None = None, private_messages: bool = False) -> str:
+        """Return a secret string for ``join``, with which one more device becomes this node's person.
+
+        With ``private_messages``, that device also gets the earlier conversations.
+        """
+        return await self._node._run(self._state.group.invite("device", None, expires_s, private_messages))
 
     async def invitations(self) -> list[Invitation]:
         """Return a group's invitations and links, whoever has made them."""

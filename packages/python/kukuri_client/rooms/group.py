@@ -157,9 +157,12 @@ class Group:
             if time.monotonic() >= end:
                 raise RpcError("group.wait", _NOT_ADMITTED)
 
-    def invite(self, role: str, uses: int | None, expires_s: float | None) -> Steps[str]:
+    def invite(
+        self, role: str, uses: int | None, expires_s: float | None, private_messages: bool = False
+    ) -> Steps[str]:
         """Return an invitation or a link."""
         terms = {"uses": uses, "expires_in_ms": None if expires_s is None else math.ceil(1000 * expires_s)}
+        terms["private_messages"] = private_messages or None
         # An older sidecar refuses params that it does not know, even as null.
         given = {name: value for name, value in terms.items() if value is not None}
         return str((yield from self._room.call("topic.invite", role=role, **given))["invitation"])

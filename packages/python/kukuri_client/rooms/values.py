@@ -42,6 +42,8 @@ class Message:
     """The receiver of a private message."""
     delivery: str | None = field(default=None, compare=False)
     """Of a stored message that this device has sent: ``queued``, or ``acked`` once another node has it."""
+    other_person: str | None = None
+    """Of a private message: the one of its two people who is not us."""
 
 
 @dataclass(frozen=True)
@@ -164,6 +166,7 @@ def message_of(told: Json, own_id: str, position: str | None) -> Message:
         person=told.get("person"),
         to_person=told.get("to_person"),
         delivery=told.get("delivery"),
+        other_person=told.get("other_person"),
     )
 
 

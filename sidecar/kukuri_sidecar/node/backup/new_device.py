@@ -24,7 +24,10 @@ THIEF_STAYS = (
     "this is a new device, but the old one is not shut out: if it was stolen, the thief stays in each group "
     "until an admin removes you as a person, and you then need a new invitation"
 )
-OWNED = "an owner cannot be removed, so after a theft replace these groups with new ones"
+OWNED = (
+    "catch up with a member before you remove the old device, or you undo what it has done since the backup; "
+    "an owner cannot be removed, so after a theft replace these groups with new ones"
+)
 KEYLESS = "the backup lacks a person's key for these groups, so join with a recovery key, link or invitation"
 SHARED_KEY = "nobody can be removed from these private topics, so after a theft replace them with new ones"
 

@@ -15,6 +15,7 @@ from kukuri_sidecar.wire.hashes import content_hash
 
 HEADER = b"kukuri-sidecar group log 1\n"
 SWEPT = b""  # This entry says that the history has followed the retractions before it.
+NOTE = b"\0"  # An entry that begins with this is no record, and stays on this device.
 _LENGTH_BYTES, _CHECK_BYTES = 2, 6
 
 

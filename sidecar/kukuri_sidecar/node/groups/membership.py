@@ -13,9 +13,10 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError, InvitationExpired, NotPermitted, SidecarError, StorageError
+from kukuri_sidecar.node.groups.conversations import Conversations
 from kukuri_sidecar.node.groups.gate import GroupGate
 from kukuri_sidecar.node.groups.late import LateReports
-from kukuri_sidecar.node.groups.log_file import SWEPT, LogFile
+from kukuri_sidecar.node.groups.log_file import NOTE, SWEPT, LogFile
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.groups.people import People
 from kukuri_sidecar.node.groups.retractions import Retractions
@@ -92,6 +93,9 @@ class Membership:
         self.topic, self._context = topic, topic.context
         self._peers, self._swarm = service.peers, service.topics.swarm
         self._file, self._writer = file, service.history.disk.writer
+        self.conversations = Conversations(
+            group, self.access, service.topics, service.history.open, file, self._writer
+        )
         self._is_saving, self._save_at = False, -inf
         self._meet_until = -inf if group.is_in else inf  # It stays inf until ``met`` first waits.
         self.access.saved = len(group.log.entries)
@@ -116,12 +120,13 @@ class Membership:
         founded = service.founded.get(topic.topic_id, [])
         if file and founded and (trouble := await writer.call(file.append, founded)):
             raise StorageError(f"the group was not created, as {trouble}", operation="write")
-        swept = await writer.call(_read, group, file, founded)
+        swept, notes = await writer.call(_read, group, file, founded)
         if not group.log.entries and 0 < keys.expires_ms < context.wall_ms():
             raise InvitationExpired("by this device's clock the invitation has expired: ask for a new one")
         group.is_new = not group.log.entries
         membership = cls(service, topic, group, file)
         membership._retractions.resume(swept)
+        membership.conversations.notes = notes
         return membership
 
     # --- for the topic's part ------------------------------------------------------------------------------
@@ -305,6 +310,7 @@ class Membership:
         opened = self._adjust_gate()
         if not self._is_saving:
             self._tell_parts()
+            self.conversations.update()
         for link in opened:
             self._welcome(link)
         return self._call_keepers()
@@ -429,14 +435,16 @@ class Membership:
             self._writer.submit(partial(self._file.append, [SWEPT]))
 
 
-def _read(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> int:
-    """Fill the log, and return how many of its records the history has followed."""
-    swept = 0
+def _read(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> tuple[int, list[bytes]]:
+    """Fill the log. Return how many of its records the history has followed, and the file's notes."""
+    swept, notes = 0, []
     for content in file.read() if file else founded:
         if content == SWEPT:
             swept = len(group.log.entries)
+        elif content.startswith(NOTE):
+            notes.append(content[len(NOTE) :])
         else:
             with suppress(DecodeError):
                 group.log.add(content, is_trusted=True)
     _ = group.roster
-    return swept
+    return swept, notes

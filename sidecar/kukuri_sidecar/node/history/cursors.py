@@ -381,6 +381,7 @@ class TopicCursors(Watcher):
             cursor_name=None,
             to_person=hex_or_none(content.to_person),
             delivery=None,
+            other_person=hex_or_none(content.other_person),
         )
 
     def _emit(self, cursor: Cursor, event: TopicEntryEvent) -> None:

@@ -15,6 +15,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.service import Replication
 from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
 from kukuri_sidecar.node.service import Fill, NodeContext
+from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import TopicSettings
@@ -49,6 +50,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         self.following = Following()
         self.turn = anyio.Lock()  # Queries take turns, so many delay the network no more than one.
         self._profile = disk.profile
+        self._former_devices: tuple[bytes, ...] | None = None
 
     @property
     def is_nearly_full(self) -> bool:
@@ -73,6 +75,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             from kukuri_sidecar.node.history.topic_history import TopicHistory
 
             new = TopicHistory(topic, *loaded, self.sender, self.disk, self._peers.hellos.ahead_s)
+            new.own_devices += self._former_devices or ()
             topic.recorder = self.open[topic.topic_id] = new
             new.changed()
             if cursors := self.following.topics.get(topic.topic_id):
@@ -99,7 +102,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> tuple[HistoryStore, Saver | None] | None:
         if settings.history is None:
             return None
-        await anyio.to_thread.run_sync(_import_modules)
+        await anyio.to_thread.run_sync(self._prepare)
         from kukuri_sidecar.node.history.ledger import SCHEMA
         from kukuri_sidecar.node.history.saver import HistorySaver
         from kukuri_sidecar.node.history.store import HistoryStore
@@ -108,6 +111,11 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         database = Database(self.disk.writer, file_name(topic.topic_id, topic.keys is not None), SCHEMA)
         store = HistoryStore(database, self._within_memory(settings.history), self._context.wall_ms)
         return store, HistorySaver(self._profile, store) if self._profile else None
+
+    def _prepare(self) -> None:
+        _import_modules()
+        if self._former_devices is None and self._profile:
+            self._former_devices = tuple(one.endpoint_id for one in identity.former_keys(self._profile))
 
     def _within_memory(self, limits: HistoryLimits) -> HistoryLimits:
         """Return the limits that this node can keep: without a profile, a history is in memory."""

@@ -28,10 +28,11 @@ RETRY_S = 60.0  # After a failed write, the disk's room is left to the messages 
 
 
 class Index:
-    """Call ``committed`` after each commit. Without ``fields`` it deletes what the file has."""
+    """Call ``committed`` after each commit. Unless it ``is_kept``, it deletes what the file has."""
 
     def __init__(self, history: TopicHistory, fields: tuple[str, ...]) -> None:
         self.fields = fields
+        self.is_kept = bool(fields)
         self._history, self._store, self._context = history, history.store, history.topic.context
         self._part_count = len(index_tables.definitions(len(fields)))
         # The rows that are read but not written, the file's state before them, and that after them.
@@ -78,9 +79,8 @@ class Index:
             self._context.timer_queue.set(self, anyio.current_time(), self._step)
 
     def _keys(self, salt: bytes) -> Keys | None:
-        access, device = self._history.topic.access, self._context.secret.endpoint_id
         try:
-            return Keys(access.tag(b"\0index" + salt), self.fields, device, access.person_of(device))
+            return Keys(self._history.topic.access.tag(b"\0index" + salt), self.fields, self._history.ours)
         except SidecarError:  # The group's first secret has not come yet.
             return None
 
@@ -144,14 +144,15 @@ class Index:
 
     def _start_anew(self) -> None:
         salt, file = self._context.rng.getrandbits(128).to_bytes(16), self._store.database.file
-        if not (self.fields or index_tables.parts(self._store.query)):
+        if not (self.is_kept or index_tables.parts(self._store.query)):
             self._history.index = None
         elif keys := self._keys(salt):
+            is_kept = self.is_kept
 
             def renew(ledger: Ledger) -> None:
                 if names := index_tables.parts(ledger.query):
                     file.erased()
-                if index_tables.clear(ledger.sql, names) and keys.fields:
+                if index_tables.clear(ledger.sql, names) and is_kept:
                     index_tables.create(ledger.sql, len(keys.fields), State(salt, keys.seal))
 
             self._is_settled = False

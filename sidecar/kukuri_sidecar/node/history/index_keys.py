@@ -5,7 +5,7 @@ from __future__ import annotations
 from blake3 import blake3
 
 from kukuri_sidecar.node.history.matching import Content, term_of
-from kukuri_sidecar.node.history.opening import is_ours
+from kukuri_sidecar.node.history.opening import Ours
 from kukuri_sidecar.node.storage.database import Values
 from kukuri_sidecar.wire.envelope import Envelope
 
@@ -17,12 +17,14 @@ RUN_ROWS, ID_BYTES = 16_384, 4
 class Keys:
     """Hashes of 64 bits. Peers cannot aim at a collision, as the key has a salt that only our file holds."""
 
-    def __init__(self, key: bytes, fields: tuple[str, ...], device: bytes, person: bytes | None) -> None:
+    def __init__(self, key: bytes, fields: tuple[str, ...], ours: Ours) -> None:
         self.fields = fields
-        self._key, self._device, self._person = key, device, person
+        self._key, self._ours = key, ours
         self._heads = {name: (b"o%c" % at, b"p%c" % at) for at, name in enumerate(fields)}
         self._known: dict[bytes, int] = {}  # It stays small, as keys serve only one step or query.
-        self.seal = self._hash(b"s" + ascii((fields, device.hex(), person and person.hex())).encode())
+        self.seal = self._hash(
+            b"s" + ascii((fields, [[one.hex() for one in some] for some in ours])).encode()
+        )
 
     def term(self, field: str, term: bytes | None, *, is_private: bool) -> int | None:
         """Return what stands for a value of a field."""
@@ -35,7 +37,7 @@ class Keys:
     def row(self, envelope: Envelope, content: Content) -> Values:
         """Return a message's columns from ``time`` on."""
         other = content.other_person
-        author = self.name(envelope.author) | is_ours(envelope, self._device, self._person)
+        author = self.name(envelope.author) | self._ours.wrote(envelope)
         row: Values = (
             (envelope.ts_ms, author, None, 1, self.name(other))
             if other

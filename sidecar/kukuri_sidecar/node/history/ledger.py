@@ -46,6 +46,7 @@ LATE = 2
 ALONE = 4  # It is ours, and no neighbour has been sent it. Released versions report the loss of only these.
 HEARD = 8  # Only a cursor's past has it: it was passed before it was stored, or retracts nothing that we had.
 OURS = 16  # We wrote it and have watched for its mark, so its deletion without one is a loss.
+AGAIN = 32  # It has taken the place of the same message, which we could not read when it first arrived.
 PRIVATE = 128  # It retracts a private message. With ``HEARD``, that was not for us.
 
 STUB = "SELECT arrival, kind, position, flags, rank, length(envelope) FROM entries"
@@ -152,10 +153,10 @@ class Ledger:
             number, size, time_ms = position[TIME_BYTES:], len(content), time_of(position)
             source = self.source(number[:-4])
             if number in stored:
-                if kind <= stored[number]:
+                if kind < stored[number] or (kind == stored[number] and not flags & AGAIN):
                     continue
                 self.delete([one._replace(flags=0) for one in self.stubs(OF_NUMBERS, number, number)])
-                self.has_retracted = True
+                self.has_retracted |= kind > stored[number]
             is_permanent = totals.size_bytes - totals.rolling_bytes + size <= permanent_bytes
             # A date in the future must not let a message outlast those that arrive after it.
             rank = None if is_permanent else min(time_ms, wall_ms)

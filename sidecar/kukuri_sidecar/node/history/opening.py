@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from kukuri_sidecar.node.history.matching import Content
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.access import TopicAccess
@@ -27,6 +29,12 @@ def id_of(access: TopicAccess, row: Row) -> bytes | None:
     return content.payload if content else None
 
 
-def is_ours(envelope: Envelope, device: bytes, person: bytes | None) -> bool:
-    """Return whether this device, or in a group its person, is the author."""
-    return envelope.author == device or (person is not None and envelope.person == person)
+class Ours(NamedTuple):
+    """Whose messages are the user's own: of this device, those it was restored from, and its persons."""
+
+    devices: tuple[bytes, ...]
+    persons: tuple[bytes, ...] = ()
+
+    def wrote(self, envelope: Envelope) -> bool:
+        """Return whether one of them is the author."""
+        return envelope.author in self.devices or envelope.person in self.persons

@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import DecodeError, StorageError, UnknownMessage, Unk
 from kukuri_sidecar.node.history.index_lookup import Lookup
 from kukuri_sidecar.node.history.ledger import HEARD
 from kukuri_sidecar.node.history.matching import Content, Filter
-from kukuri_sidecar.node.history.opening import content_of, id_of, is_ours
+from kukuri_sidecar.node.history.opening import content_of, id_of
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END, Row
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
@@ -53,11 +53,14 @@ class Query:
         self._history, self._store, self._access = history, history.store, history.topic.access
         self._wanted, self._allows_holes = wanted, allows_holes
         self._last = history.store.last if until is None else min(until, history.store.last)
+        self._asked_at = self._last
         self._is_impossible = not all(wanted.where.values()) or bool(
             wanted.with_person and not self._access.has_persons
         )
         self._lookup: Lookup | None = None  # It holds until the next pause.
         self._work = history.store.work
+        if wanted.with_person and not self._is_impossible:
+            history.keep_index()  # Trying to open everybody's private messages takes too long.
 
     def page(self, pivot: bytes, limit: int, max_bytes: int, *, older: bool, newer: bool) -> Steps[Page]:
         """Take messages in turns from below ``pivot`` and from there on, as far as each side is wanted."""
@@ -97,7 +100,7 @@ class Query:
         yield from self._trimmed()
         wait_s = WAIT_S
         # All badges wait for one pass of the index, rather than each reading the whole history.
-        while (index := self._history.index) and index.fields and not self._is_impossible:
+        while (index := self._history.index) and index.is_kept and not self._is_impossible:
             if lookup := self._look():
                 unread = lookup.unread(time_of(self._store.start()), read, others_only=others_only)
                 if (counted := (yield from self._count_among(unread, lookup))) is not None:
@@ -106,12 +109,11 @@ class Query:
                 yield from self._pause(wait_s := min(LONGEST_WAIT_S, 1.2 * wait_s))
             else:
                 break
-        device = self._history.topic.context.secret.endpoint_id
-        person, count = self._access.person_of(device), 0
+        ours, count = self._history.ours, 0
         for one in self._matches(self._store.start(), END, STEP_ROWS, ascending=False):
             if not isinstance(one, Found):
                 yield one
-            elif not (others_only and is_ours(one.envelope, device, person)):
+            elif not (others_only and ours.wrote(one.envelope)):
                 count += one.envelope.ts_ms > read.get(one.envelope.author, -1)
         return count
 
@@ -249,8 +251,11 @@ class Query:
         return Found(row, envelope, content) if content and self._wanted.matches(content) else None
 
     def _trimmed(self) -> Steps[None]:
-        """Wait for the commit that evicts what is over the limits."""
-        store = self._store
+        """Wait for the commit that evicts what is over the limits, and for the secrets that have come."""
+        store, opener = self._store, self._history.opener
+        while self._wanted.with_person and opener and opener.is_before(self._asked_at):
+            yield from self._pause(WAIT_S)
+            self._last = store.last  # A message that it opens arrives anew.
         for _ in range(1 + store.database.is_committing if store.is_over_limits else 0):
             totals = store.totals
             store.commit()

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 import anyio
 
-from kukuri_sidecar.node.history import old_files
+from kukuri_sidecar.node.history import old_files, secrets
 from kukuri_sidecar.node.history.files import SPARE_SUFFIX, other_names
 from kukuri_sidecar.node.history.ledger import SORTED
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.saver import IMPORT_ROWS, Saver
 from kukuri_sidecar.node.storage.database import ERRORS, classify
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.sqlite_damage import readable_rows
 from kukuri_sidecar.node.storage.trouble import Trouble
 
 
@@ -27,12 +30,27 @@ class HistorySaver(Saver):
 
     async def _import_file(self, name: str) -> bool:
         if name == self._damaged:
-            return await super()._import_file(name)
+            return await self._import_secrets(name) and await super()._import_file(name)
         old = await self._writer.call(old_files.read, self._profile.path / name)
         if old.damage:
             self._warn(old.damage)
         self._read[name] = bool(old.damage)
         await self._add_old(old)
+        return True
+
+    async def _import_secrets(self, name: str) -> bool:
+        """They may stem from a person's key that this device has since forgotten."""
+        if not (path := self._profile.path / name).is_file():
+            return True
+        found = readable_rows(path, secrets.TABLE, "number")
+        try:
+            while rows := await self._writer.call(lambda: list(islice(found, IMPORT_ROWS))):
+                intact = (row for row in rows if list(map(type, row)) == [bytes, bytes])
+                self._store.secrets.unsaved.update(intact)
+                if not await self._store.settle():
+                    return False
+        finally:
+            await self._writer.call(found.close)
         return True
 
     async def _add_old(self, old: old_files.OldFile) -> None:

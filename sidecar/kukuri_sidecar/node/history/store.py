@@ -11,10 +11,14 @@ from operator import itemgetter
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.history.acked import Acked
 from kukuri_sidecar.node.history.ledger import (
+    AGAIN,
     ALONE,
+    HEARD,
     KINDS_OF,
+    LATE,
     OF_NUMBERS,
     OURS,
+    SORTED,
     Ledger,
     Source,
     Totals,
@@ -22,6 +26,7 @@ from kukuri_sidecar.node.history.ledger import (
     read_source,
 )
 from kukuri_sidecar.node.history.retention import Retention
+from kukuri_sidecar.node.history.secrets import Secrets
 from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES, WORK_PER_QUERY, SqlStore
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values, in_bulk
@@ -68,6 +73,7 @@ class HistoryStore(SqlStore):
         self.unsaved_bytes = 0
         self.lost: list[bytes] = []  # Deleted messages of ours that nobody else has, for the owner to report.
         self.acked = Acked()
+        self.secrets = Secrets(self._query)
         self.is_untrimmed = True  # Whether the rows may not fit the limits.
         self._last = 0
         # Numbers begin at the time in microseconds, so they also grow across a file that was lost.
@@ -85,6 +91,7 @@ class HistoryStore(SqlStore):
         self.is_readable = True
         self.totals = self._read_totals(Totals) or self.totals
         self.acked.load(self._query)
+        self.secrets.load()
         self.tried = max(self.tried, self.totals.last)
         self._last = max(self._last, self.totals.last)
         self.number_after(self._last)
@@ -113,7 +120,7 @@ class HistoryStore(SqlStore):
     def is_saved(self) -> bool:
         """Whether ``commit`` has nothing to do, and none is under way."""
         has_changes = self.unsaved or self._chores or self._shared or self.acked.unsaved or self.is_untrimmed
-        return not (has_changes or self.database.is_committing)
+        return not (has_changes or self.secrets.unsaved or self.database.is_committing)
 
     @property
     def has_chores(self) -> bool:
@@ -231,6 +238,11 @@ class HistoryStore(SqlStore):
         rows = [row for arrival in hits for row in self.arrived(arrival - 1, arrival, 1)]
         return rows, found[-1][0] if len(found) == limit else 0
 
+    def message(self, number: bytes) -> Row | None:
+        """Return the saved message that has this source and number."""
+        rows = self._current(self._rows(OF_NUMBERS, (number, number), "substr(position, 7)", 1))
+        return rows[0] if rows and rows[0].kind == Kind.MESSAGE and rows[0].content else None
+
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
         """Yield (number, envelope) of a source's visible entries, ascending; a retraction has no envelope."""
         known, last = self._source(source), min(last, 0xFFFFFFFF)
@@ -327,13 +339,20 @@ class HistoryStore(SqlStore):
         """Add a verified entry, for the next ``commit`` to save; return None unless it is new."""
         if not self.is_new(kind, position):
             return None
-        row = Row(arrival or self._next_arrival, kind, position, flags, content)
+        return self._put(Row(arrival or self._next_arrival, kind, position, flags & ~AGAIN, content))
+
+    def renew(self, row: Row) -> Row:
+        """Give a saved message a new arrival number, so that all who follow the arrivals read it again."""
+        flags = row.flags & ~HEARD | SORTED | LATE | AGAIN
+        return self._put(row._replace(arrival=self._next_arrival, flags=flags))
+
+    def _put(self, row: Row) -> Row:
         self.number_after(row.arrival)
         self._last = max(self._last, row.arrival)
-        if old := self.unsaved.pop(position[TIME_BYTES:], None):
+        if old := self.unsaved.pop(number := row.position[TIME_BYTES:], None):
             self.unsaved_bytes -= len(old.content)
-        self.unsaved[position[TIME_BYTES:]] = row
-        self.unsaved_bytes += len(content)
+        self.unsaved[number] = row
+        self.unsaved_bytes += len(row.content)
         return row
 
     def add_chore(self, chore: Chore) -> None:
@@ -397,6 +416,7 @@ class HistoryStore(SqlStore):
         rows, chores, shared = list(self.unsaved.values()), self._chores[:], self._shared[:]
         totals, limits, wall_ms, last = copy(self.totals), self.limits, self.wall_ms(), self._last
         rebalance_from = self._rolling_below if self.is_untrimmed else None
+        secrets = dict(self.secrets.unsaved)
         marks = self.acked.changes(lambda name: min(self._source(name).low, self._source(name).evicted))
 
         def change(sql: sqlite3.Connection) -> tuple[Ledger, int, bool, list[Chore]]:
@@ -409,6 +429,7 @@ class HistoryStore(SqlStore):
             retention.evict()
             ledger.close()
             self.acked.write(sql, marks)
+            self.secrets.write(sql, secrets)
             if ledger.has_retracted:
                 database.file.erased()
             elif not ledger.has_deleted:
@@ -420,6 +441,7 @@ class HistoryStore(SqlStore):
                 ledger, self._rolling_below, is_unfinished, again = outcome
                 self._committed(ledger, rows)
                 self.acked.written(marks)
+                self.secrets.written(secrets)
                 self._chores[: len(chores)], self._shared[: len(shared)] = again, []
                 self.is_untrimmed = is_unfinished or limits != self.limits
             self.tried = last
@@ -469,15 +491,16 @@ class HistoryStore(SqlStore):
     def _unsaved_positions(self, kind: int, low: bytes, high: bytes) -> list[bytes]:
         rows = [row for row in self.unsaved.values() if row.kind == kind and low <= row.position < high]
         in_file = self._read_totals(Totals) if rows and self.database.is_committing else None
-        return [row.position for row in rows if in_file is None or row.arrival > in_file.last]
+        rows = [row for row in rows if in_file is None or row.arrival > in_file.last]
+        return [row.position for row in rows if not row.flags & AGAIN]
 
     def _current(self, rows: list[Row]) -> list[Row]:
-        """Replace the messages whose retraction is not saved yet by rows without content."""
+        """Take the content out of the messages whose retraction or renewal is not saved yet."""
         unsaved = self.unsaved
         return (
             [
                 row._replace(content=b"")
-                if unsaved.get(row.position[TIME_BYTES:], row).kind > row.kind
+                if unsaved.get(row.position[TIME_BYTES:], row).arrival > row.arrival
                 else row
                 for row in rows
             ]

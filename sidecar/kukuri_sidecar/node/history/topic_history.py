@@ -16,6 +16,7 @@ from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES
 from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, OURS, PRIVATE, SORTED
 from kukuri_sidecar.node.history.marks import Marks
+from kukuri_sidecar.node.history.opening import Ours
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.catch_up import CatchUp
 from kukuri_sidecar.node.replication.local_copy import BACKLOG_BYTES, POLL_S, LocalCopy
@@ -65,6 +66,7 @@ class FieldIndex(Protocol):
     """What a history and its queries need of ``index.Index``."""
 
     fields: tuple[str, ...]
+    is_kept: bool
 
     @property
     def is_working(self) -> bool:
@@ -72,6 +74,16 @@ class FieldIndex(Protocol):
 
     def covering(self, arrival: int) -> Keys | None:
         """Return the keys if the index has all entries up to ``arrival``."""
+
+    def committed(self) -> None:
+        """Handle a commit."""
+
+
+class Opener(Protocol):
+    """Finds the secrets of private messages that have no box for this device."""
+
+    def is_before(self, arrival: int) -> bool:
+        """Return whether it is at work, and has not finished with the entries up to ``arrival``."""
 
     def committed(self) -> None:
         """Handle a commit."""
@@ -101,6 +113,8 @@ class TopicHistory(LocalCopy):
         self.exchange.on_shown = self.marks.lookout.found
         self.watcher: Watcher | None = None
         self.index: FieldIndex | None = None
+        self.opener: Opener | None = None
+        self.own_devices: tuple[bytes, ...] = (context.secret.endpoint_id,)
         self.on_retracting: Callable[[Row], None] | None = None  # It gets the message before it is erased.
         self.newest: Row | None = None  # The row that was recorded last.
         # Arrival numbers: the last row to be sorted, and the end of a burst.
@@ -125,6 +139,19 @@ class TopicHistory(LocalCopy):
     def takes_pages(self) -> bool:
         """Whether the disk keeps up. A failing one must not hold up the pages of other topics."""
         return self.store.unsaved_bytes < BACKLOG_BYTES or not self.store.is_writable
+
+    @property
+    def ours(self) -> Ours:
+        """Whose messages are the user's own."""
+        return Ours(self.own_devices, self.topic.access.own_persons)
+
+    def keep_index(self) -> None:
+        """Have an index from now on, even if the host has named no fields."""
+        if self.index is None:
+            from kukuri_sidecar.node.history.index import Index
+
+            self.index = Index(self, ())
+        self.index.is_kept = True
 
     def limit(self, limits: HistoryLimits) -> None:
         """Change the limits."""
@@ -178,6 +205,12 @@ class TopicHistory(LocalCopy):
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
         """Yield (seq, envelope) for the messages of ``source`` from ``first`` to ``last``, ascending."""
         return self.store.numbered(source, first, last)
+
+    def arrive_again(self, row: Row) -> None:
+        """Treat a saved message like one that has just been fetched, because we can read it only now."""
+        self.last_sorted = self.store.renew(row).arrival
+        self._burst_until = min(self._burst_until, anyio.current_time() + BURST_S)
+        self.wake()
 
     def offer(self) -> None:
         """Invite the neighbours to fetch what they lack."""
@@ -385,6 +418,8 @@ class TopicHistory(LocalCopy):
             return
         if self.index:
             self.index.committed()
+        if self.opener:
+            self.opener.committed()
         if self._is_save_overdue:
             self._book_save(now)
         elif store.is_writable and store.is_untrimmed:

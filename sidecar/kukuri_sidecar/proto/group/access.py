@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import chain
 
+from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.group import private
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.keyring import EPOCH_BYTES, derive
@@ -13,6 +15,7 @@ from kukuri_sidecar.wire.envelope import FLAG_GROUP, FLAG_SEALED, Envelope, unsi
 from kukuri_sidecar.wire.group_log import Retract
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey, decrypt, encrypt
+from kukuri_sidecar.wire.private_message import decode_boxed
 from kukuri_sidecar.wire.private_topic import NONCE_BYTES
 
 # A payload begins with the author's person, the start of its grant's id, the epoch and a nonce.
@@ -34,7 +37,10 @@ class GroupAccess(TopicAccess):
         super().__init__(group.keys.topic_id)
         self.name = "keeper" if group.keys.is_keeper else "private"
         self.has_deferred = False  # Set when an envelope had to wait for a record or a secret.
+        # Yields what may be the secret of a private message that has no box for this device.
+        self.saved_secrets: Callable[[Envelope], Iterable[bytes]] = lambda _: ()
         self._group = group
+        self._own_persons: tuple[int, tuple[bytes, ...]] = (0, ())  # With the size of the log, like the next.
         self._gone = (0, frozenset[bytes]())  # With the size of the log that it holds for.
         self._keys: dict[bytes, bytes] = {}
 
@@ -47,6 +53,13 @@ class GroupAccess(TopicAccess):
     def secret_count(self) -> int:
         """How many epochs we can open."""
         return len(self._group.keyring.secrets)
+
+    @property
+    def own_persons(self) -> tuple[bytes, ...]:
+        """The persons that this device's user is or has been, the present one first."""
+        if self._own_persons[0] != (size := len(self._group.log.entries)):
+            self._own_persons = size, private.own_persons(self._group)
+        return self._own_persons[1]
 
     def is_locked(self, envelope: Envelope) -> bool:
         """The names in a state also need the first secret."""
@@ -121,10 +134,28 @@ class GroupAccess(TopicAccess):
 
     def open_private(self, envelope: Envelope) -> PrivateMessage | None:
         """Decrypt both layers."""
+        opened = self.open_with_secret(envelope)
+        return opened[0] if opened else None
+
+    def open_with_secret(self, envelope: Envelope) -> tuple[PrivateMessage, bytes] | None:
+        """Return a private message of ours, and its secret."""
+        if (layer := self.layer_of(envelope)) is None:
+            return None
+        devices = (self._group.device, *self._group.keyring.former)
+        for secret in chain(self.saved_secrets(envelope), map(layer.secret_for, devices)):
+            if secret and (message := layer.read(secret, self.own_persons)):
+                return message, secret
+        return None
+
+    def layer_of(self, envelope: Envelope) -> private.Layer | None:
+        """Take the outer layer off a private message."""
         if (inner := self._inner_layer(envelope)) is None:
             return None
         binding = self.topic_id + envelope.author + envelope.payload[:_NONCE_AT]
-        return private.open_from(self._group, envelope.payload[:32], inner, binding)
+        try:
+            return private.Layer(decode_boxed(inner), envelope.payload[:32], binding)
+        except DecodeError:
+            return None
 
     def retraction(self, body: Retract) -> bytes:
         """Return the row that takes a retracted message's place. Every device makes it, and none takes it."""
@@ -169,7 +200,7 @@ class GroupAccess(TopicAccess):
 
     def require_receiver(self, person: bytes) -> None:
         """Raise UnknownMember unless the person has an active device."""
-        private.devices_of(self._group, person)
+        private.require_receiver(self._group, person)
 
     def _wrap(
         self, secret: SecretKey, payload: bytes, flags: int, random_bits: Callable[[int], int]

@@ -43,6 +43,12 @@ if TYPE_CHECKING:
 _READ_ERRORS = (UnknownTopic, ModeMismatch)
 _WRITE_ERRORS = (*_READ_ERRORS, *OUTSIDE_GROUP, NotPermitted, UnknownMember, StorageError)
 
+BEHIND = (
+    "this device has not caught up with the group, so what it has missed of the removed device is undone: "
+    "members whom that let in are in doubt until group.confirm, and messages that it took back for others "
+    "return; always catch up with a member first, by topic.sync"
+)
+
 IdText = Annotated[str, Meta(max_length=256)]
 Whom = Annotated[IdText, Meta(description="The id of a device, a keeper or a person.")]
 Note = Annotated[str | None, Meta(description="A warning in English.")]
@@ -285,6 +291,10 @@ async def group_remove(call: Call, params: GroupRemoveParams) -> GroupChangeResu
         notes.append("this device may hold its person's key, with which a thief can add another device")
     if not topic.join.neighbors:
         notes.append("no member is online: until one has heard of it, members write to the removed one")
+    if _is_own_other_device(membership, targets) and not (
+        topic.join.neighbors and _has_caught_up(call, params)
+    ):
+        notes.append(BEHIND)
     if group.own and (group.own in targets or group.own.person in targets):
         from kukuri_sidecar.node.topics.leaving import LAST_ADMIN, UNCONFIRMED
 
@@ -399,6 +409,7 @@ async def group_export(call: Call, params: GroupExportParams) -> GroupExportResu
         topic, own_ticket(call), call.server.node.peers, "person", group.keys.person, 0
     )
     if params.forget:
+        await membership.conversations.secure()
         membership.use_keys(group.keys.with_person(b""))
         await topic.save()
         if topic.unsaved:
@@ -443,6 +454,17 @@ def _members(membership: Membership) -> GroupMembersResult:
         doubt=group.doubt,
         is_last_admin=group.is_last_admin,
     )
+
+
+def _is_own_other_device(membership: Membership, targets: list[Grant]) -> bool:
+    own = membership.group.own
+    return any(
+        own and one.kind == "device" and one is not own and one.person is own.person for one in targets
+    )
+
+
+def _has_caught_up(call: Call, params: GroupParams) -> bool:
+    return call.server.node.history.of(read_topic_id(params.topic_id, "topic_id")).catch_up.synced is not None
 
 
 def _came_with_key(device: Grant) -> bool:

@@ -13,6 +13,7 @@ from kukuri_sidecar.common_types import (
     DeliveryMark,
     EndpointIdHex,
     MessageIdHex,
+    OtherPerson,
     Params,
     PersonOf,
     Result,
@@ -133,6 +134,7 @@ class HistoryMessage(Result):
     person: PersonOf
     to_person: ToPerson
     delivery: DeliveryMark
+    other_person: OtherPerson
 
 
 class TopicHistoryResult(Result):
@@ -263,6 +265,7 @@ def _messages(history: TopicHistory, found: list[Found]) -> list[HistoryMessage]
             hex_or_none(envelope.person),
             hex_or_none(content.to_person),
             history.marks.of(envelope.author, envelope.session, envelope.seq),
+            hex_or_none(content.other_person),
         )
         for row, envelope, content in found
     ]

@@ -51,6 +51,13 @@ class TopicInviteParams(Params):
         Annotated[int, Meta(ge=1, le=LONGEST_MS)] | None,
         Meta(description="Only in a group: how long the invitation is valid. null: 7 days."),
     ] = None
+    private_messages: Annotated[
+        bool,
+        Meta(
+            description="Only with `role` `device`. true: the new device can also read this person's earlier "
+            "private messages, once this node has heard of it."
+        ),
+    ] = False
 
 
 class TopicInviteResult(Result):
@@ -81,6 +88,8 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
 
     node = call.server.node
     topic = node.topics.require(read_topic_id(params.topic_id, "topic_id"))
+    if params.private_messages and params.role != "device":
+        raise invalid("private_messages", "only a device of the same person can get them: pass role device")
     expires_ms = node.context.wall_ms() + (params.expires_in_ms or WEEK_MS)
     topic.expect(expires_ms)
     if membership := node.groups.open.get(topic.topic_id):
@@ -89,6 +98,8 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
 
         async def once_saved() -> TopicInviteResult:
             await membership.commit()
+            if params.private_messages:
+                await membership.conversations.promise(name)
             return TopicInviteResult(text, name.hex(), expires_ms)
 
         return once_saved()

@@ -1,0 +1,96 @@
+"""Decides when a device opens private messages by other keys than its own, and when it hands them over."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.groups.log_file import NOTE, LogFile
+from kukuri_sidecar.node.history.topic_history import TopicHistory
+from kukuri_sidecar.node.storage.writer import Writer
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.log import Grant
+from kukuri_sidecar.proto.group.private import is_first_device
+from kukuri_sidecar.wire.ids import TopicId
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.groups.handover import Handover
+    from kukuri_sidecar.node.groups.opener import Opener
+
+
+class Conversations:
+    """Call ``update`` when the log or the keys may have changed.
+
+    ``notes`` are saved in the log's file. Each is the id of a link that has promised a handover, or that of
+    a device's grant that has got one.
+    """
+
+    def __init__(
+        self,
+        group: Group,
+        access: GroupAccess,
+        topics: Topics,
+        histories: Mapping[TopicId, TopicHistory],
+        file: LogFile | None,
+        writer: Writer,
+    ) -> None:
+        self.notes: list[bytes] = []
+        self._group, self._access, self._topics, self._histories = group, access, topics, histories
+        self._file, self._writer = file, writer
+        self._opener: Opener | None = None
+        self._handover: Handover | None = None
+
+    def update(self) -> None:
+        """Start what has become necessary."""
+        group = self._group
+        if (history := self._histories.get(group.keys.topic_id)) is None:
+            return
+        if self._opener is None and self._has_come_later():
+            from kukuri_sidecar.node.groups.opener import Opener
+
+            self._opener = Opener(history, group, self._access)
+        if self._opener:
+            self._opener.committed()
+        if history.topic.is_open and (heir := self._next_heir()):
+            from kukuri_sidecar.node.groups.handover import Handover
+
+            self._handover = self._handover or Handover(history, self._access, self._topics, self._handed)
+            self._handover.start(heir)
+
+    async def promise(self, link: bytes) -> None:
+        """Hand over to the device that will come by a link. Raises StorageError."""
+        if self._file and (trouble := await self._writer.call(self._file.append, [NOTE + link])):
+            raise StorageError(f"no link was made, as {trouble}", operation="write")
+        self.notes.append(link)
+
+    async def secure(self) -> None:
+        """Make the stored messages readable without the person's key. Raises StorageError."""
+        self.update()
+        if self._opener:
+            await self._opener.secure()
+
+    def _has_come_later(self) -> bool:
+        devices = (self._group.device, *self._group.keyring.former)
+        grants = (grant for one in devices for grant in self._group.log.devices_with(one.endpoint_id))
+        return any(one.kind == "device" and not is_first_device(one) for one in grants)
+
+    def _next_heir(self) -> Grant | None:
+        roster, own = self._group.roster, self._group.own
+        links = filter(None, map(roster.log.grants.get, self.notes))
+        for device in (one for link in links for one in roster.users_of(link)):
+            is_ours = own and device is not own and device.person is own.person
+            # If a link was used twice, one of the two may be a thief, so both wait for an admin's decision.
+            is_sure = roster.is_active(device) and not roster.is_excess(device)
+            if is_ours and is_sure and device.id not in self.notes:
+                return device
+        return None
+
+    def _handed(self, device: bytes) -> None:
+        self.notes.append(device)
+        if self._file:  # If this fails, the next run hands over again.
+            self._writer.submit(partial(self._file.append, [NOTE + device]))
+        self.update()

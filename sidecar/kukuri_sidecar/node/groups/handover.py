@@ -1,0 +1,93 @@
+"""Gives the secrets of our private messages to a device that has come by a link which promised them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+import anyio
+
+from kukuri_sidecar.errors import RateLimited, SidecarError
+from kukuri_sidecar.node.history.topic_history import TopicHistory
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.group.access import GroupAccess
+from kukuri_sidecar.proto.group.log import Grant
+from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.history import TIME_BYTES
+from kukuri_sidecar.wire.private_message import Heir, encode_handover
+from kukuri_sidecar.wire.reconcile import Kind
+
+STEP_ROWS = 64
+MESSAGE_SECRETS = 1_024  # So many take 72 KiB of one message.
+PAUSE_S, SYNC_POLL_S, RETRY_S = 0.001, 0.05, 2.0
+
+
+class Handover:
+    """Works in steps on the event loop. Calls ``done`` with the grant of each device that has got all."""
+
+    def __init__(
+        self, history: TopicHistory, access: GroupAccess, topics: Topics, done: Callable[[bytes], None]
+    ) -> None:
+        self._history, self._access, self._topics, self._done = history, access, topics, done
+        self._steps: Iterator[float] | None = None
+
+    def start(self, device: Grant) -> None:
+        """Begin, unless a handover is under way."""
+        if self._steps is None:
+            self._steps = self._hand_over(device)
+            self._book(device, 0.0)
+
+    def _book(self, device: Grant, wait_s: float) -> None:
+        at = anyio.current_time() + wait_s
+        self._history.topic.context.timer_queue.set(self, at, lambda _: self._step(device))
+
+    def _step(self, device: Grant) -> None:
+        history, wait_s = self._history, RETRY_S
+        if self._steps is None or history.is_closed:
+            return
+        if history.is_whole and history.store.is_writable:
+            try:
+                wait_s = next(self._steps)
+            except (StopIteration, SidecarError) as end:
+                self._steps = None
+                if isinstance(end, StopIteration):  # After an error, the group's next frame starts anew.
+                    self._done(device.id)
+                return
+        self._book(device, wait_s)
+
+    def _hand_over(self, device: Grant) -> Iterator[float]:
+        history, store = self._history, self._history.store
+        # What was written while we were away has no box for the new device either.
+        while not (history.exchange.partners and history.catch_up.synced):
+            yield SYNC_POLL_S if history.exchange.partners else RETRY_S
+        while history.opener and history.opener.is_before(store.last):
+            yield SYNC_POLL_S
+        after, last, secrets = 0, store.last, dict[bytes, bytes]()
+        while (rows := store.arrived(after, last, STEP_ROWS)) or not history.is_whole:
+            for row in rows:
+                after, envelope = row.arrival, parse_envelope(row.content)
+                opened = envelope and row.kind == Kind.MESSAGE and self._access.open_with_secret(envelope)
+                if envelope and opened and device.person.key in (envelope.person, opened[0].to_person):
+                    secrets[row.position[TIME_BYTES:]] = opened[1]
+                if len(secrets) == MESSAGE_SECRETS:
+                    yield from self._send(device, secrets)
+            yield PAUSE_S
+        yield from self._send(device, secrets)
+        while store.unsaved:
+            history.save()
+            yield PAUSE_S
+
+    def _send(self, device: Grant, secrets: dict[bytes, bytes]) -> Iterator[float]:
+        while secrets:
+            with suppress(RateLimited):
+                self._topics.publish(
+                    *(self._history.topic.topic_id, encode_handover(secrets)),
+                    neighbors_only=False,
+                    queue=True,
+                    queue_ttl_s=None,
+                    confirm=False,
+                    to_person=Heir(device.key),
+                )
+                secrets.clear()
+                return
+            yield SYNC_POLL_S
