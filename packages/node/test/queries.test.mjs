@@ -175,18 +175,6 @@ test("private and ordinary messages never mix", LIMIT, async (t) => {
   assert.deepEqual([warnings.length, warned.mock.calls[0].arguments[0], await next(later)], [1, warnings[0], 5]);
 });
 
-test("what is meant for one person does not go to everybody", LIMIT, async (t) => {
-  const room = await group(t);
-  const { person } = room;
-  for (const options of [{ withPerson: person }, { toPerson: person }, person, room.people[0], [person]]) {
-    await assert.rejects(room.send(dog(1), options), { name: "TypeError", message: /sendPrivate/ });
-  }
-  for (const options of [{ to: person }, { toPerson: person }, person]) {
-    await assert.rejects(room.share(new Uint8Array(3), options), { name: "TypeError", message: /sharePrivate/ });
-  }
-  assert.deepEqual([await room.count(), (await room.fileUsage()).files], [0, 0]);
-});
-
 test("an undefined value does not widen a filter, and a page that only reads cannot send", LIMIT, async (t) => {
   const room = await group(t);
   const wheres = [{ channel: undefined }, { channel: [undefined] }, { n: NaN }, new Map([["n", 1]])].map((where) => ({ where }));

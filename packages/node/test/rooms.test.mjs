@@ -203,3 +203,15 @@ test("a reader holds events up only above its bound", async () => {
     assert.equal(await Promise.race([reader.hasRoom().then(() => "room"), full]), expected);
   }
 });
+
+test("what is meant for one person does not go to everybody", LIMIT, async (t) => {
+  const room = await (await open(t)).create("family");
+  const { person } = room;
+  for (const options of [{ withPerson: person }, { toPerson: person }, person, room.people[0], [person]]) {
+    await assert.rejects(room.send("psst", options), { name: "TypeError", message: /sendPrivate/ });
+  }
+  for (const options of [{ to: person }, { toPerson: person }, person]) {
+    await assert.rejects(room.share(new Uint8Array(3), options), { name: "TypeError", message: /sharePrivate/ });
+  }
+  assert.deepEqual([await room.count(), (await room.fileUsage()).files], [0, 0]);
+});
