@@ -10,7 +10,7 @@ import anyio
 
 from kukuri_sidecar.node.replication.sql_store import READ_BYTES, SqlStore
 from kukuri_sidecar.node.storage.database import ERRORS, Values, classify
-from kukuri_sidecar.node.storage.names import DAMAGED_SUFFIX, LOG_SUFFIXES
+from kukuri_sidecar.node.storage.names import DAMAGED_SUFFIX, LOG_SUFFIXES, REPAIRED_SUFFIX
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_damage import readable_rows
 from kukuri_sidecar.node.storage.trouble import Trouble
@@ -145,6 +145,8 @@ class Saver:
     def _remove(self, name: str, keeps_backup: bool) -> None:
         if keeps_backup and os.path.lexists(self._profile.path / name):
             self._profile.set_aside(name)
+        elif name == self._damaged and not keeps_backup:
+            self._profile.write(self._database.name + REPAIRED_SUFFIX, b"")
         self._profile.remove(name, *(name + suffix for suffix in LOG_SUFFIXES))
 
     def _warn(self, cause: str) -> None:
