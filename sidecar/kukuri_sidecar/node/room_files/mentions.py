@@ -27,7 +27,7 @@ _TABLES = (
     "INDEX IF NOT EXISTS ended_by_cause ON ended (room, retracted)",
     "TABLE IF NOT EXISTS drafts (room BLOB, hash BLOB, source BLOB, last INT, UNIQUE (room, hash, source))",
     "TABLE IF NOT EXISTS added (room BLOB, hash BLOB, UNIQUE (room, hash))",
-    "TABLE IF NOT EXISTS written (room BLOB, anchor BLOB, hash BLOB, PRIMARY KEY (hash, room, anchor)) "
+    "TABLE IF NOT EXISTS written (room BLOB, anchor BLOB, hash BLOB, PRIMARY KEY (room, anchor, hash)) "
     "WITHOUT ROWID",
     "TABLE IF NOT EXISTS scans (room BLOB, source BLOB, number INT, UNIQUE (room, source))",
 )

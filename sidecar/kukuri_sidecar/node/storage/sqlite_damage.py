@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 # SQLITE_ERROR is what a query gets if the names in the schema are damaged.
 _DAMAGE = (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CONSTRAINT)
 _PASSING = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN)
+_ALL_FINDINGS = (1 << 31) - 1
+# The key of a table without row ids is the table itself, so the schema does not list it as an index.
+_KEY_AS_TABLE = (
+    "SELECT name FROM pragma_index_list(?) "
+    "WHERE origin = 'pk' AND name NOT IN (SELECT name FROM sqlite_master)"
+)
 
 
 def result_code(exc: Exception) -> int | None:
@@ -27,8 +34,36 @@ def is_damage(exc: Exception) -> bool:
 
 def check_pages(database: sqlite3.Connection) -> None:
     """Raise sqlite3.DatabaseError if the structure of the file is damaged."""
-    if database.execute("PRAGMA integrity_check(1)").fetchone() != ("ok",):
+    if not passes(database, "integrity_check"):
         raise sqlite3.DatabaseError("a page is damaged")
+
+
+def passes(database: sqlite3.Connection, check: Literal["quick_check", "integrity_check"]) -> bool:
+    """Return whether SQLite's check finds nothing that is true. Raises sqlite3.Error."""
+    first = database.execute(f"PRAGMA {check}(1)").fetchall()[0][0]
+    if first == "ok":
+        return True
+    if not _is_false_null(database, first):
+        return False
+    refuted = {first}  # It is repeated for each row, and real damage may come after any number of them.
+    with closing(database.execute(f"PRAGMA {check}({_ALL_FINDINGS})")) as findings:
+        for (finding,) in findings:
+            if finding not in refuted and not _is_false_null(database, finding):
+                return False
+            refuted.add(finding)
+    return True
+
+
+def _is_false_null(database: sqlite3.Connection, finding: str) -> bool:
+    """SQLite 3.40 sees NULLs in a table without row ids whose key is ordered unlike its columns."""
+    if not (found := re.fullmatch(r"NULL value in (\w+)\.(\w+)", finding)):
+        return False
+    table, column = found.groups()
+    for (key,) in database.execute(_KEY_AS_TABLE, (table,)).fetchall():
+        # SQLite would answer IS NULL from the schema, and without INDEXED BY it might read another index.
+        read = f"SELECT 1 FROM [{table}] INDEXED BY [{key}] WHERE typeof([{column}]) = 'null' LIMIT 1"  # noqa: S608
+        return not database.execute(read).fetchall()
+    return False
 
 
 def readable_rows(path: Path, table: str, key: str) -> Generator[tuple[Any, ...]]:
