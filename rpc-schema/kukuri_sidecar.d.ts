@@ -1780,7 +1780,7 @@ export interface ProfileBackupResult {
   size: number;
   /** Sentences to show to the user. */
   warnings: Array<string>;
-  /** true: the profile has damaged files, and so has the backup. */
+  /** true: the profile has damaged or unreadable files, and the backup lacks their data. */
   damaged: boolean;
   /** The earlier backup's new file name, in the same folder, if it may hold something that this one lacks. null: none was kept. */
   kept_as: string | null;

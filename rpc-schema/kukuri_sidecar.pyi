@@ -1647,7 +1647,7 @@ class ProfileBackupResult(TypedDict, total=False):
     warnings: Required[list[str]]
     """Sentences to show to the user."""
     damaged: Required[bool]
-    """true: the profile has damaged files, and so has the backup."""
+    """true: the profile has damaged or unreadable files, and the backup lacks their data."""
     kept_as: Required[str | None]
     """The earlier backup's new file name, in the same folder, if it may hold something that this one lacks. null: none was kept."""
 

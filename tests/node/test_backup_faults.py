@@ -21,7 +21,7 @@ from e2e.kept_files import PICTURE, share
 from e2e.test_backup import held, terminal
 from kits.needs import has
 from kukuri_sidecar.errors import FileError, FileExists
-from kukuri_sidecar.node.backup import contents, databases, earlier, encryption, restoring, scratch, writing
+from kukuri_sidecar.node.backup import contents, databases, encryption, restoring, scratch, summary, writing
 from kukuri_sidecar.node.backup.archive import Member, packed, unpacked
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.blobs import long_paths
@@ -187,17 +187,17 @@ def test_files_at_their_own_paths_are_counted(old):
 
 @pytest.mark.parametrize("step", [-1, 0, 1])
 def test_the_largest_summary_fits_the_manifest(step):
-    names = [f"state-{one:08x}" for one in range(earlier.MAX_TOPICS + step)]
-    marks = names[: earlier.LISTED_MARKS + step]
-    summary = earlier.summary(
+    names = [f"state-{one:08x}" for one in range(summary.MAX_TOPICS + step)]
+    marks = names[: summary.LISTED_MARKS + step]
+    largest = summary.summary(
         "a" * 64, [*names, "topics.json", "private-topics.json", "groups.json"], marks, marks
     )
     assert (
-        len(summary.topics) - earlier.MAX_TOPICS
-        == len(summary.damaged) - earlier.LISTED_MARKS
+        len(largest.topics) - summary.MAX_TOPICS
+        == len(largest.damaged) - summary.LISTED_MARKS
         == min(step, 0)
     )
-    assert unpacked(filter(None, packed([], summary)))[0] == summary
+    assert unpacked(filter(None, packed([], largest)))[0] == largest
 
 
 @pytest.mark.long

@@ -13,6 +13,7 @@ import msgspec
 from blake3 import blake3
 
 from kukuri_sidecar.errors import BackupDamaged, BackupTooNew
+from kukuri_sidecar.node.backup.amounts import Amount
 from kukuri_sidecar.node.backup.contents import is_allowed
 from kukuri_sidecar.node.backup.encryption import DAMAGED, PIECE_BYTES, TOO_NEW
 from kukuri_sidecar.node.storage.profile import FILE_MODE
@@ -30,7 +31,7 @@ class Member(NamedTuple):
     chunks: Iterable[bytes]
 
 
-class Summary(msgspec.Struct):
+class Summary(msgspec.Struct, omit_defaults=True):
     """The state of the profile when it was backed up. docs/reference/profile.md explains the fields."""
 
     endpoint_id: str | None
@@ -38,6 +39,8 @@ class Summary(msgspec.Struct):
     topics: dict[str, int]
     damaged: list[str]
     repairs: list[str]
+    host_id: str | None = None
+    amounts: dict[str, Amount] | None = None
 
 
 class _Version(msgspec.Struct):
@@ -51,6 +54,8 @@ class _Manifest(_Version):
 def packed(members: Iterable[Member], summary: Summary | None = None) -> Iterator[bytes]:
     """Yield the chunks of an archive."""
     hasher, manifest = blake3(), msgspec.json.encode(_Manifest(VERSION, summary))
+    if summary and len(manifest) > SMALL_BYTES:  # The next backup then counts them in the archive.
+        manifest = msgspec.json.encode(_Manifest(VERSION, msgspec.structs.replace(summary, amounts=None)))
     for member in chain([Member(MANIFEST, len(manifest), [manifest])], members):
         for chunk in _blocks(member):
             hasher.update(chunk)

@@ -2,26 +2,31 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
-from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import msgspec
 from blake3 import blake3
 
 from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.node.backup.amounts import Tally
 from kukuri_sidecar.node.backup.contents import (
     DATABASE,
     FILE_INDEX,
     GROUP_LOG,
     SETTINGS,
+    Unreadable,
+    blaming,
     names_in,
     stored_files,
 )
-from kukuri_sidecar.node.backup.databases import reading
+from kukuri_sidecar.node.backup.databases import open_copy, reading
 from kukuri_sidecar.node.backup.encryption import PIECE_BYTES
-from kukuri_sidecar.node.blobs.folders.folder import RECORD_SUFFIX, Folder, Record
+from kukuri_sidecar.node.backup.trees import is_tree_of
+from kukuri_sidecar.node.blobs.folders.folder import RECORD_SUFFIX, Folder, Record, tree_starts
 from kukuri_sidecar.node.blobs.records import Held
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile
 from kukuri_sidecar.node.config.syntax import ConfigSyntaxError, parse
@@ -31,8 +36,9 @@ from kukuri_sidecar.node.persistence.memory import FILE_TYPES
 from kukuri_sidecar.node.shared_state import merge
 from kukuri_sidecar.node.storage.entries import without_unreadable
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
-from kukuri_sidecar.node.storage.sqlite_damage import is_damage
+from kukuri_sidecar.node.storage.sqlite_damage import is_damage, passes
 from kukuri_sidecar.node.storage.state_files import without_bom
+from kukuri_sidecar.wire.bao import GROUP_BYTES
 from kukuri_sidecar.wire.keys import SecretKey
 
 _UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError, DecodeError, ConfigSyntaxError)
@@ -53,28 +59,48 @@ def endpoint_in(identity: bytes) -> str | None:
     return None
 
 
+def is_sound_copy(path: Path) -> bool:
+    """Return whether a database out of a backup is known to have a sound structure."""
+    with suppress(OSError, sqlite3.Error, ValueError), open_copy(path) as sql:
+        return sql is not None and passes(sql, "quick_check")
+    return False
+
+
 class Findings:
     """Reads all that a backup will hold. ``on_step`` raises to stop that."""
 
     def __init__(self, folder: Path, has_files: bool, on_step: Callable[[], None]) -> None:
         self.damaged: list[str] = []
+        self.unreadable: dict[str, str] = {}  # The reason for each file or directory, by its name.
+        self.has_files, self.tally = has_files, Tally()
         self.endpoint_id: str | None = None
-        self.remembered: list[str] = []  # ids of topics
+        self.remembered: list[str] = []  # ids of topics that have not been left for good
         self.outside = 0  # Counts the files that are served from the host's paths.
         self._folder, self._on_step = folder, on_step
         for names, is_sound in (
             (names_in(folder, SETTINGS), self._settings),
             (names_in(folder, GROUP_LOG), self._log),
             (names_in(folder, DATABASE) + names_in(folder, FILE_INDEX) * has_files, self._database),
-            (stored_files(folder) if has_files else (), self._stored),
+            (stored_files(folder, self.unreadable) if has_files else (), self._stored),
         ):
             for name in names:
                 on_step()
-                with suppress(FileNotFoundError):
+                with suppress(FileNotFoundError), self._noting(folder / name):
                     with suppress(*_UNREADABLE):
                         if is_sound(folder / name):
                             continue
                     self.damaged.append(name)
+
+    @contextmanager
+    def _noting(self, path: Path) -> Iterator[None]:
+        try:
+            with blaming(self._name(path)):
+                yield
+        except Unreadable as exc:
+            self.unreadable[exc.name] = exc.reason
+
+    def _name(self, path: Path) -> str:
+        return path.relative_to(self._folder).as_posix()
 
     def _settings(self, path: Path) -> bool:
         data = path.read_bytes()
@@ -88,7 +114,9 @@ class Findings:
         if path.name not in FILE_TYPES:
             return True
         file, reasons = without_unreadable(content, FILE_TYPES[path.name])
-        self.remembered += [topic.topic_id for topic in getattr(file, "topics", ())]
+        self.remembered += [
+            one.topic_id for field in ("topics", "traces") for one in getattr(file, field, ())
+        ]
         return not reasons
 
     def _log(self, path: Path) -> bool:
@@ -97,7 +125,10 @@ class Findings:
     def _database(self, path: Path) -> bool:
         with reading(path) as sql:
             try:
-                if sql is None or not self._pages(sql):
+                if sql is None:
+                    return False
+                self.tally.add_database(path.name, sql)
+                if not self._pages(sql):
                     return False
                 # SQLite checks only its own structure, and would miss a zeroed end of a long row.
                 match path.name.partition("-")[0], sql.execute("PRAGMA user_version").fetchone()[0]:
@@ -114,7 +145,7 @@ class Findings:
     def _pages(self, sql: sqlite3.Connection) -> bool:
         sql.set_progress_handler(self._on_step, _INSTRUCTIONS_PER_STEP)
         try:
-            return sql.execute("PRAGMA quick_check(1)").fetchall() == [("ok",)]
+            return passes(sql, "quick_check")
         finally:
             sql.set_progress_handler(None, 0)
             self._on_step()  # SQLite swallows a cancellation in the handler, so this raises it again.
@@ -131,6 +162,8 @@ class Findings:
         return False
 
     def _stored(self, path: Path) -> bool:
+        path.open("rb").close()  # Else each unreadable file that no check reads would restart the writing.
+        self.tally.add_stored(self._name(path), path.read_bytes)
         match path.relative_to(self._folder).parts:
             case ("blobs", _) if path.suffix == ".json":
                 return self._blob(path)
@@ -145,11 +178,13 @@ class Findings:
             held = msgspec.json.decode(record.read_bytes(), type=Held)
         except msgspec.ValidationError:  # An application may keep its own JSON in this folder.
             return True
-        if held.path:
-            self.outside += 1
-            return True
+        blob_hash = bytes.fromhex(record.stem)
+        self.outside += bool(held.path)
         try:
-            self._compare(record.with_suffix(".data"), bytes.fromhex(record.stem))
+            if not held.path:
+                self._compare(record.with_suffix(".data"), blob_hash)
+            if held.size > GROUP_BYTES:
+                self._trees(record.with_suffix(".tree"), [(blob_hash, held.size, 0)])
         except FileNotFoundError:
             return not record.exists()  # A removal deletes the record first.
         return True
@@ -159,18 +194,30 @@ class Findings:
         if place := next((one for one in folder.record.places if one.path is None), None):
             for index in folder.listing.indices:
                 # The record comes before the files, and a restore leaves out names that a system refuses.
-                with suppress(OSError):
-                    self._compare(Path(folder.file_of(place, index)), folder.listing.hash_at(index))
+                if os.path.isfile(file := folder.file_of(place, index)):
+                    with suppress(FileNotFoundError):
+                        self._compare(Path(file), folder.listing.hash_at(index))
         else:
             self.outside += folder.listing.files
+        with suppress(FileNotFoundError):  # A folder's removal deletes the record last.
+            hash_at, starts = folder.listing.hash_at, tree_starts(folder.sizes)
+            blobs = ((hash_at(index), size, starts[index]) for index, size in enumerate(folder.sizes))
+            self._trees(folder.trees_path, (one for one in blobs if one[1] > GROUP_BYTES))
         return folder.listing.hash.hex() == record.stem
 
     def _compare(self, path: Path, expected: bytes) -> None:
-        hasher = blake3()
-        for chunk in self._chunks(path):
-            hasher.update(chunk)
-        if hasher.digest() != expected:
-            self.damaged.append(path.relative_to(self._folder).as_posix())
+        with self._noting(path):
+            hasher = blake3()
+            for chunk in self._chunks(path):
+                hasher.update(chunk)
+            if hasher.digest() != expected:
+                self.damaged.append(self._name(path))
+
+    def _trees(self, path: Path, blobs: Iterable[tuple[bytes, int, int]]) -> None:
+        """Check a file of trees, given hash and size of each blob and where its tree starts."""
+        with self._noting(path), path.open("rb") as file:
+            if not all(is_tree_of(one, size, file, start, self._on_step) for one, size, start in blobs):
+                self.damaged.append(self._name(path))
 
     def _chunks(self, path: Path) -> Iterator[bytes]:
         with path.open("rb") as file:

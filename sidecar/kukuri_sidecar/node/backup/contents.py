@@ -6,7 +6,7 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from kukuri_sidecar.node.blobs.long_paths import LONG_CHARS, extended
@@ -14,11 +14,13 @@ from kukuri_sidecar.wire.collection import refusal
 
 _ID = "[0-9a-f]{64}"
 DATABASE = re.compile(rf"(history|state)-{_ID}(\.[a-z]+)?\.sqlite2?(\.spare)?")
-FILE_INDEX = re.compile(r"room-files\.sqlite")
+INDEX_NAME = "room-files.sqlite"
+FILE_INDEX = re.compile(re.escape(INDEX_NAME))
 GROUP_LOG = re.compile(rf"group-{_ID}\.log")
 SETTINGS = re.compile(
     r"(identity|config|topics|private-topics|groups|topic-traces|peers|peer-hints|opinions|bans|records)\.json"
 )
+_STORES = ("blobs", "sealed-files")
 _STORED = re.compile(
     rf"blobs/{_ID}\.(json|tree|data)|blobs/folders-1/{_ID}\.(folder|trees|files(/.+)?)"
     r"|sealed-files/[0-9a-f]+/[0-9a-f]+"
@@ -27,6 +29,25 @@ NO_IDENTITY = "the backup lacks the node's key, which the application supplies: 
 
 Report = Callable[[int, int], None]
 """Is told the bytes that are done and those that are expected. It raises to stop the work."""
+
+
+class Unreadable(Exception):
+    """A file of the profile cannot be read. The backup goes on without it."""
+
+    def __init__(self, name: str, error: OSError) -> None:
+        super().__init__(name)
+        self.name, self.reason = name, _reason(error)
+
+
+@contextmanager
+def blaming(name: str) -> Iterator[None]:
+    """Turn an OSError into Unreadable, unless the file has only gone."""
+    try:
+        yield
+    except FileNotFoundError:
+        raise
+    except OSError as exc:
+        raise Unreadable(name, exc) from exc
 
 
 def deep(path: Path) -> Path:
@@ -41,15 +62,32 @@ def size_of(path: Path) -> int:
     return 0
 
 
+def size_if_known(path: Path) -> int:
+    """Return the size of a file, or 0 if it cannot be had."""
+    with suppress(OSError):
+        return path.stat().st_size
+    return 0
+
+
 def names_in(folder: Path, kind: re.Pattern[str]) -> list[str]:
     """Return the profile's files of one kind."""
     return sorted(filter(kind.fullmatch, os.listdir(folder)))
 
 
-def stored_files(folder: Path) -> Iterator[str]:
-    """Yield the complete files of the stores. A record follows its data, as it does when it is written."""
-    for store in ("blobs", "sealed-files"):
-        for parent, _, files in os.walk(folder / store, topdown=False, onerror=_unless_gone):
+def stored_files(folder: Path, unreadable: dict[str, str]) -> Iterator[str]:
+    """Yield the complete files of the stores. A record follows its data, as it does when it is written.
+
+    A directory that cannot be listed is added to ``unreadable``, with the reason.
+    """
+
+    def note(error: OSError) -> None:
+        name = Path(error.filename).relative_to(folder).as_posix()
+        is_ours = name in (*_STORES, "blobs/folders-1") or is_allowed(f"{name}/0")
+        if is_ours and not isinstance(error, FileNotFoundError | NotADirectoryError):
+            unreadable[name] = _reason(error)
+
+    for store in _STORES:
+        for parent, _, files in os.walk(folder / store, topdown=False, onerror=note):
             for file in sorted(files, key=lambda one: one.endswith((".json", ".folder"))):
                 if is_allowed(name := Path(parent, file).relative_to(folder).as_posix()):
                     yield name
@@ -72,6 +110,5 @@ def _is_plain(part: str) -> bool:
     return part not in ("", ".", "..") and "\0" not in part
 
 
-def _unless_gone(error: OSError) -> None:
-    if not isinstance(error, FileNotFoundError):
-        raise error
+def _reason(error: OSError) -> str:
+    return error.strerror or type(error).__name__

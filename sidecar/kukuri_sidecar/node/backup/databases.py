@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import sqlite3
@@ -25,6 +26,7 @@ from kukuri_sidecar.node.storage.sqlite_file import LOG_PAGES, connect_to
 BUSY_MS = 10_000
 IN_MEMORY_BYTES = 1 << 20  # Most databases are smaller, and need no file for their copy.
 _UNWRITABLE = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL)
+_UNREADABLE = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_IOERR)
 _WITHOUT_LOCKS = "win32-none" if sys.platform == "win32" else "unix-none"
 
 Content = tuple[int, Iterable[bytes]]
@@ -32,7 +34,10 @@ Content = tuple[int, Iterable[bytes]]
 
 @contextmanager
 def reading(path: Path) -> Iterator[sqlite3.Connection | None]:
-    """Yield a read transaction, or None if the file is too damaged for one. Raises FileNotFoundError."""
+    """Yield a read transaction, or None if the file is too damaged for one.
+
+    Raises OSError if the file is gone or unreadable, and StorageError if a later attempt may succeed.
+    """
     with ExitStack() as stack:
         sql: sqlite3.Connection | None = None
         try:
@@ -43,11 +48,31 @@ def reading(path: Path) -> Iterator[sqlite3.Connection | None]:
         except (sqlite3.Error, ValueError) as exc:
             path.lstat()
             if not (is_damage(exc) and path.is_file()):
-                raise StorageError(f"cannot read {path.name}: {exc}", operation="backup") from exc
+                raise _failure(path, exc) from exc
         try:
             yield sql
         except sqlite3.Error as exc:
-            raise StorageError(f"cannot read {path.name}: {exc}", operation="backup") from exc
+            raise _failure(path, exc) from exc
+
+
+def _failure(path: Path, exc: Exception) -> Exception:
+    if result_code(exc) in _UNREADABLE or not path.is_file():
+        return OSError(errno.EIO, str(exc))
+    return StorageError(f"cannot read {path.name}: {exc}", operation="backup")
+
+
+@contextmanager
+def open_copy(path: Path) -> Iterator[sqlite3.Connection | None]:
+    """Yield a database out of a backup, or None if it is too damaged. No file is made beside it."""
+    try:
+        sql = connect_to(_for_sqlite(path), "ro&immutable=1", "SELECT count(*) FROM sqlite_master")
+    except (sqlite3.Error, ValueError) as exc:
+        if not is_damage(exc):
+            raise
+        yield None
+    else:
+        with closing(sql):
+            yield sql
 
 
 @contextmanager

@@ -12,9 +12,10 @@ from typing import BinaryIO
 
 from kukuri_sidecar.errors import BackupDamaged, FileError, FileExists
 from kukuri_sidecar.node.backup.archive import Member, unpacked
-from kukuri_sidecar.node.backup.contents import NO_IDENTITY, Report, deep, fits_system
+from kukuri_sidecar.node.backup.contents import INDEX_NAME, NO_IDENTITY, Report, deep, fits_system
 from kukuri_sidecar.node.backup.encryption import DAMAGED, decrypted
 from kukuri_sidecar.node.backup.new_device import settle_device
+from kukuri_sidecar.node.backup.summary import judge_index_again
 from kukuri_sidecar.node.blobs.files import require_space, typed_errors
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.own_databases import refuse_database
@@ -84,6 +85,8 @@ def _unpack(chunks: Iterator[bytes], folder: Path) -> list[str]:
             skipped, example = skipped + 1, member.name.partition(".files/")[2]
             for _ in member.chunks:
                 pass
+    if summary:
+        judge_index_again(summary, folder / INDEX_NAME)
     warnings = [WAS_DAMAGED] if summary and summary.damaged else []
     return warnings + [SKIPPED.format(skipped, example)] * bool(skipped)
 

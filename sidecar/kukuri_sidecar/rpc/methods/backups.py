@@ -64,7 +64,12 @@ class ProfileBackupResult(Result):
 
     size: Annotated[int, Meta(description="Size of the backup in bytes.")]
     warnings: _Warnings
-    damaged: Annotated[bool, Meta(description="true: the profile has damaged files, and so has the backup.")]
+    damaged: Annotated[
+        bool,
+        Meta(
+            description="true: the profile has damaged or unreadable files, and the backup lacks their data."
+        ),
+    ]
     kept_as: Annotated[
         str | None,
         Meta(
@@ -112,7 +117,13 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
         from kukuri_sidecar.node.backup.writing import back_up
 
         return back_up(
-            profile.path, path, params.password, report, files=params.files, overwrite=params.overwrite
+            profile.path,
+            path,
+            params.password,
+            report,
+            files=params.files,
+            overwrite=params.overwrite,
+            running_id=node.endpoint_id.hex(),
         )
 
     written = await _in_thread(call, work)
