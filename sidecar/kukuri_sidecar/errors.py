@@ -492,6 +492,7 @@ class DiskFull(SidecarError):
     """The disk is full. Free some space; the same call then resumes a download."""
 
     kind, code, retryable = "disk_full", 1505, True
+    lacking_bytes = 0  # if it is known
 
 
 class FileError(SidecarError):
