@@ -9,6 +9,7 @@ import * as Y from "yjs";
 
 const [UPDATE, ASK, ASK_BACK, AWARENESS] = [0, 1, 2, 3];
 const PART_BYTES = 200_000; // below the 256 KiB of a room's message
+const TICKET_BYTES = 2048; // more than the longest ticket of a file
 const MAX_PARTS = 255;
 const RETRY_MS = 1000;
 
@@ -478,11 +479,12 @@ class Store {
 
   async #writeSegment(update) {
     const { state } = this.#room;
-    const [name, count] = [newName(), Math.ceil(update.length / PART_BYTES)];
+    const parts = [...partsOf(update)];
+    const [name, count] = [newName(), parts.length];
     const keys = Array.from({ length: count }, (_, index) => `${name}/${index}/${count}`);
     for (const [index, key] of keys.entries()) {
       try {
-        await state.set(key, update.subarray(index * PART_BYTES, (index + 1) * PART_BYTES));
+        await state.set(key, parts[index]);
       } catch (error) {
         // A last part without an answer may have completed the segment, on which others then rely.
         const useless = error.kind ? keys.slice(0, index) : index < count - 1 ? keys.slice(0, index + 1) : [];
@@ -490,6 +492,16 @@ class Store {
         throw error;
       }
     }
+  }
+}
+
+/** Yields the values of a segment. A file whose ticket were cut in two would count as unused. */
+function* partsOf(update) {
+  for (let at = 0, end; at < update.length; at = end) {
+    end = at + PART_BYTES;
+    const last = end < update.length ? String.fromCharCode(...update.subarray(end - TICKET_BYTES, end)) : "";
+    end -= /b(l(o(b[a-z2-7]*)?)?)?$/.exec(last)?.[0].length ?? 0;
+    yield update.subarray(at, end);
   }
 }
 

@@ -2,9 +2,12 @@
 
 import base64
 import json
+import os
 from random import Random
 
 from e2e.hosts import until
+from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_ticket
+from kukuri_sidecar.wire.ids import BlobHash
 
 PICTURE = b"a picture that is known" + Random(0).randbytes(200_000)
 
@@ -39,3 +42,27 @@ async def becomes(host, topic, file, state):
 async def fetch(host, topic, file, **params):
     got = await host.call("blob.get", topic_id=topic, ticket=file["ticket"], **params)
     return base64.b64decode(got["data_b64"])
+
+
+async def listed(host):
+    return {one["hash"] for one in (await host.call("blob.list"))["blobs"]}
+
+
+async def trashes(host, size):
+    async def is_so():
+        return (await host.call("blob.usage"))["trash_bytes"] == size
+
+    await until(is_so, f"{size} bytes in the trash")
+
+
+def absent(file, count):
+    """Return the tickets of so many files that nobody has."""
+    addr, _ = decode_blob_ticket(file["ticket"])
+    return [encode_blob_ticket(addr, BlobHash(os.urandom(32))) for _ in range(count)]
+
+
+def save_over(path):
+    """Do what an editor does to a file that it has opened, even if that is read-only."""
+    path.chmod(0o600)
+    with path.open("r+b") as file:
+        file.write(b"edited")

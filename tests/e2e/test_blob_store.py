@@ -100,7 +100,7 @@ async def test_the_store_is_closed_to_others_and_a_download_follows_the_umask(tm
                 await refused(host, "unknown_blob", "blob.get", hash=wanted, peers=[provider])
     finally:
         os.umask(before)
-    assert {mode(path) for path in (tmp_path / "profile" / "blobs").iterdir()} == {0o600}
+    assert {mode(path) for path in (tmp_path / "profile" / "blobs").iterdir()} == {0o600, 0o400}
     assert mode(tmp_path / "copied") == mode(tmp_path / "fetched") == 0o640
 
 

@@ -13,7 +13,7 @@ from e2e.kept_files import add, fetch, kept, naming, share
 from e2e.test_group_late import meet, remove_unheard
 from e2e.test_private_topics import join
 from kukuri_sidecar.wire.room_files import MAX_NAMES
-from peers.sidecar import node
+from peers.sidecar import RpcError, node
 from sim.devices import b64
 
 pytestmark = pytest.mark.anyio
@@ -56,13 +56,20 @@ async def given_up(host, topic):
 
 
 async def keeps_only(host, *files):
-    """Ask for the whole store, so that all goes that may go."""
-    whole = b64(bytes(STORE_BYTES))
-    if files:
-        await refused(host, "limit_reached", "blob.add", data_b64=whole)
-    else:
-        await host.call("blob.remove", hash=(await host.call("blob.add", data_b64=whole))["hash"])
-    assert await held(host) == {one["hash"] for one in files}
+    """Ask for more than is free until that is refused, so that all goes that may go."""
+
+    async def is_so():
+        return await held(host) == {one["hash"] for one in files}
+
+    while True:
+        usage = await host.call("blob.usage")
+        size = STORE_BYTES - usage["stored_bytes"] - usage["trash_bytes"] + 1
+        try:
+            await host.call("blob.remove", hash=(await add(host, None, bytes(size)))["hash"])
+        except RpcError as error:
+            assert error.kind == "limit_reached"  # noqa: PT017 - it ends the loop
+            break
+    await until(is_so, "freeing")  # A file at a path takes no room, and goes a moment after its message.
 
 
 @pytest.mark.long

@@ -105,7 +105,7 @@ async def test_long_paths_work_and_are_shown_as_given(tmp_path):
     assert read_folder(target) == {deep: b"deep", f"{deep}2": b"deep"}
 
 
-async def test_a_safe_extension_takes_no_space_and_goes_with_its_blob(tmp_path):
+async def test_a_copy_has_a_safe_extension_and_goes_with_its_blob(tmp_path):
     async def stored(host, extension):
         added = await host.call("blob.add", data_b64="AAAA")
         return Path((await host.call("blob.get", hash=added["hash"], extension=extension))["path"])
@@ -114,7 +114,7 @@ async def test_a_safe_extension_takes_no_space_and_goes_with_its_blob(tmp_path):
         alias = await stored(host, ".JPG")
         for unsafe in ("html", "svg", "exe", "jpg.bat", "jpg/../a", ""):
             data = await stored(host, unsafe)
-            assert (alias.suffix, data.suffix, alias.samefile(data)) == (".jpg", ".data", True)
+            assert (alias.suffix, data.suffix, alias.samefile(data)) == (".jpg", ".data", bool(unsafe))
         await host.call("blob.remove", hash=alias.stem)
         assert not alias.parent.exists()
         await stored(host, "jpg")

@@ -6,17 +6,22 @@ import json
 import os
 import shutil
 import sys
+from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import anyio
 import pytest
+from anyio import to_thread
 
 from kits.blob_kit import content, false_provider, hash_of
 from kukuri_sidecar.errors import DiskFull, LimitReached, Refused
 from kukuri_sidecar.node.blobs import store as store_module
 from kukuri_sidecar.node.blobs import web_mark
+from kukuri_sidecar.node.blobs.constants import DAY_MS, KEPT_DAYS
 from kukuri_sidecar.node.blobs.directory import Directory
+from kukuri_sidecar.node.blobs.files import require_space
 from kukuri_sidecar.node.blobs.records import EVERYBODY, MAX_PATHS, Held, HostFile, Use
 from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Channel
@@ -216,16 +221,46 @@ async def test_the_marks_of_other_systems_are_set_before_the_file_has_its_name(w
     assert (await world.get(target=tmp_path / "d")).is_mark_lost
 
 
-async def test_without_links_an_extension_takes_a_copy_and_never_fails_the_call(world, monkeypatch):
+async def test_a_copy_needs_no_links_and_never_fails_the_call(world, monkeypatch):
     monkeypatch.setattr("os.link", failing(errno.EPERM))
     alias = (await world.get(extension="png")).path
     assert (alias.suffix, alias.stat().st_nlink) == (".png", 1)
+    alias.chmod(0o600)
     alias.write_bytes(b"edited")
     assert (await world.get(extension="png")).path.read_bytes() == DATA
-    monkeypatch.setattr("shutil.copyfile", failing(errno.ENOSPC))
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=1))
     assert (await world.get(extension="gif")).path.suffix == ".data"
     await world.transfers.remove(HASH)
     assert [path.name for path in alias.parents[1].iterdir()] == ["partials.json"]
+
+
+async def trashed(world):
+    await world.get(ROOM)
+    await world.transfers.set_trash(ROOM, {HASH}, is_cache=False)
+    world.store.is_left = ROOM.hex().__eq__
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+@pytest.mark.parametrize("step_days", [1, 4_000])
+async def test_the_trash_of_a_room_that_was_left_lasts_its_days(world, over, step_days):
+    await trashed(world)
+    for day in range(KEPT_DAYS + over + 1):
+        for hour in (0, 1):
+            world.store.age_left_trash(day * step_days * DAY_MS + hour * 3_600_000)
+    assert world.store.has(HASH) == (over < 0)
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+async def test_the_trash_gives_way_on_a_full_disk_only_if_that_is_enough(world, tmp_path, monkeypatch, over):
+    await trashed(world)
+    taken = world.store.used_bytes
+    monkeypatch.setattr(
+        shutil, "disk_usage", lambda _: SimpleNamespace(free=1 + taken - world.store.used_bytes)
+    )
+    fill = partial(to_thread.run_sync, require_space, tmp_path, 1 + taken + over)
+    with pytest.raises(DiskFull) if over > 0 else nullcontext():
+        await world.transfers.thread.with_disk_space(fill)
+    assert world.store.has(HASH) == (over > 0)
 
 
 @pytest.mark.parametrize("count", [MAX_PATHS - 1, MAX_PATHS, MAX_PATHS + 1])

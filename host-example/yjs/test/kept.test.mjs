@@ -375,3 +375,14 @@ test("text that follows a word of a removed member, which the remover never got,
   await until(() => cy.room.people.length === 2);
   for (const room of [group, cy.room]) await until(async () => (await visit(t, room)) === "word chapter");
 });
+
+test("a value that is saved in parts has each ticket in one piece", LIMIT, async (t) => {
+  const { room } = await start(t, null);
+  const { ticket } = await room.add(new Uint8Array(1));
+  const { doc, provider } = await edit(t, silent(room));
+  doc.getMap().set("album", Array(2500).fill(ticket).join(" "));
+  await provider.destroy();
+  const values = (await room.state.list()).map(({ value }) => Buffer.from(value).toString("latin1"));
+  assert.ok(values.length > 1);
+  assert.equal(values.reduce((count, value) => count + value.split(ticket).length - 1, 0), 2500);
+});

@@ -28,7 +28,7 @@ SEALED_NAME_BYTES = NAME_BYTES + SEAL_BYTES
 PIECE_BYTES = 64 << 10
 SEALED_PIECE_BYTES = PIECE_BYTES + SEAL_BYTES
 MARK_BYTES = 16
-MAX_NAMES = 128  # of one message or entry
+MAX_NAMES = 128  # of one reference
 MAX_REFERENCES = 128  # of one frame
 MAX_TICKET_CHARS = 2_000
 HINT_BYTES = 16
@@ -151,7 +151,7 @@ def name_of(blob_hash: BlobHash, *, is_collection: bool) -> bytes:
     return blob_hash + bytes([is_collection])
 
 
-def tickets_in(payload: bytes, most: int = MAX_NAMES) -> dict[bytes, str]:
+def tickets_in(payload: bytes) -> dict[bytes, str]:
     """Return the blob tickets that stand in a payload as text, by the names of their files."""
     tickets: dict[bytes, str] = {}
     at = failures = 0
@@ -164,8 +164,7 @@ def tickets_in(payload: bytes, most: int = MAX_NAMES) -> dict[bytes, str]:
             at = match.start() + 1 if failures <= _FALSE_STARTS else match.end()
             continue
         at = match.start() + len(ticket)
-        if len(tickets) < most:
-            tickets.setdefault(name, ticket)
+        tickets.setdefault(name, ticket)
     return tickets
 
 

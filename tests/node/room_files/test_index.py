@@ -9,15 +9,16 @@ from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.room_files import index as module
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE
 from kukuri_sidecar.node.room_files.index import LAST_RETRY_MS, Index, Quota
+from kukuri_sidecar.node.room_files.parts import whole_of
 from kukuri_sidecar.node.room_files.scanner import Found
 from kukuri_sidecar.node.room_files.space import UNLIMITED, Space
 from kukuri_sidecar.node.room_files.trash import DAY_MS, KEPT_DAYS, Trash
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.keeper_options import read_size
-from kukuri_sidecar.wire.history import position_at
+from kukuri_sidecar.wire.history import TIME_BYTES, position_at
 from kukuri_sidecar.wire.ids import TopicId
-from kukuri_sidecar.wire.room_files import MAX_REFERENCES, SEALED_NAME_BYTES, Status
+from kukuri_sidecar.wire.room_files import MAX_NAMES, MAX_REFERENCES, SEALED_NAME_BYTES, Status
 
 A, B = TopicId(b"a" * 32), TopicId(b"b" * 32)
 AUTHOR, NOW_MS = b"p" * 32, 1_000_000
@@ -129,7 +130,7 @@ def test_the_number_of_files_and_anchors_is_bounded(index, monkeypatch, over):
     monkeypatch.setattr(module, "MAX_ANCHORS", 4)
     gone = [store(index, A, b"%d" % number, number, 0, Quota(100, False)) for number in range(3 + over)]
     gone.append(refer(index, b"last", 9, b"f"))
-    assert sum(map(len, gone)) == (over > 0)
+    assert (sum(map(len, gone)), len(index.noted_after(A, 0)[0])) == (0, min(4, 4 + over))
     monkeypatch.setattr(module, "MAX_ANCHORS", 100)
     gone = [store(index, B, b"%d" % number, number, 0, Quota(100, False)) for number in range(4 + over)]
     assert sum(map(len, gone)) == (over > 0)
@@ -196,11 +197,47 @@ def test_a_size_that_a_peer_claims_need_not_fit_sqlite(index, size):
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_the_references_of_a_topic_are_bounded(index, monkeypatch, over):
     monkeypatch.setattr(module, "MAX_TOPIC_NAMES", 6)
-    store(index, A, b"oldest", 1, 10)
+    refer(index, b"oldest", 1, b"f")
     refer(index, b"two", 2, b"a", b"b")
-    gone = refer(index, b"many", 3, *(b"%d" % number for number in range(3 + over)))
-    assert gone == [(A, b"oldest")] * (over > 0)
+    refer(index, b"many", 3, *(b"%d" % number for number in range(3 + over)))
+    assert index.status(A, b"f") is (Status.UNKNOWN if over > 0 else Status.WANTED)
     assert index.status(A, b"a") is Status.WANTED
+
+
+def test_a_file_outlasts_the_bound_on_anchors_until_its_space_is_needed(index, monkeypatch):
+    monkeypatch.setattr(module, "MAX_ANCHORS", 2)
+    store(index, A, b"avatar", 1, 60)
+    for time_ms in (2, 3, 4):
+        refer(index, b"m%d" % time_ms, time_ms, b"avatar")
+        refer(index, b"m%d" % time_ms, time_ms, kind="retracted")
+    assert index.noted_after(A, 0)[0][0].anchor == b"avatar", "retracted messages make way first"
+    for names in ([b"avatar"], []):
+        for time_ms in (5, 6):
+            refer(index, b"m%d" % time_ms, time_ms, *names, kind="read" if names else "retracted")
+    assert index.status(A, b"avatar") is Status.HELD
+    assert store(index, A, b"new", 7, 60) == [b"avatar"]
+    for time_ms in (8, 9):
+        refer(index, b"m%d" % time_ms, time_ms, b"new")
+    assert index.status(A, b"avatar") is Status.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    "count", [MAX_NAMES - 1, MAX_NAMES, MAX_NAMES + 1, pytest.param((1 << 20) // 112, marks=pytest.mark.long)]
+)
+@pytest.mark.parametrize("anchor", [b"s" * 17, b"m" + position_at(0)[TIME_BYTES:]], ids=["value", "message"])
+def test_a_keeper_hears_of_any_number_of_files_and_never_misses_one_that_stays(index, anchor, count):
+    names, told, after = [b"%033d" % number for number in range(count + 5)], {}, 0
+    versions = [names[:5], names[:count], names[:count][::-1], names[5:][::-1] + names[:5], names[:5]]
+    for time_ms, version in enumerate(versions, 1):
+        index.note(A, [Found(anchor, position_at(time_ms), AUTHOR, dict.fromkeys(version), arrival=1)], {})
+        while (page := index.noted_after(A, after))[0]:
+            for one in page[0]:
+                assert whole_of(one.anchor, one.position) == anchor
+                assert len(one.tickets) <= MAX_NAMES
+                told[one.anchor] = one.tickets
+                assert all(any(name in tickets for tickets in told.values()) for name in names[:5])
+            after = page[1]
+        assert {name for tickets in told.values() for name in tickets} == {*version}
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])

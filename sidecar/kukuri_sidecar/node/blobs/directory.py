@@ -23,6 +23,7 @@ from kukuri_sidecar.wire.ids import BlobHash
 
 DATA_SUFFIX, TREE_SUFFIX, PARTIAL_SUFFIX = ".data", ".tree", ".part"
 PARTIALS = "partials.json"
+FOLDERS = "folders-1"
 _DATA_NAME_CHARS = 70  # of `/<hash>.data`
 
 _log = logging.getLogger(__name__)
@@ -55,7 +56,9 @@ class Directory:
         names = {file.name for file in files}
         with suppress(OSError):
             found = aliases.all_in(self._folder) if self._folder else []
-            aliases.delete(one for one in found if f"{one.stem}.json" not in names)
+            aliases.delete([one for one in found if not self._has_record(one)])
+            for alias in found:
+                self._cut_link(alias)
         for file in files:
             with suppress(OSError):  # Some file systems have no modes, and the next load tries again.
                 if not (is_plain(file) and self._is_ours(file)):
@@ -114,21 +117,12 @@ class Directory:
             self._replace(scratch, name, is_ours)
         finally:
             scratch.unlink(missing_ok=True)
-        if name.endswith(DATA_SUFFIX):
-            self.renew_aliases(self.file(name))
 
-    def alias(self, data: Path, extension: str) -> Path:
-        """Return a second name of a ``<hash>.data``, which lasts as long as the blob."""
+    def alias(self, name: str) -> Path:
+        """Return the path for a copy that the host gets, whose folder then exists."""
         if not aliases.is_home(home := self.file(aliases.SUBFOLDER)):
             self.make_way(home.name).mkdir(DIRECTORY_MODE)
-        aliases.make(data, alias := home / f"{data.stem}.{extension}", self.scratch)
-        return alias
-
-    def renew_aliases(self, data: Path) -> None:
-        """Link to a ``<hash>.data`` that was replaced, or the old one would go on taking space."""
-        with suppress(OSError):
-            for alias in aliases.of(data):
-                aliases.make(data, alias, self.scratch)
+        return home / name
 
     def delete(self, blob_hash: BlobHash, held: Held) -> None:
         """Delete the files of a blob whose record is gone."""
@@ -153,6 +147,22 @@ class Directory:
     def files(self) -> list[Path]:
         """Return all that the folder holds."""
         return sorted(self._folder.iterdir()) if self._folder and self._folder.exists() else []
+
+    def _has_record(self, alias: Path) -> bool:
+        is_folder = alias.suffix == f".{aliases.OF_FOLDER}"
+        return self.file(f"{FOLDERS}/{alias.stem}.folder" if is_folder else f"{alias.stem}.json").exists()
+
+    def _cut_link(self, alias: Path) -> None:
+        """Replace a hard link to the data, as versions up to 0.4.0 have handed out, by a copy."""
+        with suppress(OSError):
+            if alias.samefile(data := self.file(alias.stem + DATA_SUFFIX)):
+                alias.unlink()
+                scratch = self.scratch()
+                try:
+                    aliases.finish(shutil.copyfile(data, scratch), data)
+                    scratch.replace(alias)
+                finally:
+                    scratch.unlink(missing_ok=True)
 
     def _replace(self, scratch: Path, name: str, is_ours: bool) -> None:
         if not self.is_temporary:

@@ -83,7 +83,11 @@ def require_space(folder: Path, size: int) -> None:
     except OSError:
         return
     if 0 < free < size:  # Some network and FUSE file systems always report 0.
-        raise DiskFull(f"the disk lacks {size - free} bytes for this file: free some space, then call again")
+        error = DiskFull(
+            f"the disk lacks {size - free} bytes for this file: free some space, then call again"
+        )
+        error.lacking_bytes = size - free
+        raise error
 
 
 def put_in_place(finished: Path, target: Path, *, overwrite: bool) -> None:

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import BlobCorrupt, BlobTooLarge, DiskFull, FileError, LimitReached, UnknownBlob
 from kukuri_sidecar.events import Emit
-from kukuri_sidecar.node.blobs.aliases import safe_extension
 from kukuri_sidecar.node.blobs.channels import Channels
 from kukuri_sidecar.node.blobs.constants import MAX_DOWNLOADS
 from kukuri_sidecar.node.blobs.download import Download, Windows
@@ -32,6 +31,7 @@ from kukuri_sidecar.node.blobs.files import (
     typed_errors,
 )
 from kukuri_sidecar.node.blobs.folder_transfers.calls import Folders
+from kukuri_sidecar.node.blobs.handing_out import hand_out
 from kukuri_sidecar.node.blobs.hashing import write_tree
 from kukuri_sidecar.node.blobs.host_files import host_file
 from kukuri_sidecar.node.blobs.long_paths import is_same
@@ -106,10 +106,8 @@ class Getting:
         try:
             with call.scope, typed_errors("write"), watching_marks() as lost:
                 got = await self._get(call, keys)
-                if not wanted.target and (extension := safe_extension(wanted.extension)):
-                    got = replace(
-                        got, path=await self._thread.run(self._alias, wanted.hash, got.path, extension)
-                    )
+                if not (wanted.target or wanted.is_cache):
+                    got = replace(got, path=await hand_out(self._thread, wanted, got.path))
                 if lost.is_set() and not self._has_lost_a_mark:
                     self._has_lost_a_mark = True  # A disk without marks would fill the log.
                     _log.warning(
@@ -200,15 +198,6 @@ class Getting:
                         is_spent = False
                     found = await search.find()
                     is_spent = not found
-
-    def _alias(self, blob_hash: BlobHash, path: Path, extension: str) -> Path:
-        """Return the store's data under a name with the extension, and any other path as it is."""
-        try:
-            if self._store.has_data(blob_hash) and path == self._store.data_file(blob_hash):
-                return self._store.directory.alias(path, extension)
-        except (OSError, DiskFull) as exc:
-            _log.warning("a fetched file has not got its extension: %s", type(exc).__name__)
-        return path
 
     def _search(self, wanted: Wanted, keys: TopicKeys | None) -> Search:
         providers = Providers(self._channels, self._topics, wanted)
@@ -363,7 +352,6 @@ class Getting:
             put_in_place(
                 download.path, store.directory.make_way(store.data_file(blob_hash).name), overwrite=True
             )
-            store.directory.renew_aliases(store.data_file(blob_hash))
             store.keep(blob_hash, size, use, None, tree)
         else:
             store.add_use(blob_hash, use)

@@ -45,6 +45,9 @@ class Held(Struct, frozen=True, omit_defaults=True):
     changed_ns: int = 0
     earlier_files: tuple[HostFile, ...] = ()
     trashed: tuple[tuple[str, bool], ...] = ()  # The uses that are in the trash: topic, and whether a cache.
+    left_days: tuple[int, int] | None = (
+        None  # in the trash of a room that was left, and when they were counted
+    )
 
     def __post_init__(self) -> None:
         if not self.audiences:
@@ -90,9 +93,8 @@ class Held(Struct, frozen=True, omit_defaults=True):
         use, is_in = (topic, is_cache), is_in and topic in (self.cached_in if is_cache else self.topics)
         if is_in == (use in self.trashed):
             return self
-        return replace(
-            self, trashed=(*self.trashed, use) if is_in else tuple(one for one in self.trashed if one != use)
-        )
+        trashed = (*self.trashed, use) if is_in else tuple(one for one in self.trashed if one != use)
+        return replace(self, trashed=trashed, left_days=None)
 
     def with_file(self, file: HostFile | None) -> Held:
         """Return the record with ``file`` as its latest file; None: with its data in the store."""

@@ -7,20 +7,23 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import accumulate
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached, SourceChanged
-from kukuri_sidecar.node.blobs.constants import MAX_BLOBS
+from kukuri_sidecar.node.blobs.constants import DAY_MS, KEPT_DAYS, MAX_BLOBS
 from kukuri_sidecar.node.blobs.directory import DATA_SUFFIX, PARTIAL_SUFFIX, PARTIALS, TREE_SUFFIX, Directory
 from kukuri_sidecar.node.blobs.files import Source
-from kukuri_sidecar.node.blobs.folders.folder import Folder, Listing, Place, stored_bytes
+from kukuri_sidecar.node.blobs.folders.folder import Folder, Listing, Place, listed_bytes, stored_bytes
 from kukuri_sidecar.node.blobs.folders.store import FolderStore, delete_tree
 from kukuri_sidecar.node.blobs.host_files import HostFiles
 from kukuri_sidecar.node.blobs.records import Held, HostFile, Unfinished, Use
@@ -37,10 +40,11 @@ _ADVICE = "join rooms with `free_files` (`freeFiles` in JavaScript), remove file
 
 
 class Need(NamedTuple):
-    """Asks that the use of a limit go down to ``most``."""
+    """Asks that the use of a limit go down to ``most``, unless it cannot even reach ``enough``."""
 
     limit: str
     most: int
+    enough: int
 
 
 class Store:
@@ -63,6 +67,7 @@ class Store:
         self.count = 0  # without caches
         self.releases = 0
         self.keeps_all: Callable[[str], bool] = lambda _topic: False  # Whether it is joined without freeing.
+        self.is_left: Callable[[str], bool] = lambda _topic: False  # for good
         self.unannounced: dict[BlobHash, float] = {}  # When each was recorded, until its call has ended.
         self._refused_bytes = 0
         self._held_bytes = 0
@@ -131,6 +136,47 @@ class Store:
                 self.release(one, where, lambda: True, keeps_cache=True)
                 gone += [] if where in self.topics_of(one) else [one]
         return gone
+
+    def left_trash(self) -> dict[BlobHash, set[str]]:
+        """Return the blobs in the trash of rooms that were left for good, each with those rooms."""
+        uses = [(one, use) for one in self._trashed() for held in self._records(one) for use in held.trashed]
+        found: dict[BlobHash, set[str]] = {}
+        for one, (topic, is_cache) in uses:
+            if not is_cache and self.is_left(topic):
+                found.setdefault(one, set()).add(topic)
+        return found
+
+    def age_left_trash(self, now_ms: int) -> None:
+        """Delete what has been in such a trash for its time. A jump of the clock counts as one day."""
+
+        def count(held: Held) -> Held:
+            days, counted_ms = held.left_days or (0, now_ms)
+            is_later = now_ms >= counted_ms + DAY_MS
+            return replace(
+                held, left_days=(days + 1, now_ms) if is_later else (days, min(counted_ms, now_ms))
+            )
+
+        for one, topics in self.left_trash().items():
+            self._change(one, count)
+            if all(held.left_days and held.left_days[0] >= KEPT_DAYS for held in self._records(one)):
+                for topic in sorted(topics):
+                    self.release(one, topic, lambda: True)
+
+    def begin_freeing(self, need: Need, spare: Mapping[BlobHash, set[str]]) -> bool:
+        """Return whether a need can be met if blobs give up their ``spare`` topics.
+
+        If so, the trash of rooms that were left gives way at once.
+        """
+        left = self.left_trash()
+        going = {one: left.get(one, set()) | spare.get(one, set()) for one in (*left, *spare)}
+        gains = (self._gain(need, one, topics) for one, topics in going.items() if not self._lends_data(one))
+        lacking = self._uses()[need.limit] - need.enough
+        if lacking > 0 and not any(total >= lacking for total in accumulate(gains)):
+            return False
+        for one, topics in left.items():
+            for topic in sorted(topics) if self._gain(need, one, topics) and not self.meets(need) else ():
+                self.release(one, topic, lambda: True)
+        return True
 
     def blobs_of(self, blob_hash: BlobHash) -> list[tuple[BlobHash, int]]:
         """Return hash and size of a held folder's blobs, each once, or else nothing. This does not block.
@@ -215,21 +261,21 @@ class Store:
     def require_room(self, blob_hash: BlobHash, size: int, *, has_data: bool) -> None:
         """Raise LimitReached unless the store can take the blob for the host."""
         held = self.held.get(blob_hash)
+        # The quota comes first, so that no file gives way to one that is then too large.
+        self._require_quota(tree_bytes(size) + (size if has_data else 0) - (held.stored_bytes if held else 0))
         if (held is None or held.is_cache) and self.count >= MAX_BLOBS:
             text = f"the store has {MAX_BLOBS} blobs: {_ADVICE}"
             raise LimitReached(text, limit="blobs", max=MAX_BLOBS, retry_at_ms=None)
-        self._require_quota(tree_bytes(size) + (size if has_data else 0) - (held.stored_bytes if held else 0))
 
     def require_folder_room(
         self, listing: Listing, sizes: Sequence[int], use: Use, partial: Path | None
     ) -> None:
         """Raise LimitReached unless the store can take a folder: with its files, if it has a ``partial``."""
-        self.folders.require_room(listing, is_cache=use.is_cache)
-        if use.is_cache:
-            return
         held, begun = self.folders.held.get(listing.hash), self.unfinished.get(str(partial))
         counted = (held.stored_bytes if held else 0) + (begun.size if begun else 0)
-        self._require_quota(stored_bytes(listing, sizes, has_data=partial is not None) - counted)
+        if not use.is_cache:
+            self._require_quota(stored_bytes(listing, sizes, has_data=partial is not None) - counted)
+        self.folders.require_room(listing, is_cache=use.is_cache)
 
     def keep_folder(
         self, listing: Listing, sizes: Sequence[int], use: Use, place: Place, trees: Path, files: Path | None
@@ -303,7 +349,7 @@ class Store:
         """Return what would avoid the latest refusal, unless not even an empty store would."""
         limit, most = str(refusal.details["limit"]), int(str(refusal.details["max"]))
         left = most - self._refused_bytes if limit == "blob_store_bytes" else self._uses().get(limit, 0) - 1
-        return Need(limit, left - most // HEADROOM) if left >= 0 else None
+        return Need(limit, left - most // HEADROOM, left) if left >= 0 else None
 
     def meets(self, need: Need) -> bool:
         """Return whether enough has been freed. This does not block."""
@@ -375,6 +421,19 @@ class Store:
     def _uses(self) -> dict[str, int]:
         folders = {"folders": len(self.folders.held), "folder_listed_bytes": self.folders.listed_bytes}
         return {"blob_store_bytes": self.used_bytes, "blobs": self.count, **folders}
+
+    def _gain(self, need: Need, blob_hash: BlobHash, topics: set[str]) -> int:
+        """Return by how much the use of a limit falls when a blob leaves these topics."""
+        gains: Counter[str] = Counter()
+        if (held := self.held.get(blob_hash)) and held.topics and topics.issuperset(held.topics):
+            gains.update(blob_store_bytes=held.stored_bytes, blobs=1)
+        if (folder := self.folders.held.get(blob_hash)) and topics.issuperset(folder.uses.topics):
+            listed = listed_bytes(folder.listing)
+            gains.update(blob_store_bytes=folder.stored_bytes, folders=1, folder_listed_bytes=listed)
+        for one in self.unfinished.values():
+            if one.hash == blob_hash.hex() and one.use.topic in topics and not (one.target or one.is_cache):
+                gains.update(blob_store_bytes=one.size)
+        return gains[need.limit]
 
     def _lends_data(self, blob_hash: BlobHash) -> bool:
         """A host may add the path that a fetch has given it, or a file below it. Those have the hash."""

@@ -27,7 +27,7 @@ class StoreThread:
 
     def __init__(self, store: Store, wall_ms: WallMs) -> None:
         self.store = store
-        self.make_room: Callable[[Need], Awaitable[bool]] | None = None  # It says whether any file went.
+        self.make_room: Callable[[Need], Awaitable[bool]] = self._from_trash  # It says whether any file went.
         self._wall_ms = wall_ms
         self._limiter = anyio.CapacityLimiter(1)
 
@@ -52,7 +52,7 @@ class StoreThread:
                 with typed_errors("store"):
                     return await to_thread.run_sync(attempt, limiter=self._limiter)
             except LimitReached:
-                if need and self.make_room:
+                if need:
                     await self.make_room(need)
                 if self.store.releases == releases:
                     raise
@@ -61,8 +61,10 @@ class StoreThread:
         """Run ``work`` once more if it finds the store's disk full and files give way."""
         try:
             return await work()
-        except DiskFull:
-            if not (self.make_room and await self.make_room(Need("blob_store_bytes", 0))):
+        except DiskFull as exc:
+            if not await self.make_room(
+                Need("blob_store_bytes", 0, self.store.used_bytes - exc.lacking_bytes)
+            ):
                 raise
         return await work()
 
@@ -74,11 +76,12 @@ class StoreThread:
         return self.store
 
     async def expire(self) -> None:
-        """Remove the expired partial files."""
+        """Remove the expired partial files, and the old trash of rooms that were left."""
         try:
             await self.run((await self.loaded()).expire, self._wall_ms() / 1000)
+            await self.run(self.store.age_left_trash, self._wall_ms())
         except SidecarError as exc:
-            _log.warning("partial files cannot be removed: %s", exc.message)
+            _log.warning("expired files cannot be removed: %s", exc.message)
 
     async def require_room(self, blob_hash: BlobHash, size: int, *, has_data: bool) -> None:
         """Raise LimitReached unless the store can take the blob for the host."""
@@ -89,3 +92,8 @@ class StoreThread:
         path = await self.run(self.store.directory.scratch)
         stack.callback(path.unlink, missing_ok=True)
         return path
+
+    async def _from_trash(self, need: Need) -> bool:
+        releases = self.store.releases
+        await self.run(self.store.begin_freeing, need, {})
+        return self.store.releases != releases

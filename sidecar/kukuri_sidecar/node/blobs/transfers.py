@@ -49,7 +49,7 @@ class Transfers:
             lambda: context.config.limits.blob_store_bytes,
             lambda blob_hash, held: from_thread.run_sync(self._report_lost, blob_hash, held),
         )
-        self.store.keeps_all = self._keeps_all
+        self.store.keeps_all, self.store.is_left = self._keeps_all, self._is_left
         self.thread = StoreThread(self.store, context.wall_ms)
         self.uploads = Uploads(peers, topics, self.loaded, context.emit, tasks)
         self.drafts = Drafts(self.store, lambda: context.config.limits.blob_store_bytes)
@@ -174,6 +174,10 @@ class Transfers:
     def _keeps_all(self, topic_hex: str) -> bool:
         topic = self._topics.find(TopicId.from_hex(topic_hex))
         return topic is not None and not topic.settings.frees_files
+
+    def _is_left(self, topic_hex: str) -> bool:
+        topic_id = TopicId.from_hex(topic_hex)
+        return self._topics.find(topic_id) is None and self._topics.traces.of(topic_id) is None
 
     def _check_files(self) -> None:
         for blob_hash in list(self.store.held):

@@ -31,7 +31,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     is_cache: bool = False  # The node's own wish: outside the store's limits, and without progress events.
     is_collection: bool = False
     keep_name: bool = False  # A collection goes into the folder ``target``, under its own name.
-    extension: str = ""  # A file in the store is returned with it, if it is safe.
+    extension: str = ""  # A file in the store is returned as a copy, with this extension if it is safe.
     fallback: Fallback | None = None  # It takes the place of all providers.
 
 

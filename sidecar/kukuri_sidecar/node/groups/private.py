@@ -28,7 +28,7 @@ def send_private(
     if len(payload) > limit:
         text = f"payload of {len(payload)} bytes, at most {limit} allowed in a private message: split it"
         raise MessageTooLarge(text, limit=limit, size=len(payload))
-    warnings = [HAS_FILE] if tickets_in(payload, 1) else []
+    warnings = [HAS_FILE] if tickets_in(payload) else []
     for device, grant in membership.group.roster.active.items():
         known = groups.peers.capabilities(EndpointId(device)) if grant.person.key == person else None
         if known and Capability.PRIVATE_MESSAGES not in known:

@@ -3,6 +3,7 @@
 - ``service.py`` has the service and the part of each topic. Only it and ``constants.py`` load at the start.
 - ``scanner.py`` finds a topic's references, and ``trash.py`` records the files that have lost theirs.
 - ``room.py`` notes one topic's references and tells keepers; ``index.py`` records them, and has the quota.
+- ``parts.py`` spreads the files of a large message or value over several references.
 - ``collector.py`` fetches what the index wants, onto one of the ``shelves.py``; ``sweeper.py`` deletes it.
 - ``freeing.py`` deletes a member's files that nothing names, which ``tracker.py`` notes in ``mentions.py``.
 - ``questions.py`` and ``answers.py`` are the two sides of the protocol for sealed files, and

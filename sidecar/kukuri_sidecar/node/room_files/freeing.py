@@ -6,6 +6,7 @@ import logging
 import os
 from contextlib import suppress
 from functools import partial
+from itertools import compress
 
 import anyio
 from anyio import from_thread, to_thread
@@ -109,18 +110,22 @@ class Freeing:
             await anyio.sleep(PAUSE_S)
 
     async def make_room(self, need: Need) -> bool:
-        """Free files that are no longer named; return whether the store has shrunk."""
+        """Free files that are no longer named, if that can be enough; return whether the store has shrunk."""
         deadline, releases = anyio.current_time() + WAIT_S, self._store.releases
         with suppress(SidecarError):  # The caller reports the full store.
             while anyio.current_time() < deadline:
                 async with self._lock:
                     await self._step()
-                    ends = [
-                        await self._free(one, need, with_added=with_added)
-                        for with_added in (False, True)
-                        for one in list(self._rooms.values())
-                        if one.is_sound
+                    rooms = [
+                        one for one in self._rooms.values() if one.is_sound and one.topic.settings.frees_files
                     ]
+                    ends = [one.is_current() for one in rooms]
+                    if await self._begin_freeing(list(compress(rooms, ends)), need):
+                        ends = [
+                            await self._free(one, need, with_added=with_added)
+                            for with_added in (False, True)
+                            for one in rooms
+                        ]
                 if all(ends) or self._store.releases != releases:
                     break
                 await anyio.sleep(PAUSE_S)
@@ -167,6 +172,16 @@ class Freeing:
         # A public file is also served to the rooms into which others have passed its ticket on.
         kept = await self.forwarded(room.topic, [one.hash for one in rows], by_anybody=not room.topic.keys)
         return [one for one in rows if one.hash not in kept]
+
+    async def _begin_freeing(self, rooms: list[Tracker], need: Need) -> bool:
+        await self._step()
+        spare: dict[BlobHash, set[str]] = {}
+        for room in rooms:
+            hashes = {one.hash for one in await self._spare(room, need)}
+            if hashes and not await to_thread.run_sync(self._has_closed_store, room):
+                for one in sorted(hashes - await room.revertible()):
+                    spare.setdefault(one, set()).add(room.topic.topic_id.hex())
+        return await self._transfers.thread.run(self._store.begin_freeing, need, spare)
 
     async def _free(self, room: Tracker, need: Need | None, *, with_added: bool = True) -> bool:
         """Meet a need, or else free what was retracted. Return False if it is worth trying again soon."""

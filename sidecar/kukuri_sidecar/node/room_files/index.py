@@ -19,6 +19,7 @@ from kukuri_sidecar.errors import DiskFull, StorageError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE
+from kukuri_sidecar.node.room_files.parts import prefix_of, split
 from kukuri_sidecar.node.room_files.scanner import Cursors, Found
 from kukuri_sidecar.node.room_files.space import UNLIMITED, Space
 from kukuri_sidecar.node.room_files.trash import TABLE, Trash
@@ -27,14 +28,15 @@ from kukuri_sidecar.node.storage.sqlite_damage import is_damage
 from kukuri_sidecar.node.storage.sqlite_file import ERRORS, SqliteFile
 from kukuri_sidecar.wire.history import time_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.room_files import MAX_NAMES, MAX_REFERENCES, MESSAGE, NAME_BYTES, Status
+from kukuri_sidecar.wire.room_files import ENTRY, MAX_NAMES, MAX_REFERENCES, MESSAGE, NAME_BYTES, Status
 
 MAX_FILES = 20_000  # Each file takes at least this fraction of a quota, which bounds their number.
-MAX_ANCHORS = 50_000  # of one topic; beyond this the oldest go with their files
+MAX_ANCHORS = 50_000  # of one topic; beyond this the oldest go, and their files stay until space is needed
 MAX_TOPIC_NAMES = 100_000  # in all anchors of one topic, with the same effect
 MAX_CURSORS = 1_024  # of one topic
 FIRST_RETRY_MS, LAST_RETRY_MS = 2_000, 6 * 3_600_000
 RETRIED_FOR_A_NEIGHBOR = 256
+FORGOTTEN = b""  # This anchor names the held files of those that went beyond a bound.
 FETCHING = 4  # A further ``Status``, of a file that would get room if it arrived now.
 
 # ``seq`` orders what a member tells keepers, and follows the time so that it also grows across a lost index.
@@ -103,6 +105,7 @@ class Index:
         self._wall_ms = wall_ms
         self._is_loaded = False
         self._seq = 0
+        self._has_forgotten = False
 
     async def run(self, action: Callable[..., _T], *arguments: object) -> _T:
         """Call a method in the storage thread and in a transaction. Raises StorageError."""
@@ -143,27 +146,40 @@ class Index:
             self._sql("SELECT source, number FROM cursors WHERE topic = ? AND length(source) = 1", topic)
         )
 
-    def note(self, topic: TopicId, news: Sequence[Found], cursors: Cursors) -> Gone:
-        """Replace the files of each anchor, unless we know a later value, and move the cursors."""
+    def note(self, topic: TopicId, news: Sequence[Found], cursors: Cursors, key: bytes = b"") -> Gone:
+        """Replace the files of each anchor, unless we know a later value, and move the cursors.
+
+        ``key`` is that of ``parts.split``.
+        """
         loose: dict[bytes, bool] = {}
-        for one in news:
-            loose |= dict.fromkeys(self._replace(topic, one), one.kind == "retracted")
-        trimmed = dict.fromkeys(self._trim(topic) if any(one.tickets for one in news) else (), True)
+        # A keeper is to hear of a file's new place before it hears that the old one has gone.
+        for whole in sorted(news, key=lambda one: one.anchor[:1] == ENTRY and not one.tickets):
+            for one in self._with_parts(topic, whole, key):
+                loose |= dict.fromkeys(self._replace(topic, one), one.kind == "retracted")
+        loose |= dict.fromkeys(self._trim(topic) if any(one.tickets for one in news) else (), False)
         for cursor in cursors.items():
             self._sql("REPLACE INTO cursors VALUES (?, ?, ?)", topic, *cursor)
         members = "SELECT rowid FROM cursors WHERE topic = ? AND length(source) > 1 ORDER BY 1 DESC"
         self._sql(f"DELETE FROM cursors WHERE rowid IN ({members} LIMIT -1 OFFSET ?)", topic, MAX_CURSORS)
         gone: Gone = []
-        for name, is_due in (loose | trimmed).items():
+        for name, is_due in loose.items():
             if self._sql("SELECT 1 FROM refs WHERE topic = ? AND name = ? LIMIT 1", topic, name):
                 continue
             held = self._files(f"topic = ? AND name = ? AND status = {Status.HELD}", topic, name)
-            if held and name not in trimmed:
+            if held:
                 self.trash.put(topic, name, is_due=is_due)
             else:
-                gone += held or self._files(f"topic = ? AND name = ? AND {_IS_BEGUN}", topic, name)
+                gone += self._files(f"topic = ? AND name = ? AND {_IS_BEGUN}", topic, name)
                 self._delete(topic, name)
         return gone
+
+    def has_full_anchor(self, topic: TopicId) -> bool:
+        """Return whether a message or value may have more files than were noted of it."""
+        return bool(
+            self._sql(
+                "SELECT 1 FROM refs WHERE topic = ? GROUP BY anchor HAVING count(*) = ?", topic, MAX_NAMES
+            )
+        )
 
     def noted_after(self, topic: TopicId, after: int) -> tuple[list[Found], int]:
         """Return the next references to tell a keeper, and where they end."""
@@ -184,7 +200,7 @@ class Index:
         for name in names:
             self._sql("UPDATE files SET due = 0 WHERE topic = ? AND name = ?", topic, name)
             for (anchor,) in self._sql(
-                "SELECT anchor FROM refs WHERE topic = ? AND name = ? LIMIT 1", topic, name
+                "SELECT anchor FROM refs WHERE topic = ? AND name = ? ORDER BY 1 DESC LIMIT 1", topic, name
             ):
                 self._sql(
                     "UPDATE anchors SET seq = ? WHERE topic = ? AND anchor = ?",
@@ -382,13 +398,28 @@ class Index:
 
     # --- statements ----------------------------------------------------------------------------------------
 
+    def _with_parts(self, topic: TopicId, one: Found, key: bytes) -> list[Found]:
+        """Return the parts that a message or value has now, then itself, then the parts that have gone."""
+        is_partly_told = not one.arrival and len(one.tickets) == MAX_NAMES
+        known = self._value("SELECT position FROM anchors WHERE topic = ? AND anchor = ?", topic, one.anchor)
+        if is_partly_told or one.kind == "sealed" or one.position < (known or b""):
+            return [one]
+        parts, prefix = split(one.anchor, one.tickets, key), prefix_of(one.anchor)
+        read = "SELECT DISTINCT anchor FROM refs WHERE topic = ? AND anchor BETWEEN ? AND ? AND length(anchor) = ?"
+        before = self._sql(read, topic, prefix, prefix + b"\xff", len(prefix) + 1)
+        return [
+            *(one._replace(anchor=anchor, tickets=tickets) for anchor, tickets in parts.items()),
+            one._replace(tickets=dict(islice(one.tickets.items(), MAX_NAMES))),
+            *(one._replace(anchor=anchor, tickets={}) for (anchor,) in before if anchor not in parts),
+        ]
+
     def _replace(self, topic: TopicId, one: Found) -> list[bytes]:
         """Note one anchor, and return the names that it had."""
         where, key = "WHERE topic = ? AND anchor = ?", (topic, one.anchor)
         known = self._value(f"SELECT position FROM anchors {where}", *key)
         if not (one.tickets or known) or one.position < (known or b""):
             return []
-        tickets, withdrawn = dict(islice(one.tickets.items(), MAX_NAMES)), []
+        tickets, withdrawn = one.tickets, []
         if tickets or one.kind in ("sealed", "retracted"):
             withdrawn = [name for (name,) in self._sql(f"SELECT name FROM withdrawn {where}", *key)]
             self._sql(f"DELETE FROM withdrawn {where}", *key)
@@ -429,17 +460,38 @@ class Index:
             )
 
     def _trim(self, topic: TopicId) -> list[bytes]:
-        """Forget the oldest anchors beyond the bounds, and return their names."""
+        """Forget anchors beyond the bounds, the empty and then the oldest ones. Return names that they had."""
         anchors = self._value("SELECT count(*) FROM anchors WHERE topic = ?", topic) - MAX_ANCHORS
-        names = self._value("SELECT count(*) FROM refs WHERE topic = ?", topic) - MAX_TOPIC_NAMES
+        count = "SELECT count(*) FROM refs WHERE topic = ? AND anchor > ?"
+        names = self._value(count, topic, FORGOTTEN) - MAX_TOPIC_NAMES
+        read = "SELECT anchor FROM anchors WHERE topic = ?1 {} ORDER BY position LIMIT ?2"
+        if anchors > 0:
+            is_empty = "AND NOT EXISTS (SELECT 1 FROM refs WHERE topic = ?1 AND anchor = anchors.anchor)"
+            for (anchor,) in self._sql(read.format(is_empty), topic, anchors):
+                self._forget(topic, anchor)
+                anchors -= 1
         loose: list[bytes] = []
-        read = "SELECT anchor FROM anchors WHERE topic = ? ORDER BY position LIMIT ?"
         while anchors > 0 or len(loose) < names:
-            for (anchor,) in self._sql(read, topic, max(anchors, MAX_REFERENCES)):
+            for (anchor,) in self._sql(read.format(""), topic, max(anchors, MAX_REFERENCES)):
                 if anchors > 0 or len(loose) < names:
                     loose += self._forget(topic, anchor)
                     anchors -= 1
-        return loose
+        return self._keep_forgotten(topic, loose) if loose else []
+
+    def _keep_forgotten(self, topic: TopicId, names: list[bytes]) -> list[bytes]:
+        """Keep the held ones among files that may still be named, and return the others."""
+        if not self._has_forgotten:
+            self._has_forgotten = True
+            _log.warning(
+                "a topic names more files than are tracked, so keepers and mirrors fetch no older ones"
+            )
+        for name in names:
+            self._sql("INSERT OR IGNORE INTO refs VALUES (?, ?, ?)", topic, FORGOTTEN, name)
+        held = f"SELECT 1 FROM files WHERE topic = ?1 AND name = refs.name AND status = {Status.HELD}"
+        unheld = f"FROM refs WHERE topic = ?1 AND anchor = ?2 AND NOT EXISTS ({held})"
+        others = [name for (name,) in self._sql(f"SELECT name {unheld}", topic, FORGOTTEN)]
+        self._sql(f"DELETE {unheld}", topic, FORGOTTEN)
+        return others
 
     def _forget(self, topic: TopicId, anchor: bytes) -> list[bytes]:
         names = self._sql("SELECT name FROM refs WHERE topic = ? AND anchor = ?", topic, anchor)

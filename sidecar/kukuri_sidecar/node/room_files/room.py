@@ -12,6 +12,7 @@ from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.room_files.collector import Collector, erase, remove
 from kukuri_sidecar.node.room_files.constants import FILES_STREAM
 from kukuri_sidecar.node.room_files.index import Quota
+from kukuri_sidecar.node.room_files.parts import whole_of
 from kukuri_sidecar.node.room_files.scanner import Cursors, Found, Scanner
 from kukuri_sidecar.node.room_files.shelves import Site
 from kukuri_sidecar.node.room_files.sweeper import Sweeper
@@ -22,6 +23,7 @@ from kukuri_sidecar.wire.ids import BlobHash, EndpointId
 from kukuri_sidecar.wire.reconcile import Kind
 from kukuri_sidecar.wire.room_files import (
     ENTRY,
+    MAX_NAMES,
     Ask,
     Reference,
     Sealing,
@@ -34,6 +36,7 @@ PAUSE_S = 0.1  # between two looks at a busy topic, and so between two frames to
 STEP_PAUSE_S = 0.005  # while a long history is read
 RETRY_S = 10.0
 ACCESS = b"a"  # This cursor of the index says with which access a topic was noted.
+WITH_PARTS = b"p"  # Without this cursor, version 0.4.0 may have noted only the first files of a value.
 
 _log = logging.getLogger(__name__)
 
@@ -124,7 +127,9 @@ class Room:
     async def _follow(self) -> None:
         index, topic_id = self._site.index, self._topic.topic_id
         self._saved = await index.run(index.scanned, topic_id)
-        self._scanner.resume(self._saved)
+        self._scanner.resume(self._saved | {WITH_PARTS: 1})
+        if WITH_PARTS not in self._saved and await index.run(index.has_full_anchor, topic_id):
+            self._scanner.rewind()
         while True:
             self._news = anyio.Event()
             await self._scan()
@@ -149,7 +154,10 @@ class Room:
 
     async def _note(self, news: list[Found], cursors: Cursors) -> None:
         index = self._site.index
-        gone = await index.run(index.note, self._topic.topic_id, news, cursors)
+        # The number of a part must tell a keeper nothing of a file's hash.
+        has_parts = self._topic.keys and any(len(one.tickets) > MAX_NAMES for one in news)
+        key = self._topic.access.tag(b"\0parts") if has_parts else b""
+        gone = await index.run(index.note, self._topic.topic_id, news, cursors, key)
         self._sweeper.grace.cancel(name for one in news for name in one.tickets)
         await remove(self._site, gone)
         self._collector.is_unfit |= bool(gone)
@@ -175,9 +183,10 @@ class Room:
 
     def _is_outdated(self, reference: Reference) -> bool:
         """Return whether we know better than a member, who may have been away."""
-        topic_id, name = self._topic.topic_id, reference.anchor[1:]
+        anchor = whole_of(reference.anchor, reference.position)
+        topic_id, name = self._topic.topic_id, anchor[1:]
         history, state = self._history.open.get(topic_id), self._states.open.get(topic_id)
-        if reference.anchor[:1] == ENTRY:
+        if anchor[:1] == ENTRY:
             return bool(reference.names) and (
                 state is None or state.store.position_of(name) > reference.position
             )

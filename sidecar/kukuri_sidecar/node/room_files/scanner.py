@@ -135,10 +135,14 @@ class Scanner:
         if self._writes:
             self._writes.verify()
 
+    def rewind(self) -> None:
+        """Read both stores again."""
+        self.resume(self.cursors() | dict.fromkeys((_HISTORY, ENTRY, _MARK, _LOCKED_WITH), 0))
+
     def read(self) -> list[Found]:
         """Take a step in each store."""
         if self._has_new_secrets:
-            self.resume(self.cursors() | dict.fromkeys((_HISTORY, ENTRY, _MARK, _LOCKED_WITH), 0))
+            self.rewind()
         rows = self._messages.step() if self._messages else ()
         writes = self._writes.step() if self._writes else ()
         if self.is_fetching and any(row.kind == Kind.RETRACTION for _, row in rows):
@@ -159,7 +163,7 @@ class Scanner:
                 yield Found(*head, {}, "sealed", row.arrival)
         elif access.is_locked(envelope):
             self._note_locked()
-        elif tickets := tickets_in(payload := self._payload(envelope), len(payload)):
+        elif tickets := tickets_in(self._payload(envelope)):
             yield Found(*head, tickets, "read", row.arrival)
 
     def of_write(self, arrival: int, write: Write) -> Iterator[Found]:
@@ -173,7 +177,7 @@ class Scanner:
         for item in write.items:
             opened = open_item(access, envelope, item) if item.body and item.has_value else None
             if opened or not item.has_value:
-                tickets = tickets_in(opened[1], len(opened[1])) if opened else {}
+                tickets = tickets_in(opened[1]) if opened else {}
                 yield Found(ENTRY + item.slot, write.position, envelope.author, tickets, "read", arrival)
 
     def _payload(self, envelope: Envelope) -> bytes:

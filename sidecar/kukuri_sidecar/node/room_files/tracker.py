@@ -176,4 +176,4 @@ class Tracker(Scanner):
 
 
 def _hashes_in(payload: bytes) -> list[BlobHash]:
-    return [BlobHash(name[:ID_BYTES]) for name in tickets_in(payload, len(payload))]
+    return [BlobHash(name[:ID_BYTES]) for name in tickets_in(payload)]

@@ -9,9 +9,8 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.blobs.constants import DAY_MS, KEPT_DAYS
 
-DAY_MS = 86_400_000
-KEPT_DAYS = 30
 GRACE_S = 3.0  # A retracted message may be sent again, as apps do to edit it.
 DUE_S, RECHECK_S = 1.0, 3_600.0  # between two looks while a file waits to be deleted, and otherwise
 TABLE = "TABLE IF NOT EXISTS trash (room BLOB, name BLOB, left_ms INT, seen_ms INT, UNIQUE (room, name))"

@@ -143,8 +143,8 @@ class BlobGetParams(Params):
         str,
         Meta(
             max_length=255,
-            description="Such as `jpg`. A file in the store is returned under a name with this extension, if "
-            "it is a safe one of a picture, sound, video or document. Any other is ignored.",
+            description="Such as `jpg`. A file in the store is then returned as a copy for viewers. It has this "
+            "extension if that is a safe one of a picture, sound, video or document, and otherwise `data`.",
         ),
     ] = ""
     overwrite: Annotated[

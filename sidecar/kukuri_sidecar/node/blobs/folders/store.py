@@ -17,8 +17,9 @@ import msgspec
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError, LimitReached
+from kukuri_sidecar.node.blobs import aliases
 from kukuri_sidecar.node.blobs.constants import MAX_FOLDERS, MAX_LISTED_BYTES
-from kukuri_sidecar.node.blobs.directory import Directory
+from kukuri_sidecar.node.blobs.directory import FOLDERS, Directory
 from kukuri_sidecar.node.blobs.folders.folder import (
     FILES_SUFFIX,
     RECORD_SUFFIX,
@@ -36,7 +37,7 @@ from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, with_retries
 from kukuri_sidecar.wire.ids import BlobHash
 
 # The last release deletes every file in the store that it does not know, but no directory.
-SUBFOLDER = "folders-1"
+SUBFOLDER = FOLDERS
 
 _RECORD_NAME = re.compile(r"[0-9a-f]{64}" + re.escape(RECORD_SUFFIX))
 _log = logging.getLogger(__name__)
@@ -123,6 +124,8 @@ class FolderStore:
         self._note(blob_hash, None)
         if folder.has_data:
             delete_tree(folder.stored_path)
+            if aliases.is_home(home := self._directory.file(aliases.SUBFOLDER)):
+                aliases.delete([home / folder.stored_path.name])
         delete_tree(folder.trees_path)
         with_retries(lambda: folder.trees_path.with_suffix(RECORD_SUFFIX).unlink(missing_ok=True))
         with suppress(OSError):  # It goes with the last folder.
