@@ -56,7 +56,7 @@ def test_a_hit_is_jumped_to_and_a_private_message_waits_for_its_reader(
         ada.click(".persons .write")
         ada.wait_for("Only to Ben", ".composer")
         assert draft(ada) == ""
-        assert ada.run("return document.querySelector('.attach, .message') === null")
+        assert ada.run("return document.querySelector('.message') === null")
         say(ada, "The cake is a secret.")
         ada.type(".composer textarea", "For Ben")
         ada.click(".back")

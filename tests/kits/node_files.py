@@ -11,7 +11,7 @@ from peers.launcher import ROOT
 # These take longer or need `npm ci`, as do the tests of the examples.
 LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
-    *("queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
+    *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
 }
 SUFFIX = ".test.mjs"
 

@@ -54,6 +54,23 @@ def search(folder: Path, topic_id: str) -> dict[str, list[bytes]]:
     return found
 
 
+def open_file(folder: Path, topic_id: str, encrypted: bytes) -> bytes | None:
+    """Return the content of a private file's blob, if the profile has its key (docs/wire/blobs.md)."""
+    secrets = _secrets(folder, topic_id)
+    texts = [layer for layers in search(folder, topic_id).values() for layer in layers]
+    texts += [path.read_bytes() for path in folder.rglob("*") if path.is_file()]
+    keys = secrets | {_derive(one, b"group/1/" + use) for one in secrets for use in _USES}
+    keys |= {bytes.fromhex(one.decode()) for text in texts for one in re.findall(b"(?=([0-9a-f]{64}))", text)}
+
+    def pull(key: bytes) -> bytes:
+        state = sodium.crypto_secretstream_xchacha20poly1305_state()
+        sodium.crypto_secretstream_xchacha20poly1305_init_pull(state, encrypted[:24], key)
+        pieces = _cut(encrypted[24:], 65_536 + 17)
+        return b"".join(sodium.crypto_secretstream_xchacha20poly1305_pull(state, one)[0] for one in pieces)
+
+    return next(_tried(pull, (key for key in keys if len(key) == 32)), None)
+
+
 def _xor(data: bytes, mask: bytes) -> bytes:
     return bytes(one ^ other for one, other in zip(data, mask, strict=False))
 
