@@ -52,6 +52,8 @@ export interface BlobAddParams {
   topic_id?: string | null;
   /** A complete draft of `blob.begin`, which the node stores. Default: null. */
   draft?: string | null;
+  /** A `person` of the group `topic_id`. The file is then stored under a new key, which is part of its `ticket`: send that only with `group.send_private`. A folder is refused. Default: null. */
+  for_person?: string | null;
 }
 
 /** Result of `blob.add`. */
@@ -108,7 +110,7 @@ export interface BlobDiscardResult {
 
 /** Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`. */
 export interface BlobGetParams {
-  /** An iroh blob ticket (`blob…`). Pasted text is cleaned. Default: null. */
+  /** An iroh blob ticket (`blob…`), or that of a private file. Pasted text is cleaned. Default: null. */
   ticket?: string | null;
   /** The blob, if there is no ticket. Default: null. */
   hash?: string | null;
@@ -122,7 +124,7 @@ export interface BlobGetParams {
   path?: string | null;
   /** Write a collection into the folder `path`, under its own name. If it has none, or one that begins with a dot, it is named by its hash. Default: false. */
   keep_name?: boolean;
-  /** Such as `jpg`. A file in the store is returned under a name with this extension, if it is a safe one of a picture, sound, video or document. Any other is ignored. Default: "". */
+  /** Such as `jpg`. A file in the store is then returned as a copy for viewers. It has this extension if that is a safe one of a picture, sound, video or document, or else `data`. Default: "". */
   extension?: string;
   /** Replace a file at `path`. In a folder there, files with other names stay. Default: false. */
   overwrite?: boolean;
@@ -1017,7 +1019,7 @@ export interface GroupSendPrivateResult {
   author_time_ms: number | null;
   /** A warning, if the history could not save a `queued` message. */
   note?: string;
-  /** In English: the message names a file, which is not private, or a device of the receiver is known to run a version that cannot show it yet. */
+  /** In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet. */
   warnings: Array<string>;
 }
 

@@ -68,6 +68,8 @@ class BlobAddParams(TypedDict, total=False):
     """A joined topic. If it is private, only its members can fetch the blob."""
     draft: str | None
     """A complete draft of `blob.begin`, which the node stores."""
+    for_person: str | None
+    """A `person` of the group `topic_id`. The file is then stored under a new key, which is part of its `ticket`: send that only with `group.send_private`. A folder is refused."""
 
 class BlobAddResult(TypedDict, total=False):
     """Result of `blob.add`."""
@@ -117,7 +119,7 @@ class BlobDiscardResult(TypedDict, total=False):
 class BlobGetParams(TypedDict, total=False):
     """Params of `blob.get`. Give either `ticket`, or `hash` with `peers` or `topic_id`."""
     ticket: str | None
-    """An iroh blob ticket (`blob…`). Pasted text is cleaned."""
+    """An iroh blob ticket (`blob…`), or that of a private file. Pasted text is cleaned."""
     hash: str | None
     """The blob, if there is no ticket."""
     collection: bool
@@ -131,7 +133,7 @@ class BlobGetParams(TypedDict, total=False):
     keep_name: bool
     """Write a collection into the folder `path`, under its own name. If it has none, or one that begins with a dot, it is named by its hash."""
     extension: str
-    """Such as `jpg`. A file in the store is returned under a name with this extension, if it is a safe one of a picture, sound, video or document. Any other is ignored."""
+    """Such as `jpg`. A file in the store is then returned as a copy for viewers. It has this extension if that is a safe one of a picture, sound, video or document, or else `data`."""
     overwrite: bool
     """Replace a file at `path`. In a folder there, files with other names stay."""
     max_bytes: int
@@ -945,7 +947,7 @@ class GroupSendPrivateResult(TypedDict, total=False):
     note: str
     """A warning, if the history could not save a `queued` message."""
     warnings: Required[list[str]]
-    """In English: the message names a file, which is not private, or a device of the receiver is known to run a version that cannot show it yet."""
+    """In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet."""
 
 class GroupSetRoleParams(TypedDict, total=False):
     """Params of `group.set_role`."""

@@ -30,6 +30,18 @@ export async function addCopy({ inTopic }, path, isRequired) {
   }
 }
 
+/** Returns `node` with a `blob.add` that encrypts for one person. An older sidecar refuses, and so adds nothing in the clear. */
+export function forPerson({ call, inTopic, isDeath, absolute }, person) {
+  const explain = (error) => {
+    if (isUnknown(error, "for_person")) error.message = "the sidecar is older than this client, and has no private files: update it";
+    throw error;
+  };
+  return { call, isDeath, absolute, inTopic: (method, params, options) => inTopic(method, { ...params, for_person: person }, options).catch(explain) };
+}
+
+/** Whether a private message has certainly not been sent. */
+export const isUnsent = (error) => error instanceof TypeError || ["message_too_large", "unknown_member"].includes(error.kind);
+
 /** Returns whether the room had the file. An older sidecar could only remove it from all rooms. */
 export async function removeFile({ inTopic }, file) {
   if (typeof file?.hash !== "string") throw new TypeError("not a file: pass `message.data.file`, or the result of `share`");

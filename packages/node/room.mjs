@@ -1,6 +1,6 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
 import { Checks } from "./checks.mjs";
-import { addCopy, getFile, removeFile } from "./files.mjs";
+import { addCopy, forPerson, getFile, isUnsent, removeFile } from "./files.mjs";
 import { Group, personOf } from "./group.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
@@ -284,13 +284,31 @@ export class Room {
     return options.withId ? { file, id } : file;
   }
 
+  async sharePrivate(person, source, options = {}) {
+    checkOptions("sharePrivate", options, ["name", "fields", "withId", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
+    if (typeof person !== "string" || !person || source === undefined) throw new TypeError("sharePrivate takes a person's id, as in `room.people`, and then the file");
+    const { name, fields, onProgress, signal } = options;
+    const file = await this.#add(forPerson(this.#node, person), source, { name, onProgress, signal, copy: false });
+    try {
+      const { id } = await this.sendPrivate(person, { ...fields, privateFile: file });
+      return options.withId ? { file, id } : file;
+    } catch (error) {
+      if (isUnsent(error)) await this.removeFile(file).catch(() => {}); // Nobody has its key.
+      throw error;
+    }
+  }
+
   async add(source, options = {}) {
     checkOptions("add", options, ["name", "copy", ...(isBlob(source) ? ["onProgress", "signal"] : [])]);
-    if (isBlob(source)) return await addBlob(this.#node, source, options);
+    return await this.#add(this.#node, source, options);
+  }
+
+  async #add(node, source, options) {
+    if (isBlob(source)) return await addBlob(node, source, options);
     const { name, copy = true } = options;
     const bytes = bytesOf(source);
-    const content = bytes ? { data_b64: toBase64(bytes) } : { path: this.#node.absolute(source) };
-    const { hash, size, ticket, files, copied } = await (copy && !bytes ? addCopy(this.#node, content.path, copy === "required") : this.#node.inTopic("blob.add", content));
+    const content = bytes ? { data_b64: toBase64(bytes) } : { path: node.absolute(source) };
+    const { hash, size, ticket, files, copied } = await (copy && !bytes ? addCopy(node, content.path, copy === "required") : node.inTopic("blob.add", content));
     return { name: name ?? content.path?.split(/[\\/]/).at(-1) ?? "", size, hash, ticket, ...(files && { files }), ...(copied === false && { copied }) };
   }
 
@@ -316,7 +334,7 @@ export class Room {
 
   async fetch(file, options = {}) {
     checkOptions("fetch", options, ["path", "overwrite", "onProgress", "signal", "wait"]);
-    const got = await this.#download(file, options);
+    const got = await this.#download(file, options, file?.name);
     return { path: got.path, bytes: got.data_b64 === null ? null : fromBase64(got.data_b64) };
   }
 
@@ -324,7 +342,8 @@ export class Room {
     return urlOf(this.#node, file, options, (wanted) => this.#download(file, wanted));
   }
 
-  async #download(file, { path, overwrite, onProgress, signal, wait }) {
+  /** With a `name`, the sidecar makes a copy that has its extension. */
+  async #download(file, { path, overwrite, onProgress, signal, wait }, name) {
     if (typeof file?.ticket !== "string" || !Number.isSafeInteger(file.size)) {
       throw new TypeError("not a file: pass `message.data.file`, or the result of `share`");
     }
@@ -333,7 +352,7 @@ export class Room {
     const hear = (event) => isRunning && event.task === "get" && event.hash === file.hash && onProgress?.(event);
     const stop = this.#node.onProgress(hear);
     try {
-      const got = await getFile(this.#node, params, { name: file.name, wait, signal });
+      const got = await getFile(this.#node, params, { name, wait, signal });
       onProgress?.({ bytes: got.size, size: got.size }); // The answer can overtake the last event.
       return got;
     } finally {

@@ -459,6 +459,11 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   share(source: Blob, options?: BlobOptions & { fields?: object }): Promise<SharedFile>;
   /** Offers a file, or up to 750 KiB of bytes, and sends `{ ...fields, file }`. A file that fits the store is copied there, unless `copy` is false. With `"required"`, one that does not fit is an error. */
   share(source: string | Uint8Array, options?: { name?: string; fields?: object; copy?: boolean | "required" }): Promise<SharedFile>;
+  sharePrivate(person: string, source: Blob, options: BlobOptions & { fields?: object; withId: true }): Promise<{ file: SharedFile; id: string }>;
+  sharePrivate(person: string, source: string | Uint8Array, options: { name?: string; fields?: object; withId: true }): Promise<{ file: SharedFile; id: string }>;
+  /** Encrypts a file for one person of a group, and sends them `{ ...fields, privateFile }` as `sendPrivate` does. Its `ticket` holds the key. */
+  sharePrivate(person: string, source: Blob, options?: BlobOptions & { fields?: object }): Promise<SharedFile>;
+  sharePrivate(person: string, source: string | Uint8Array, options?: { name?: string; fields?: object }): Promise<SharedFile>;
   /** Offers a file as `share` does, but sends nothing. Put the result into the state or into a message. */
   add(source: Blob, options?: BlobOptions): Promise<SharedFile>;
   add(source: string | Uint8Array, options?: { name?: string; copy?: boolean | "required" }): Promise<SharedFile>;

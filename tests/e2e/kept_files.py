@@ -3,9 +3,11 @@
 import base64
 import json
 import os
+from contextlib import suppress
 from random import Random
 
 from e2e.hosts import until
+from e2e.private_messages import whisper
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_ticket
 from kukuri_sidecar.wire.ids import BlobHash
 
@@ -66,3 +68,27 @@ def save_over(path):
     path.chmod(0o600)
     with path.open("r+b") as file:
         file.write(b"edited")
+
+
+async def share_private(host, topic, to, data):
+    """Return the result of `blob.add`, with that of the private message that has its ticket."""
+    file = await host.call(
+        "blob.add", topic_id=topic, for_person=to, data_b64=base64.b64encode(data).decode()
+    )
+    return file | await whisper(host, topic, to, json.dumps({"privateFile": file}).encode())
+
+
+def plain_in(folder, content):
+    """Return the files below a folder that have the start of this content."""
+    found = []
+    for path in folder.rglob("*"):
+        with suppress(OSError):  # It is a folder, or has just gone.
+            found += [path] if content[:32] in path.read_bytes() else []
+    return found
+
+
+async def erases(folder, content):
+    async def is_so():
+        return not plain_in(folder, content)
+
+    await until(is_so, "erasing of the plain copies")

@@ -250,6 +250,13 @@ async def test_the_trash_of_a_room_that_was_left_lasts_its_days(world, over, ste
     assert world.store.has(HASH) == (over < 0)
 
 
+async def test_the_trash_of_a_room_that_is_not_left_is_for_that_room_to_free(world):
+    await world.get(ROOM)
+    await world.transfers.set_trash(ROOM, {HASH}, is_cache=False)
+    with pytest.raises(LimitReached):
+        await world.transfers.add(bytes(20_000), None, None)
+
+
 @pytest.mark.parametrize("over", [-1, 0, 1])
 async def test_the_trash_gives_way_on_a_full_disk_only_if_that_is_enough(world, tmp_path, monkeypatch, over):
     await trashed(world)

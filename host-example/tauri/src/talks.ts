@@ -150,9 +150,11 @@ export class Talks {
     return sent.warnings;
   }
 
-  /** `text` is for members that cannot show a picture. */
-  async show(id: string, picture: Blob, text: string) {
-    await this.room(id).share(await shrink(picture), { name: "picture.jpg", fields: { name: this.name(), text } });
+  /** Shows a picture to one person, or with null to all. `text` is for members that cannot show it. */
+  async show(id: string, person: string | null, picture: Blob, text: string) {
+    const [room, jpeg] = [this.room(id), await shrink(picture)];
+    const options = { name: "picture.jpg", fields: { name: this.name(), text } };
+    await (person === null ? room.share(jpeg, options) : room.sharePrivate(person, jpeg, options));
     this.toNewest();
   }
 

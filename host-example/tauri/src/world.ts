@@ -127,8 +127,7 @@ export const emptyWorld = (): World => ({
 export const conversation = (topic: string, person?: string | null) => (person ? `${topic}/${person}` : topic);
 
 export function messageOf({ id, author, person, toPerson, delivery, data, time, session, seq }: RoomMessage): Message {
-  const content = read(data);
-  if (toPerson) delete content.photo; // Fetching it would tell the other members its hash.
+  const content = read(data, Boolean(toPerson));
   return { id, author, ...(person && { person }), ...(delivery && { delivery }), ...content, ts_ms: time, ...(seq !== null && { session: session!, seq }) };
 }
 
@@ -227,12 +226,13 @@ export function indexFor({ author, session, seq, ts_ms }: Message, messages: Mes
 }
 
 /** `{ name, text }` is what `make chat` and `kukuri-sidecar chat` send too; anything else is shown as text. */
-function read(data: any): Pick<Message, "name" | "text" | "photo"> {
+function read(data: any, isPrivate: boolean): Pick<Message, "name" | "text" | "photo"> {
   if (typeof data === "string") return { name: null, text: data };
   if (data instanceof Uint8Array) return { name: null, text: new TextDecoder().decode(data) };
   if (typeof data?.text !== "string") return { name: null, text: JSON.stringify(data) };
-  const { hash, size, ticket } = data.file ?? {};
-  const isFile = typeof hash === "string" && typeof ticket === "string" && ticket.startsWith("blob");
+  // Fetching an ordinary file of a private message would tell the other members its hash.
+  const { hash, size, ticket } = (isPrivate ? data.privateFile : data.file) ?? {};
+  const isFile = typeof hash === "string" && typeof ticket === "string" && ticket.startsWith(isPrivate ? "private." : "blob");
   const isPhoto = isFile && Number.isInteger(size) && size <= PHOTO_BYTES;
   return { name: clean(data.name), text: data.text, ...(isPhoto && { photo: { name: "", hash, size, ticket } }) };
 }

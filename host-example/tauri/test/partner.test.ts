@@ -26,8 +26,9 @@ test("an unread private message is remembered, but neither its text nor a draft"
   assert.deepEqual([after.unread, after.partners, after.privatePositions], [{ "g/ben": 1 }, { g: ["ben"] }, { g: "1.0" }]);
 });
 
-test("the picture of a private message from another program is not fetched", () => {
-  const one = { ...between("ben", "ada", 1), data: { text: "", file: { hash: "h", size: 1, ticket: "blob" } } };
-  assert.equal(messageOf(one).photo, undefined);
-  assert.ok(messageOf({ ...one, toPerson: null }).photo);
+test("a private message shows a private picture, and none that the other members could fetch", () => {
+  const photoOf = (field: string, ticket: string, toPerson: string | null = "ada") =>
+    messageOf({ ...between("ben", "ada", 1), toPerson, data: { text: "", [field]: { hash: "h", size: 1, ticket } } }).photo?.ticket;
+  assert.deepEqual([photoOf("file", "blob"), photoOf("privateFile", "blob")], [undefined, undefined]);
+  assert.deepEqual([photoOf("privateFile", "private.1.blob"), photoOf("file", "blob", null)], ["private.1.blob", "blob"]);
 });

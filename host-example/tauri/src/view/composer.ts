@@ -58,7 +58,7 @@ export function composer(shell: Shell, id: string, person: string | null) {
         @input=${(event: Event) => (world.drafts[key] = (event.target as HTMLTextAreaElement).value)}
         @keydown=${(event: KeyboardEvent) => event.key === "Enter" && !event.shiftKey && !isForInputMethod(event) && send(event)}
       ></textarea>
-      ${person ? nothing : photoButton(shell, id)}
+      ${photoButton(shell, id, person)}
       <button class="strong">${person ? words.partner.send : shell.group ? words.partner.sendToAll : words.topic.send}</button>
     </form>`,
   );

@@ -21,13 +21,13 @@ export function photo(shell: Shell, id: string, { author }: Message, file: Share
   </p>`;
 }
 
-export function photoButton(shell: Shell, id: string) {
+export function photoButton(shell: Shell, id: string, person: string | null) {
   const { words } = shell;
   const send = async ({ target }: Event) => {
     const field = target as HTMLInputElement;
     const picture = field.files?.[0];
     try {
-      if (picture) await shell.talks.show(id, picture, words.photo.text);
+      if (picture) await shell.talks.show(id, person, picture, words.photo.text);
     } catch (error) {
       shell.say(error instanceof DOMException ? words.photo.unreadable : reasonOf(error));
     }

@@ -201,6 +201,46 @@ class AsyncRoom(RoomBase):
         file, message_id = await self._node._run(self._state.share(source, name, fields or {}, copy))
         return (file, message_id) if with_id else file
 
+    @overload
+    async def share_private(
+        self,
+        person: str,
+        source: FilePath | bytes,
+        *,
+        name: str | None = None,
+        fields: Mapping[str, Any] | None = None,
+        with_id: Literal[False] = False,
+    ) -> Json: ...
+
+    @overload
+    async def share_private(
+        self,
+        person: str,
+        source: FilePath | bytes,
+        *,
+        name: str | None = None,
+        fields: Mapping[str, Any] | None = None,
+        with_id: Literal[True],
+    ) -> tuple[Json, str]: ...
+
+    async def share_private(
+        self,
+        person: str,
+        source: FilePath | bytes,
+        *,
+        name: str | None = None,
+        fields: Mapping[str, Any] | None = None,
+        with_id: bool = False,
+    ) -> Json | tuple[Json, str]:
+        """Encrypt a file for one person of a group, and send them ``{**fields, "privateFile": file}``.
+
+        Return ``file``, whose ticket holds the key, and with ``with_id`` also the id of the message.
+        """
+        file, message_id = await self._node._run(
+            self._state.share_private(person, source, name, fields or {})
+        )
+        return (file, message_id) if with_id else file
+
     async def add(
         self, source: FilePath | bytes, *, name: str | None = None, copy: bool | Literal["required"] = True
     ) -> Json:

@@ -39,6 +39,16 @@ def add_copy(call: InTopic, path: str, is_required: bool) -> Steps[Json]:
     return {**added, "copied": False}
 
 
+def add_private(call: InTopic, person: str, content: Json) -> Steps[Json]:
+    """Add a file that is encrypted for one person. An older sidecar refuses the call."""
+    try:
+        return (yield from call("blob.add", **content, for_person=person))
+    except RpcError as error:
+        if _is_unknown(error, "for_person"):
+            error.args = ("the sidecar is older than this client, and has no private files: update it",)
+        raise
+
+
 def remove_file(call: InTopic, file: Mapping[str, Any]) -> Steps[bool]:
     """Return whether the room had the file. An older sidecar could only remove it from all rooms."""
     if not (isinstance(file, Mapping) and isinstance(file.get("hash"), str)):

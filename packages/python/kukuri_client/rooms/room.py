@@ -14,7 +14,7 @@ from kukuri_client.errors import RpcError
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.copies import copy_of
 from kukuri_client.rooms.diagnosis import Diagnosis, diagnosis_of
-from kukuri_client.rooms.files import add_copy, get_file, remove_file
+from kukuri_client.rooms.files import add_copy, add_private, get_file, remove_file
 from kukuri_client.rooms.group import Group, Late, View
 from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.json_faults import require_json
@@ -219,6 +219,21 @@ class RoomState:
         assert message.id  # Only a message that is not kept can lack one.
         return file, message.id
 
+    def share_private(
+        self, person: str, source: FilePath | bytes, name: str | None, fields: Mapping[str, Any]
+    ) -> Steps[tuple[Json, str]]:
+        """Encrypt a file for one person and announce it to them. Return it with the id of the message."""
+        if not isinstance(person, str) or not person:
+            raise TypeError("share_private takes a person's id, as in room.people, and then the file")
+        file = yield from self.add(source, name, False, person)
+        try:
+            message = yield from self.send_private(person, {**fields, "privateFile": file})
+        except (TypeError, ValueError, RpcError) as error:
+            if not isinstance(error, RpcError) or error.kind in ("message_too_large", "unknown_member"):
+                yield from self.remove_file(file)  # Nothing was sent, so nobody has its key.
+            raise
+        return file, message.id
+
     def kept(self, file: Mapping[str, Any], timeout_s: float) -> Steps[str]:
         """Wait until a keeper holds a file, and return the best that one says."""
         while True:
@@ -232,15 +247,19 @@ class RoomState:
             if told["state"] in ("kept", "dropped") or (timeout_s := timeout_s - wait_s) <= 0:
                 return str(told["state"])
 
-    def add(self, source: FilePath | bytes, name: str | None, copy: bool | str) -> Steps[Json]:
-        """Offer a file."""
+    def add(
+        self, source: FilePath | bytes, name: str | None, copy: bool | str, person: str = ""
+    ) -> Steps[Json]:
+        """Offer a file, with ``person`` as a private one."""
+
+        def add(**content: str) -> Steps[Json]:
+            return add_private(self.call, person, content) if person else self.call("blob.add", **content)
+
         if isinstance(source, (bytes, bytearray, memoryview)):
-            added = yield from self.call("blob.add", data_b64=b64encode(source).decode())
+            added = yield from add(data_b64=b64encode(source).decode())
         else:
             path = os.fspath(Path(source).absolute())
-            added = yield from (
-                add_copy(self.call, path, copy == "required") if copy else self.call("blob.add", path=path)
-            )
+            added = yield from (add_copy(self.call, path, copy == "required") if copy else add(path=path))
             name = Path(source).name if name is None else name
         file = {"name": name or "", **{field: added[field] for field in ("size", "hash", "ticket")}}
         if added.get("files"):  # An older sidecar lacks the field.

@@ -33,7 +33,7 @@ _NAME = re.compile(rf"[0-9a-f]{{64}}\.({'|'.join((*SAFE_EXTENSIONS, NO_EXTENSION
 
 
 def safe_extension(text: str) -> str:
-    """Return the extension in ``JPG``, ``.jpg`` or ``rose.jpg`` if it is on the list, or else a neutral one."""
+    """Return the extension in ``JPG``, ``.jpg`` or ``rose.jpg`` if it is listed, or else a neutral one."""
     extension = text.rpartition(".")[2].lower()
     return extension if extension in SAFE_EXTENSIONS else NO_EXTENSION
 

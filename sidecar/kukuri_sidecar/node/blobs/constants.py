@@ -1,6 +1,7 @@
 """What the service needs to know of transfers before it has imported them."""
 
 ALPN = "/iroh-bytes/4"
+HAS_PRIVATE = "private-1"  # This empty folder says at the start that plain copies may have to be erased.
 MAX_BLOBS = 10_000
 MAX_DOWNLOADS = 8  # Further ones wait.
 MAX_DRAFTS = 64

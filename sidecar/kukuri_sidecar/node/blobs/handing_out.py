@@ -34,7 +34,7 @@ async def hand_out(thread: StoreThread, wanted: Wanted, path: Path) -> Path:
             return await _copy_folder(thread, folder)
         if path == await thread.run(store.data_file, wanted.hash):
             await to_thread.run_sync(aliases.protect, path)
-            if wanted.extension:
+            if wanted.extension and not store.is_encrypted(wanted.hash):
                 return await copy_of(thread, wanted.hash, wanted.extension, None, _copy_file)
     except (OSError, DiskFull, FileError) as exc:
         _log.warning("a stored file cannot be copied, so the host gets the original: %s", type(exc).__name__)

@@ -34,6 +34,7 @@ class Providers:
         # Members call when they come back, so only the first round of the host's call dials absent ones.
         self._skips_absent = wanted.is_cache
         self._chosen = {hint.endpoint_id for hint in wanted.peers}
+        self._lock = wanted.lock
         self._has_fallback = wanted.fallback is not None
         for hint in wanted.peers:
             peers.learn(hint, "ticket")
@@ -67,7 +68,7 @@ class Providers:
     def is_possible(self, peer: EndpointId) -> bool:
         """Return whether a peer may be asked, at least after ``vet``."""
         is_keeper = self.topic and self.topic.role_of(peer) == "keeper"
-        return peer != self._peers.own_id and not (is_keeper or self._has_fallback)
+        return peer != self._peers.own_id and not (is_keeper or self._has_fallback) and self._is_party(peer)
 
     async def vet(self, peer: EndpointId) -> None:
         """Return once the peer may learn the hash. Raises UnknownBlob and the errors of a dial."""
@@ -80,6 +81,14 @@ class Providers:
         """Raise UnknownTopic if the topic has been left."""
         if self.topic and self._topics.find(self.topic.topic_id) is not self.topic:
             raise UnknownTopic("the topic was left meanwhile")
+
+    def _is_party(self, peer: EndpointId) -> bool:
+        """Asking any other member for a private file would show who has received it."""
+        if not (self._lock and self.topic):
+            return True
+        person_of = self.topic.access.person_of
+        people = self._lock.person, person_of(self._peers.own_id), self._author and person_of(self._author)
+        return (person := person_of(peer)) is not None and person in people
 
     def _may_dial(self, peer: EndpointId) -> bool:
         return peer in self._chosen or not self._peers.absences.is_paused(peer)

@@ -23,6 +23,7 @@ class Use(Struct, frozen=True):
     topic: str
     audience: str
     is_cache: bool = False
+    is_encrypted: bool = False
 
 
 class HostFile(Struct, frozen=True, array_like=True):
@@ -48,6 +49,7 @@ class Held(Struct, frozen=True, omit_defaults=True):
     left_days: tuple[int, int] | None = (
         None  # in the trash of a room that was left, and when they were counted
     )
+    is_encrypted: bool = False  # It is a private file, whose copies are plain text.
 
     def __post_init__(self) -> None:
         if not self.audiences:
@@ -83,7 +85,11 @@ class Held(Struct, frozen=True, omit_defaults=True):
     def with_use(self, use: Use) -> Held:
         """Return the record with one more use."""
         held = self.with_trash(use.topic, use.is_cache, is_in=False)
-        held = replace(held, audiences=_with(self.audiences, use.audience))
+        held = replace(
+            held,
+            audiences=_with(self.audiences, use.audience),
+            is_encrypted=self.is_encrypted or use.is_encrypted,
+        )
         if use.is_cache:
             return replace(held, cached_in=_with(self.cached_in, use.topic))
         return replace(held, topics=_with(self.topics, use.topic))
@@ -140,6 +146,7 @@ class Unfinished(Struct, frozen=True, omit_defaults=True):
     topic: str = NO_TOPIC
     is_cache: bool = False
     files: int | None = None  # A collection has this many, and its partial file is a directory.
+    is_plain: bool = False  # It is a private file that is being decrypted, which a crash must not leave.
 
     @property
     def use(self) -> Use:

@@ -20,13 +20,14 @@ import msgspec
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached, SourceChanged
+from kukuri_sidecar.node.blobs import aliases
 from kukuri_sidecar.node.blobs.constants import DAY_MS, KEPT_DAYS, MAX_BLOBS
 from kukuri_sidecar.node.blobs.directory import DATA_SUFFIX, PARTIAL_SUFFIX, PARTIALS, TREE_SUFFIX, Directory
 from kukuri_sidecar.node.blobs.files import Source
 from kukuri_sidecar.node.blobs.folders.folder import Folder, Listing, Place, listed_bytes, stored_bytes
 from kukuri_sidecar.node.blobs.folders.store import FolderStore, delete_tree
 from kukuri_sidecar.node.blobs.host_files import HostFiles
-from kukuri_sidecar.node.blobs.records import Held, HostFile, Unfinished, Use
+from kukuri_sidecar.node.blobs.records import NO_TOPIC, Held, HostFile, Unfinished, Use
 from kukuri_sidecar.node.storage.profile import with_retries
 from kukuri_sidecar.wire.bao import tree_bytes
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
@@ -91,6 +92,8 @@ class Store:
                 self._note(blob_hash, record)
             self.folders.load()
             self.directory.tidy()
+            for path in [path for path, one in self.unfinished.items() if one.is_plain]:
+                self.forget_partial(path)
             self.is_loaded = True
 
     def close(self) -> None:
@@ -197,6 +200,24 @@ class Store:
         """Return the complete blobs of a topic, with its caches. This does not block."""
         topic, records = topic_id.hex(), self.held.copy().items()
         return {one: held for one, held in records if topic in held.topics or topic in held.cached_in}
+
+    def is_encrypted(self, blob_hash: BlobHash) -> bool:
+        """Return whether a blob is a private file. This does not block."""
+        return (held := self.held.get(blob_hash)) is not None and held.is_encrypted
+
+    def encrypted_in(self, topic: str) -> list[BlobHash]:
+        """Return the private files of a topic. This does not block."""
+        return [one for one, held in self.held.copy().items() if held.is_encrypted and topic in held.topics]
+
+    def erase_copies(self, blob_hash: BlobHash) -> None:
+        """Delete the copies of a blob that the host has got."""
+        aliases.delete(aliases.of(self.data_file(blob_hash)))
+
+    def erase_left_plain(self) -> None:
+        """Delete the plain copies of private files whose groups were left, as no retraction reaches them."""
+        for one, held in self.held.items():
+            if held.is_encrypted and all(self.is_left(topic) for topic in held.topics if topic != NO_TOPIC):
+                self.erase_copies(one)
 
     def data_file(self, blob_hash: BlobHash) -> Path:
         """Return where the store keeps a blob's data, if it does."""

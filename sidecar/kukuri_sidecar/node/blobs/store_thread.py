@@ -76,10 +76,11 @@ class StoreThread:
         return self.store
 
     async def expire(self) -> None:
-        """Remove the expired partial files, and the old trash of rooms that were left."""
+        """Remove the expired partial files, and what is due in rooms that were left."""
         try:
             await self.run((await self.loaded()).expire, self._wall_ms() / 1000)
             await self.run(self.store.age_left_trash, self._wall_ms())
+            await self.run(self.store.erase_left_plain)
         except SidecarError as exc:
             _log.warning("expired files cannot be removed: %s", exc.message)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -17,6 +18,7 @@ from kukuri_sidecar.node.blobs.adding import Adding
 from kukuri_sidecar.node.blobs.drafts import Drafts
 from kukuri_sidecar.node.blobs.folder_transfers.calls import Added, Folders
 from kukuri_sidecar.node.blobs.getting import Getting
+from kukuri_sidecar.node.blobs.private_files import PrivateFiles
 from kukuri_sidecar.node.blobs.progress import RequestId
 from kukuri_sidecar.node.blobs.records import EVERYBODY, NO_TOPIC, Held, Use
 from kukuri_sidecar.node.blobs.store import Store
@@ -54,6 +56,7 @@ class Transfers:
         self.uploads = Uploads(peers, topics, self.loaded, context.emit, tasks)
         self.drafts = Drafts(self.store, lambda: context.config.limits.blob_store_bytes)
         self._adding = Adding(self.thread, context.emit)
+        self._private = PrivateFiles(self.thread, self._adding)
         self._folders = Folders(self.thread, context.emit, folder and folder.parent)
         self._getting = Getting(self.thread, peers, topics, context.emit, self._folders)
         self.on_added: Signal[[TopicId, BlobHash]] = Signal()
@@ -103,6 +106,24 @@ class Transfers:
         self._announce(topic_id, blob_hash, use, is_added=True)
         return blob_hash, size
 
+    async def add_private(
+        self, content: Path | bytes | str, topic_id: TopicId, request_id: RequestId
+    ) -> tuple[BlobHash, int, bytes]:
+        """Store a file, bytes or the draft with this id under a new key; return hash, plain size and key."""
+        use, _ = await self._use(topic_id)
+
+        async def add() -> tuple[BlobHash, int, bytes]:
+            with ExitStack() as stack:
+                if isinstance(source := content, str):
+                    draft = await self.thread.run(self.drafts.take, source)
+                    stack.callback(draft.delete)
+                    source = draft.path
+                return await self.thread.with_disk_space(partial(self._private.add, source, use, request_id))
+
+        added = await self._apart(add)
+        self._announce(topic_id, added[0], use, is_added=True)
+        return added
+
     async def add_folder(
         self, path: Path, topic_id: TopicId | None, request_id: RequestId, *, copy: bool = False
     ) -> Added:
@@ -119,6 +140,13 @@ class Transfers:
         got = await self._apart(partial(self._getting.get, wanted, use, keys))
         if got.is_served:
             self._announce(wanted.topic_id, wanted.hash, use)
+        return got
+
+    async def get_private(self, wanted: Wanted, key: bytes, fetch: Callable[[Wanted], Awaitable[Got]]) -> Got:
+        """Return the plain text of a private file, whose blob ``fetch`` gets."""
+        use, _ = await self._use(wanted.topic_id)
+        got = await self._apart(partial(self._private.get, wanted, key, use, fetch))
+        self._announce(wanted.topic_id, wanted.hash, use)  # Its message may have been retracted meanwhile.
         return got
 
     def is_receiving(self, blob_hash: BlobHash) -> bool:

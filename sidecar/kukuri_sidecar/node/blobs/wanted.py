@@ -10,6 +10,7 @@ from msgspec import Struct
 from kukuri_sidecar.node.blobs.progress import RequestId
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import BlobHash, TopicId
+from kukuri_sidecar.wire.private_files import Lock
 
 Fallback = Callable[[BlobHash, int], Awaitable[Path | None]]
 """Returns a file with one blob of at most so many bytes, or None. The file is copied before the next call."""
@@ -32,6 +33,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     is_collection: bool = False
     keep_name: bool = False  # A collection goes into the folder ``target``, under its own name.
     extension: str = ""  # A file in the store is returned as a copy, with this extension if it is safe.
+    lock: Lock | None = None  # of a private file
     fallback: Fallback | None = None  # It takes the place of all providers.
 
 

@@ -1,4 +1,7 @@
-"""Deletes stored files that a room with ``free_files`` no longer names (docs/reference/files.md)."""
+"""Deletes stored files that a room with ``free_files`` no longer names (docs/reference/files.md).
+
+Private files go without that option too.
+"""
 
 from __future__ import annotations
 
@@ -89,9 +92,11 @@ class Freeing:
             try:
                 async with self._lock:
                     await self._step()
-                    for room in [one for one in rooms if one.is_due and one.is_sound]:
+                    is_erased = True
+                    for room in [one for one in rooms if one.is_due]:
                         room.is_due = False
-                        if not await self._free(room, None):
+                        is_erased &= await self._erase_plain(room)
+                        if not (room.is_sound and await self._free(room, None) and is_erased):
                             room.is_due = True
             except SidecarError as exc:
                 _log.warning("the files of a topic cannot be freed now: %s", exc.message)
@@ -103,8 +108,8 @@ class Freeing:
                     STEP_PAUSE_S if any(one.is_lagging and one.has_work for one in rooms) else PAUSE_S
                 )
                 continue
-            freeing = [one for one in rooms if one.topic.settings.frees_files]
-            is_due = any(one.is_due and one.copies and one.topic.is_open for one in freeing)
+            due = [one for one in rooms if one.is_due and one.copies and one.topic.is_open]
+            is_due = not is_erased or any(self._has_freeable(one) for one in due)
             with anyio.move_on_after(DUE_S if is_due else recheck_at - now):
                 await self._news.wait()
             await anyio.sleep(PAUSE_S)
@@ -158,6 +163,30 @@ class Freeing:
         await self._transfers.set_trash(topic.topic_id, hidden, is_cache=False)
         room.trash = trash
 
+    async def _erase_plain(self, room: Tracker) -> bool:
+        """Erase the plain copies of private files that are not named. Return False to try again soon.
+
+        The store keeps the blob, from which a copy is made anew, so this needs no certainty.
+        """
+        if not (held := self._store.encrypted_in(room.topic.topic_id.hex())):
+            return True
+        if not room.is_read():
+            return False
+        if room.has_work:
+            await self._step()
+        unnamed = await room.mentions.run(room.mentions.unnamed, held)
+        for one in unnamed:
+            if not (one in self._fetched_at or room.has_news_of(one)):
+                await self._transfers.thread.run(self._store.erase_copies, one)
+        return not any(one in self._fetched_at for one in unnamed)
+
+    def _has_freeable(self, room: Tracker) -> bool:
+        return room.topic.settings.frees_files or bool(self._store.encrypted_in(room.topic.topic_id.hex()))
+
+    def _is_freed_at_once(self, room: Tracker, one: Spare) -> bool:
+        """A private file never goes into the trash, so one whose retraction may be undone stays encrypted."""
+        return not one.is_for_trash if self._store.is_encrypted(one.hash) else room.topic.settings.frees_files
+
     async def _spare(self, room: Tracker, need: Need | None) -> list[Spare]:
         """Return the files that may go for a need, or else those whose time has come."""
         with_expired, trash = room.topic.settings.free_files == "expired", room.trash or {}
@@ -166,6 +195,8 @@ class Freeing:
         rows = await room.mentions.run(room.mentions.spare, need is None, with_expired)
         held = self._store.releasable(room.topic.topic_id.hex(), need)
         rows = [one for one in rows if one.hash in held and (need or one.retracted or trash.get(one.hash))]
+        if need is None:
+            rows = [one for one in rows if self._is_freed_at_once(room, one)]
         room.grace.begin((one.hash for one in rows if one.retracted), anyio.current_time())
         if not rows:
             return []
@@ -186,7 +217,7 @@ class Freeing:
     async def _free(self, room: Tracker, need: Need | None, *, with_added: bool = True) -> bool:
         """Meet a need, or else free what was retracted. Return False if it is worth trying again soon."""
         store, topic = self._store, room.topic.topic_id.hex()
-        if not room.topic.settings.frees_files or (need and store.meets(need)):
+        if not self._has_freeable(room) or (need and store.meets(need)):
             return True
         if not room.is_current() or (need is None and room.is_cut_short):
             return False
@@ -223,7 +254,7 @@ class Freeing:
 
     def _may_go(self, room: Tracker, blob_hash: BlobHash, need: Need | None) -> bool:
         """Take the last look, while the store's thread waits to delete."""
-        if not room.topic.settings.frees_files:
+        if not (room.topic.settings.frees_files or self._store.is_encrypted(blob_hash)):
             return False
         if self._transfers.is_fetching(blob_hash) or (need is None and blob_hash in self._fetched_at):
             return False

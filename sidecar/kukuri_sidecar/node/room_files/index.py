@@ -405,7 +405,8 @@ class Index:
         if is_partly_told or one.kind == "sealed" or one.position < (known or b""):
             return [one]
         parts, prefix = split(one.anchor, one.tickets, key), prefix_of(one.anchor)
-        read = "SELECT DISTINCT anchor FROM refs WHERE topic = ? AND anchor BETWEEN ? AND ? AND length(anchor) = ?"
+        is_part = "anchor BETWEEN ? AND ? AND length(anchor) = ?"
+        read = f"SELECT DISTINCT anchor FROM refs WHERE topic = ? AND {is_part}"
         before = self._sql(read, topic, prefix, prefix + b"\xff", len(prefix) + 1)
         return [
             *(one._replace(anchor=anchor, tickets=tickets) for anchor, tickets in parts.items()),
@@ -450,6 +451,8 @@ class Index:
         for name, ticket in one.tickets.items():
             self.trash.take(topic, name)
             self._sql("INSERT INTO refs VALUES (?, ?, ?)", topic, one.anchor, name)
+            if name in one.private:  # Keepers are told of it, but a mirror would ask all members.
+                continue
             self._sql(
                 f"INSERT INTO files VALUES (?, ?, ?, ?, ?, NULL, {Status.WANTED}, 0, 0) "
                 "ON CONFLICT (topic, name) DO UPDATE "
@@ -460,7 +463,7 @@ class Index:
             )
 
     def _trim(self, topic: TopicId) -> list[bytes]:
-        """Forget anchors beyond the bounds, the empty and then the oldest ones. Return names that they had."""
+        """Forget anchors beyond the bounds, the empty and then the oldest. Return files that may go."""
         anchors = self._value("SELECT count(*) FROM anchors WHERE topic = ?", topic) - MAX_ANCHORS
         count = "SELECT count(*) FROM refs WHERE topic = ? AND anchor > ?"
         names = self._value(count, topic, FORGOTTEN) - MAX_TOPIC_NAMES

@@ -126,6 +126,11 @@ class Mentions:
         rows = self._sql(_SPARE, self._room, only_retracted, with_expired)
         return [Spare(BlobHash(one), retracted, bool(is_added)) for one, retracted, is_added in rows]
 
+    def unnamed(self, hashes: Sequence[BlobHash]) -> list[BlobHash]:
+        """Return those of these files that no stored message or value names."""
+        read = "SELECT 1 FROM mentions WHERE hash = ? AND room = ? LIMIT 1"
+        return [one for one in hashes if not self._sql(read, one, self._room)]
+
     def elsewhere(self, hashes: Sequence[BlobHash], only_written: bool) -> dict[BlobHash, set[str]]:
         """Return the other topics that name each file, or in which this device has named it."""
         read = (

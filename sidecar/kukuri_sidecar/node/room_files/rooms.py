@@ -110,13 +110,18 @@ class Rooms:
         if self.freeing:
             self.freeing.apply(topic)
         elif topic.settings.frees_files or may_forward:
+            self.begin_freeing()
+
+    def begin_freeing(self) -> None:
+        """Follow what names the files of all topics, unless that is done already."""
+        if self.freeing is None:
             from kukuri_sidecar.node.room_files.freeing import Freeing
 
             self.freeing = Freeing(
                 self.index, self._owner.history, self._owner.states, self.blobs, self.groups
             )
             self._owner.tasks.start_soon(self.freeing.run)
-            for one in joined:
+            for one in self._owner.joined.values():
                 self.freeing.apply(one)
 
     def close(self, topic_id: TopicId) -> None:
@@ -169,7 +174,8 @@ class Rooms:
         )
         if topic is None or topic.access.name != "private":
             return await transfers.get(wanted)
-        return await from_keeper.get(self.peers, transfers, topic, partial(self.keepers, topic), wanted)
+        keepers = partial(self.keepers, topic, only_blind=wanted.lock is not None)
+        return await from_keeper.get(self.peers, transfers, topic, keepers, wanted)
 
     async def sealed_trash_bytes(self, topic_id: TopicId | None) -> int:
         """Return the size of the sealed files in the trash of a topic or of all."""
@@ -187,24 +193,31 @@ class Rooms:
         await collector.remove(self, gone := await self.index.run(self.index.empty_trash, topic_id))
         return len({*hashes, *(name[:ID_BYTES] for _, name in gone)})
 
-    async def kept(self, topic: Topic, name: bytes, wait_s: float) -> dict[EndpointId, Status]:
+    async def kept(
+        self, topic: Topic, name: bytes, wait_s: float, *, only_blind: bool
+    ) -> dict[EndpointId, Status]:
         """Return what the keepers have of a file, after waiting until one holds it or all have dropped it."""
         name = Sealing(topic.access).seal_name(name) if topic.keys else name
         deadline, pause_s = anyio.current_time() + wait_s, KEPT_POLL_S
         while True:
-            found = await statuses(self.peers, topic, self.keepers(topic), name)
+            found = await statuses(self.peers, topic, self.keepers(topic, only_blind=only_blind), name)
             is_settled = Status.HELD in found.values() or {*found.values()} == {Status.DROPPED}
             if is_settled or anyio.current_time() >= deadline:
                 return found
             await anyio.sleep(min(pause_s, deadline - anyio.current_time()))
             pause_s = min(1.2 * pause_s, 20 * KEPT_POLL_S)
 
-    def keepers(self, topic: Topic) -> Sequence[EndpointId]:
-        """Return those who have said that they keep files, and peers that may be keepers we have not met."""
+    def keepers(self, topic: Topic, *, only_blind: bool = False) -> Sequence[EndpointId]:
+        """Return those who have said that they keep files, and peers that may be keepers we have not met.
+
+        ``only_blind`` leaves out members, who could read the name of a private file in the question.
+        """
         proven = [peer for peer, role in topic.roles.items() if role == "keeper"]
         named = [peer for peer in (*topic.bootstrap, *topic.join.named) if peer not in topic.roles]
         others = [peer for peer in named if peer not in topic.join.neighbors]
-        known = dict.fromkeys([*self._keepers.get(topic.topic_id, ()), *proven, *others])
+        known = list(dict.fromkeys([*self._keepers.get(topic.topic_id, ()), *proven, *others]))
+        if only_blind:
+            known = [peer for peer in known if not topic.access.lets_in(peer, to_read=True)]
         return [peer for peer in known if peer != self.peers.own_id and topic.access.lets_in(peer)][
             :MAX_KEEPERS
         ]

@@ -13,6 +13,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.history import TIME_BYTES
+from kukuri_sidecar.wire.private_files import private_names_in
 from kukuri_sidecar.wire.reconcile import Kind
 from kukuri_sidecar.wire.room_files import ENTRY, MESSAGE, tickets_in
 from kukuri_sidecar.wire.state import Write, open_item
@@ -39,6 +40,7 @@ class Found(NamedTuple):
     tickets: Mapping[bytes, str | None]
     kind: Literal["read", "sealed", "retracted", "moderated"] = "read"
     arrival: int = 0
+    private: frozenset[bytes] = frozenset()  # the names of private files
 
 
 class Scanner:
@@ -163,8 +165,8 @@ class Scanner:
                 yield Found(*head, {}, "sealed", row.arrival)
         elif access.is_locked(envelope):
             self._note_locked()
-        elif tickets := tickets_in(self._payload(envelope)):
-            yield Found(*head, tickets, "read", row.arrival)
+        elif tickets := tickets_in(payload := self._payload(envelope)):
+            yield Found(*head, tickets, "read", row.arrival, private_names_in(payload))
 
     def of_write(self, arrival: int, write: Write) -> Iterator[Found]:
         """Yield the files of each entry that a write sets or deletes."""
@@ -177,8 +179,11 @@ class Scanner:
         for item in write.items:
             opened = open_item(access, envelope, item) if item.body and item.has_value else None
             if opened or not item.has_value:
-                tickets = tickets_in(opened[1]) if opened else {}
-                yield Found(ENTRY + item.slot, write.position, envelope.author, tickets, "read", arrival)
+                value, head = (
+                    opened[1] if opened else b"",
+                    (ENTRY + item.slot, write.position, envelope.author),
+                )
+                yield Found(*head, tickets_in(value), "read", arrival, private_names_in(value))
 
     def _payload(self, envelope: Envelope) -> bytes:
         access = self.topic.access

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
-from kukuri_sidecar.errors import SidecarError, StorageError
-from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.errors import ModeMismatch, SidecarError, StorageError
+from kukuri_sidecar.node.blobs.blobs import FOLDER, Blobs
+from kukuri_sidecar.node.blobs.constants import HAS_PRIVATE
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.link import Link
@@ -20,17 +21,21 @@ from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.room_files.constants import ALPN, FILES_STREAM, FRAME_BYTES, INDEX_FILE
 from kukuri_sidecar.node.service import NodeContext, Service
 from kukuri_sidecar.node.shared_state.service import SharedStates
-from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, Profile
 from kukuri_sidecar.node.topics.settings import TopicSettings
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId, TopicId
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from kukuri_sidecar.net.quic import Connection
+    from kukuri_sidecar.node.blobs.progress import RequestId
     from kukuri_sidecar.node.blobs.streams import Channel, Stream
     from kukuri_sidecar.node.blobs.wanted import Got, Wanted
     from kukuri_sidecar.node.room_files.rooms import Rooms
+    from kukuri_sidecar.wire.private_files import Lock
 
 
 class RoomFiles(Service, StreamHandler):
@@ -49,11 +54,12 @@ class RoomFiles(Service, StreamHandler):
     ) -> None:
         self.context, self.peers, self.profile = context, peers, profile
         self.history, self.states, self.blobs = stores
-        self.groups = groups
+        self.groups, self._topics = groups, topics
         self.keeper_bytes: int | None = None
         self.joined: dict[TopicId, Topic] = {}
         self.active: Rooms | None = None
-        self._is_running = False
+        self._is_running = self._has_private = False
+        self._mark = profile.path / FOLDER / HAS_PRIVATE if profile else None
         peers.serve(ALPN, self._accept)
         peers.links.serve(FILES_STREAM, self)
         peers.on_sidecar.connect(self._greet)
@@ -76,6 +82,8 @@ class RoomFiles(Service, StreamHandler):
             async with anyio.create_task_group() as self.tasks:
                 self._is_running = True
                 task_status.started()
+                if (mark := self._mark) and await anyio.to_thread.run_sync(lambda: os.path.isdir(mark)):
+                    self._follow_private()
                 await anyio.sleep_forever()
         finally:
             self._is_running = False
@@ -92,13 +100,33 @@ class RoomFiles(Service, StreamHandler):
             self.history.disk.at_stop += (self.active.index.close, self.active.index.flush)
 
     async def get(self, wanted: Wanted) -> Got:
-        """Fetch a blob, in a private topic also from a keeper."""
-        topic = self.joined.get(wanted.topic_id) if wanted.topic_id else None
-        get = partial((self.rooms if topic and topic.keys else self.blobs.transfers).get, wanted)
-        return await (get() if wanted.target else self.blobs.transfers.thread.with_disk_space(get))
+        """Fetch a blob, in a private topic also from a keeper. A private file needs its group."""
+        transfers = self.blobs.transfers
+        if not (wanted.lock and wanted.topic_id):
+            return await self._get(wanted)
+        if not self._topics.require(wanted.topic_id).access.has_persons:
+            raise ModeMismatch(
+                "this is the ticket of a private file: fetch it in the group where it was sent"
+            )
+        await self._begin_private()
+        get = partial(transfers.get_private, wanted, wanted.lock.key, self._get)
+        return await (get() if wanted.target else transfers.thread.with_disk_space(get))
+
+    async def add_private(
+        self, content: Path | bytes | str, topic_id: TopicId, person: bytes, request_id: RequestId
+    ) -> tuple[BlobHash, int, Lock]:
+        """Store a file for one person of a group. Raises as ``require_receiver`` and ``Transfers.add``."""
+        from kukuri_sidecar.wire.private_files import Lock
+
+        self._topics.require(topic_id).access.require_receiver(person)
+        await self._begin_private()
+        blob_hash, size, key = await self.blobs.transfers.add_private(content, topic_id, request_id)
+        return blob_hash, size, Lock(key, person)
 
     async def erase(self, topic_id: TopicId) -> None:
         """Delete what was collected in a topic, also in an earlier run. Raises StorageError."""
+        if self._has_private:
+            await self.blobs.transfers.thread.expire()
         path = self.profile.path / INDEX_FILE if self.profile else None
         try:
             if await anyio.to_thread.run_sync(os.path.lexists, path) if path else self.active:
@@ -127,6 +155,24 @@ class RoomFiles(Service, StreamHandler):
         """Tell a topic's room of a neighbour."""
         if self.active and (room := self.active.open.get(topic_id)):
             room.neighbor_up(peer)
+
+    async def _get(self, wanted: Wanted) -> Got:
+        topic = self.joined.get(wanted.topic_id) if wanted.topic_id else None
+        get = partial((self.rooms if topic and topic.keys else self.blobs.transfers).get, wanted)
+        return await (get() if wanted.target else self.blobs.transfers.thread.with_disk_space(get))
+
+    async def _begin_private(self) -> None:
+        """Watch for retractions from now on, also after a restart."""
+        if self._mark and not self._has_private:
+            thread = self.blobs.transfers.thread
+            await thread.run(
+                lambda: thread.store.directory.file(HAS_PRIVATE).mkdir(DIRECTORY_MODE, exist_ok=True)
+            )
+        self._follow_private()
+
+    def _follow_private(self) -> None:
+        self._has_private = True
+        self.rooms.begin_freeing()
 
     def _greet(self, peer: EndpointId) -> None:
         for topic_id in self.active.open if self.active else ():

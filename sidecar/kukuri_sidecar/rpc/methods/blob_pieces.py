@@ -104,17 +104,27 @@ async def blob_discard(call: Call, params: BlobDiscardParams) -> BlobDiscardResu
 
 @rpc("blob.read", errors=(UnknownBlob, SourceChanged, FileError))
 async def blob_read(call: Call, params: BlobReadParams) -> BlobReadResult:
-    """Return a piece of a blob that this node has added or fetched. It asks no peer."""
+    """Return a piece of a blob that this node has added or fetched. It asks no peer.
+
+    A private file is read from the plain copy that `blob.get` without a `path` has made.
+    """
     from anyio import to_thread
 
-    from kukuri_sidecar.node.blobs.files import typed_errors
+    from kukuri_sidecar.node.blobs.files import Source, typed_errors
+    from kukuri_sidecar.node.blobs.private_files import open_plain
 
     blob_hash, store = read_hash(params.hash), await call.server.node.blobs.transfers.loaded()
     if not store.audiences_of(blob_hash):
         raise UnknownBlob("this node does not have the blob: fetch it with `blob.get`", providers={})
 
+    def opened() -> Source:
+        held = store.held.get(blob_hash)
+        return (
+            open_plain(store, blob_hash, held.size) if held and held.is_encrypted else store.open(blob_hash)
+        )
+
     def read() -> BlobReadResult:
-        with typed_errors("read"), closing(store.open(blob_hash)) as source:
+        with typed_errors("read"), closing(opened()) as source:
             return BlobReadResult(source.read(params.offset, params.length), source.size)
 
     return await to_thread.run_sync(read)

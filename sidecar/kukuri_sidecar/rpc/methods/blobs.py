@@ -37,17 +37,21 @@ from kukuri_sidecar.errors import (
     StorageError,
     TransferStalled,
     UnknownBlob,
+    UnknownMember,
     UnknownTopic,
 )
 from kukuri_sidecar.node.blobs.long_paths import extended, shown
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.groups import IdText
 from kukuri_sidecar.rpc.methods.peers import peer_connect
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, page_of, read_path, read_peer, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.node import Node
+    from kukuri_sidecar.wire.addr import EndpointAddr
     from kukuri_sidecar.wire.ids import BlobHash
+    from kukuri_sidecar.wire.private_files import Lock
 
 MAX_INLINE_BYTES = 750 * 1024  # In base64, this fits into a frame of 1 MiB.
 MAX_PATH_CHARS = 4_096
@@ -94,6 +98,13 @@ class BlobAddParams(Params):
     draft: Annotated[
         DraftId | None, Meta(description="A complete draft of `blob.begin`, which the node stores.")
     ] = None
+    for_person: Annotated[
+        IdText | None,
+        Meta(
+            description="A `person` of the group `topic_id`. The file is then stored under a new key, which "
+            "is part of its `ticket`: send that only with `group.send_private`. A folder is refused."
+        ),
+    ] = None
 
 
 class BlobAddResult(Result):
@@ -114,7 +125,7 @@ class BlobGetParams(Params):
 
     ticket: Annotated[
         Annotated[str, Meta(min_length=1, max_length=MAX_PEER_TEXT_CHARS)] | None,
-        Meta(description="An iroh blob ticket (`blob…`). Pasted text is cleaned."),
+        Meta(description="An iroh blob ticket (`blob…`), or that of a private file. Pasted text is cleaned."),
     ] = None
     hash: Annotated[HashText | None, Meta(description="The blob, if there is no ticket.")] = None
     collection: Annotated[
@@ -143,8 +154,8 @@ class BlobGetParams(Params):
         str,
         Meta(
             max_length=255,
-            description="Such as `jpg`. A file in the store is then returned as a copy for viewers. It has this "
-            "extension if that is a safe one of a picture, sound, video or document, and otherwise `data`.",
+            description="Such as `jpg`. A file in the store is then returned as a copy for viewers. It has "
+            "this extension if that is a safe one of a picture, sound, video or document, or else `data`.",
         ),
     ] = ""
     overwrite: Annotated[
@@ -290,7 +301,7 @@ class BlobUsageResult(Result):
     ]
 
 
-@rpc("blob.add", errors=(*_STORING, UnknownBlob), waits=True)
+@rpc("blob.add", errors=(*_STORING, UnknownBlob, UnknownMember, *OUTSIDE_GROUP), waits=True)
 async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
     """Offer a file or a folder to other peers, and return its hash and a ticket.
 
@@ -317,9 +328,21 @@ async def blob_add(call: Call, params: BlobAddParams) -> BlobAddResult:
     node = call.server.node
     topic_id = read_topic_id(params.topic_id, "topic_id") if params.topic_id else None
     transfers, files, skipped = node.blobs.transfers, None, 0
-    if isinstance(content, Path) and (
-        params.collection or await anyio.to_thread.run_sync(os.path.isdir, content)
-    ):
+    is_folder = params.collection or (
+        isinstance(content, Path) and await anyio.to_thread.run_sync(os.path.isdir, content)
+    )
+    if params.for_person is not None:
+        from kukuri_sidecar.wire.private_files import encode_private_ticket
+
+        if topic_id is None:
+            raise invalid("for_person", "it needs the `topic_id` of a group")
+        if is_folder:
+            raise invalid("path", "a folder cannot be private: pack it into one file")
+        person = bytes(read_topic_id(params.for_person, "for_person"))
+        blob_hash, size, lock = await node.room_files.add_private(content, topic_id, person, call.request_id)
+        ticket = encode_private_ticket(lock, _ticket(node, blob_hash))
+        return BlobAddResult(hash=blob_hash.hex(), size=size, ticket=ticket, files=None, skipped=0)
+    if isinstance(content, Path) and is_folder:
         blob_hash, size, files, skipped = await transfers.add_folder(
             content, topic_id, call.request_id, copy=params.copy
         )
@@ -353,26 +376,26 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
     one continues. The call reports `blob.progress` and can be cancelled. After an error, a cancellation or a
     restart, the same call resumes where the last one stopped. The details of an error from the network have
     `providers`: the error kind of each peer that was asked.
+
+    A private file needs the `topic_id` of its group, and comes only from its two people and keepers. It is
+    fetched into the store and then decrypted, to `path` or to a plain copy in the store. That copy is erased
+    a few seconds after no stored message or value names the file.
     """
     import anyio
 
     from kukuri_sidecar.node.blobs.files import typed_errors
     from kukuri_sidecar.node.blobs.wanted import Wanted
     from kukuri_sidecar.wire.addr import HostPort, PeerHint
-    from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
-    from kukuri_sidecar.wire.pasted import clean_id
 
     peers = [read_peer(text, index) for index, text in enumerate(params.peers)]
     if params.ticket is not None and params.hash is None:
-        try:
-            addr, blob_hash = decode_blob_ticket(clean_id(params.ticket))
-        except DecodeError as exc:
-            raise invalid("ticket", exc.reason) from None
+        lock, addr, blob_hash, is_collection = read_ticket(params.ticket)
         hosts = tuple(HostPort(*address) for address in addr.direct if address.port)
         ticket_peer = PeerHint(addr.endpoint_id, hosts, addr.relay_urls)
-        is_collection = names_collection(clean_id(params.ticket))
+        if lock and not params.topic_id:
+            raise invalid("topic_id", "a private file needs the id of its group")
     elif params.hash is not None and params.ticket is None:
-        blob_hash, ticket_peer, is_collection = read_hash(params.hash), None, params.collection
+        blob_hash, ticket_peer, is_collection, lock = read_hash(params.hash), None, params.collection, None
     else:
         raise invalid("ticket", "give either `ticket` or `hash`")
     if params.keep_name and not (is_collection and params.path):
@@ -391,6 +414,7 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         is_collection=is_collection,
         keep_name=params.keep_name,
         extension=params.extension,
+        lock=lock,
     )
     got = await call.server.node.room_files.get(wanted)
     is_inline = wanted.target is None and got.size <= MAX_INLINE_BYTES
@@ -509,6 +533,22 @@ async def blob_usage(call: Call, params: BlobUsageParams) -> BlobUsageResult:
 
 def _read_path(text: str) -> Path:
     return Path(extended(read_path(text)))
+
+
+def read_ticket(text: str) -> tuple[Lock | None, EndpointAddr, BlobHash, bool]:
+    """Return a private file's lock, the ticket's node and hash, and whether it names a collection."""
+    from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
+    from kukuri_sidecar.wire.pasted import clean_id
+    from kukuri_sidecar.wire.private_files import split_ticket
+
+    try:
+        lock, ticket = split_ticket(clean_id(text))
+        addr, blob_hash = decode_blob_ticket(ticket)
+    except DecodeError as exc:
+        raise invalid("ticket", exc.reason) from None
+    if lock and names_collection(ticket):
+        raise invalid("ticket", "a folder cannot be private")
+    return lock, addr, blob_hash, names_collection(ticket)
 
 
 def read_hash(text: str) -> BlobHash:

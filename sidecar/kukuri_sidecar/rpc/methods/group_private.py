@@ -37,8 +37,8 @@ class GroupSendPrivateResult(TopicPublishResult, kw_only=True):
     warnings: Annotated[
         list[str],
         Meta(
-            description="In English: the message names a file, which is not private, or a device of the "
-            "receiver is known to run a version that cannot show it yet."
+            description="In English: the message names a file that was added without `for_person`, or a "
+            "device of the receiver is known to run a version that cannot show it yet."
         ),
     ]
 

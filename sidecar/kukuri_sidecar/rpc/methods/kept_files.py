@@ -14,9 +14,10 @@ from kukuri_sidecar.common_types import (
     Result,
     TopicIdText,
 )
-from kukuri_sidecar.errors import OUTSIDE_GROUP, DecodeError, ModeMismatch, UnknownTopic
+from kukuri_sidecar.errors import OUTSIDE_GROUP, ModeMismatch, UnknownTopic
 from kukuri_sidecar.rpc.call import Call
-from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, literal, read_topic_id
+from kukuri_sidecar.rpc.methods.blobs import read_ticket
+from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 
@@ -68,19 +69,16 @@ async def blob_kept(call: Call, params: BlobKeptParams) -> BlobKeptResult:
 
     A keeper automatically fetches each file whose ticket appears in a stored message or in the shared state.
     """
-    from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
-    from kukuri_sidecar.wire.pasted import clean_id
     from kukuri_sidecar.wire.room_files import name_of
 
-    node, ticket = call.server.node, clean_id(params.ticket)
-    try:
-        name = name_of(decode_blob_ticket(ticket)[1], is_collection=names_collection(ticket))
-    except DecodeError as exc:
-        raise invalid("ticket", exc.reason) from None
+    lock, _, blob_hash, is_collection = read_ticket(params.ticket)
+    node, name = call.server.node, name_of(blob_hash, is_collection=is_collection)
     topic = node.topics.require(read_topic_id(params.topic_id, "topic_id"))
     if topic.access.name == "keeper":
         raise ModeMismatch("a keeper does not know which file is which: join with a member's invitation")
-    found = await node.room_files.rooms.kept(topic, name, params.timeout_ms / MS_PER_S)
+    found = await node.room_files.rooms.kept(
+        topic, name, params.timeout_ms / MS_PER_S, only_blind=lock is not None
+    )
     for state, status in (
         ("kept", "HELD"),
         ("wanted", "WANTED"),
