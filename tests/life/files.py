@@ -2,11 +2,17 @@
 
 `named_files_can_be_fetched`: a newcomer gets each file that is named at the end, unless its author has
 retracted it. What the keeper once had comes from the keeper alone. No store is small enough to evict a file.
+`saving_spoils_nothing`: a device still serves a file after an editor has saved over what it had opened.
+`the_trash_gives_way_if_that_helps`: not to a video that cannot fit, but to one that can, also after leaving.
+`private_files_can_be_fetched`: the receiver gets each one that was not retracted from the keeper alone.
+`plain_copies_stay_private`: only its two people have the plain text, and nobody after its retraction.
+
+The seed decides whether the keeper and one member run 0.4.0.
 """
 
 from __future__ import annotations
 
-import json
+from base64 import b64decode
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,12 +21,14 @@ from random import Random
 import anyio
 
 from e2e.groups import bring, create, entries, pause, put, synced, texts
-from e2e.kept_files import add, fetch, kept, naming
+from e2e.kept_files import absent, add, fetch, kept, naming, plain_in, save_over, share, share_private
+from e2e.private_messages import person
 from peers import released
 from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
 
 ROUNDS, ACTS = 2, 5
 REST_S = 5.0  # A retracted file is deleted within this time.
+STORE_BYTES = 200_000
 MEMBERS = ("ada", "ben", "cy")  # Ada owns both groups, and only the first has a keeper.
 
 
@@ -34,14 +42,27 @@ class File:
     is_retracted: bool = False
 
 
+@dataclass(eq=False)
+class PrivateFile:
+    sender: str
+    receiver: str
+    content: bytes
+    sent: Json
+    is_retracted: bool = False
+
+
 class FileLife:
-    """All devices run the release ``commit``, or else this tree."""
+    """With ``commit``, all devices run that release, and there are no private files."""
 
     def __init__(self, seed: int, folder: Path, commit: str | None = None) -> None:
         self.seed, self.steps, self.faults, self.meetings = seed, [], {}, []
         self._rng, self._folder, self._commit = Random(seed), folder, commit
         self._hosts: dict[str, Sidecar] = {}
         self._files: list[File] = []
+        self._private: list[PrivateFile] = []
+        self._older = {who for who, is_so in (("keeper", seed % 2 == 0), ("cy", seed % 3 != 1)) if is_so}
+        if commit not in (None, released.SIXTH):  # They lack calls that some acts need.
+            self._older = {*MEMBERS}
         self._away: set[str] = set()
         self._stack = AsyncExitStack()
 
@@ -61,8 +82,12 @@ class FileLife:
         return self
 
     async def _start(self, who: str) -> Sidecar:
-        folder = str(self._folder / who)
-        run = released.node(commit=self._commit, data_dir=folder) if self._commit else node(data_dir=folder)
+        options = {
+            "data_dir": str(self._folder / who),
+            "config": {"limits": {"blob_store_bytes": STORE_BYTES}},
+        }
+        commit = self._commit or (who in self._older and released.SIXTH)
+        run = released.node(commit=commit, **options) if commit else node(**options)
         self._hosts[who] = await self._stack.enter_async_context(run)
         return self._hosts[who]
 
@@ -80,6 +105,13 @@ class FileLife:
             await self._act(self._rng.choice([self._send, self._set]), who, file)
             file.is_kept = await kept(self._hosts[who], self._topic, file.added) == "kept"
             assert file.is_kept
+        moderated = await share(self._hosts["ben"], self._topic, self._rng.randbytes(2_000))  # for his trash
+        await ada.wait("topic.message", message_id=moderated["message_id"])
+        await ada.call("topic.retract", topic_id=self._topic, message_id=moderated["message_id"])
+        for who in MEMBERS:  # A file that was never named stays, so the largest video never fits.
+            await add(self._hosts[who], self._topic, self._rng.randbytes(2_000))
+        for _ in range(0 if self._commit else 3):
+            await self._share_private(*self._rng.sample(self._current(), 2))
 
     async def _round(self, *, has_keeper: bool) -> None:
         rng = self._rng
@@ -87,12 +119,21 @@ class FileLife:
         await self._meet(away={stale} if has_keeper else {stale, "keeper"})
         for file in rng.sample(self._files, ACTS):
             who = rng.choice([stale, *present * 3])
-            ends = [self._retract] if file.messages else [self._move, self._delete, self._delete]
-            for act in (*rng.choice([[], [], [self._forward]]), rng.choice(ends)):
+            ends = (
+                [self._retract] if file.messages else [self._move, self._compact, self._delete, self._delete]
+            )
+            for act in (*rng.choice([[], [self._edit], [self._forward]]), rng.choice(ends)):
                 await self._act(act, who, file)
             if rng.random() < 0.8:
                 await self._act(rng.choice([self._send, self._set]), rng.choice([stale, stale, who]), file)
+        for private in self._private:
+            await self._use_private(private)
         await anyio.sleep(REST_S)
+        for who in self._current():
+            await self._add_video(who)
+
+    def _current(self) -> list[str]:
+        return [who for who in MEMBERS if who not in self._older]
 
     async def _meet(self, away: set[str]) -> None:
         self.steps.append(f"away: {sorted(away)}")
@@ -126,7 +167,7 @@ class FileLife:
 
     async def _keys(self, who: str, file: File) -> dict[str, None]:
         state = await entries(self._hosts[who], self._topic)
-        return {key: None for key, value in state.items() if value == naming(file.added)}
+        return {key: None for key, value in state.items() if file.added["hash"].encode() in value}
 
     async def _delete(self, who: str, file: File) -> str | None:
         if keys := await self._keys(who, file):
@@ -138,6 +179,61 @@ class FileLife:
             await self._set(who, file)
             await put(self._hosts[who], self._topic, **keys)
         return who if keys else None
+
+    async def _compact(self, who: str, file: File) -> str | None:
+        """Move the file to the end of a large album, as an editor does that merges its changes."""
+        if keys := await self._keys(who, file):
+            album = {f"album{len(self.steps)}": naming([*absent(file.added, 130), file.added])}
+            await put(self._hosts[who], self._topic, **album, **keys)
+        return who if keys else None
+
+    async def _edit(self, _: str, file: File) -> str | None:
+        if file.author in self._older:
+            return None
+        host, blob_hash = self._hosts[file.author], file.added["hash"]
+        try:
+            got = await host.call(
+                "blob.get", topic_id=self._topic, hash=blob_hash, extension="txt", timeout_ms=500
+            )
+        except RpcError:
+            return None
+        save_over(Path(got["path"]))
+        if b64decode((await host.call("blob.read", hash=blob_hash))["data_b64"]) != file.content:
+            self.faults["saving_spoils_nothing"] = f"file {self._files.index(file)}"
+        return file.author
+
+    async def _add_video(self, who: str, *, fits: bool = False) -> None:
+        host = self._hosts[who]
+        before = await host.call("blob.usage")
+        size = STORE_BYTES - (before["stored_bytes"] + before["trash_bytes"] if fits else 1_000)
+        try:
+            is_right = bool(await add(host, None, bytes(size))) and fits
+        except RpcError:
+            is_right = not fits and (await host.call("blob.usage"))["trash_bytes"] >= before["trash_bytes"]
+        self.steps.append(f"{who}: add a video of {size} bytes, with {before['trash_bytes']} in the trash")
+        if not is_right:
+            self.faults["the_trash_gives_way_if_that_helps"] = self.steps[-1]
+
+    async def _share_private(self, sender: str, receiver: str) -> None:
+        host, content = self._hosts[sender], self._rng.randbytes(2_000)
+        sent = await share_private(
+            host, self._topic, await person(self._hosts[receiver], self._topic), content
+        )
+        self.steps.append(f"{sender}: private file {len(self._private)} to {receiver}")
+        self._private.append(PrivateFile(sender, receiver, content, sent))
+        assert await kept(host, self._topic, sent) == "kept"
+        assert await fetch(self._hosts[receiver], self._topic, sent, extension="jpg") == content
+
+    async def _use_private(self, file: PrivateFile) -> None:
+        """The receiver may be away, and hear of the retraction only later."""
+        if file.is_retracted or file.sender in self._away:
+            return
+        host = self._hosts[file.sender]
+        assert await fetch(host, self._topic, file.sent) == file.content
+        if file is not self._private[0] and self._rng.random() < 0.6:
+            await host.call("topic.retract", topic_id=self._topic, message_id=file.sent["message_id"])
+            self.steps.append(f"{file.sender}: retract private file {self._private.index(file)}")
+            file.is_retracted = True
 
     async def _retract(self, _: str, file: File) -> str | None:
         name, sender = next(iter(file.messages.items()))
@@ -176,12 +272,31 @@ class FileLife:
         await self._fetch(self._topic, named, "from the members")
         await self._meet(away=set(MEMBERS))
         await self._fetch(self._topic, [one for one in named if one.is_kept], "from the keeper")
+        for number, file in enumerate(self._private):
+            await self._judge_private(number, file)
+        for who in self._current():
+            if (await self._hosts[who].call("blob.usage"))["trash_bytes"]:
+                await self._hosts[who].call("topic.leave", topic_id=self._topic)
+                await self._add_video(who, fits=True)
+
+    async def _judge_private(self, number: int, file: PrivateFile) -> None:
+        holders = {path.relative_to(self._folder).parts[0] for path in plain_in(self._folder, file.content)}
+        if holders - (set() if file.is_retracted else {file.sender, file.receiver}):
+            self.faults["plain_copies_stay_private"] = f"private file {number} is at {sorted(holders)}"
+        if not file.is_retracted:
+            await self._meet(away=set(MEMBERS) - {file.receiver})
+            host, content = self._hosts[file.receiver], None
+            await host.call("blob.remove", hash=file.sent["hash"])
+            with anyio.move_on_after(DEADLINE_S - 1), suppress(RpcError):
+                content = await fetch(host, self._topic, file.sent, wait=True)
+            self.steps.append(f"{file.receiver}: fetch private file {number}")
+            if content != file.content:
+                self.faults["private_files_can_be_fetched"] = self.steps[-1]
 
     async def _named(self, topic: str) -> list[File]:
         new = self._hosts["new"]
         payloads = [*await texts(new, topic), *(await entries(new, topic)).values()]
-        hashes = {json.loads(one)["file"]["hash"] for one in payloads}
-        return [one for one in self._files if one.added["hash"] in hashes]
+        return [one for one in self._files if one.added["hash"].encode() in b" ".join(payloads)]
 
     async def _fetch(self, topic: str, files: list[File], where: str) -> None:
         new = self._hosts["new"]

@@ -13,3 +13,5 @@ def test_a_file_that_is_named_at_the_end_can_be_fetched(tmp_path, number):
     life = anyio.run(FileLife(number, tmp_path).live)
     assert not life.faults, str(life)
     assert number or any("from the keeper" in step for step in life.steps)
+    for part in ("fetch private file", "000 in the trash"):
+        assert any(part in step for step in life.steps)
