@@ -122,6 +122,8 @@ async def test_a_file_stays_for_another_room():
         await fetch(ada, None, loose)
         await say(ada, other, passed_on)
         await retract(ada, topic, *files)
+        for file in (fetched, loose):
+            await goes(ada, file, topic)
         await keeps_only(ada, *files)
         assert await held(ada, topic) == {passed_on["hash"]}
         assert await fetch(ada, plain, fetched) == content

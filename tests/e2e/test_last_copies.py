@@ -74,6 +74,7 @@ async def test_saving_what_a_fetch_has_returned_spoils_no_stored_file(tmp_path):
         for extension in ("docx", "odt"):
             save_over(await opened(ada, file, extension=extension))
             assert (await opened(ada, file, extension=extension)).read_bytes() == b"a contract"
+        assert (await opened(ada, file, extension="pdf")).samefile(await opened(ada, file, extension="txt"))
         save_over(await opened(ada, folder) / "a.txt")
         (await opened(ada, folder) / "e" / "b.txt").unlink()
         for host in (ben, ada):

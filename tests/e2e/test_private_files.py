@@ -51,12 +51,15 @@ async def test_a_third_member_is_not_asked_and_cannot_open_the_file_with_any_key
         topic = await create(cem)
         await bring(cem, topic, ada)
         to_ben = (await bring(cem, topic, ben))["person"]
-        await bring(ada, topic, phone, "device", mirror={})
+        await bring(ada, topic, phone, "device")
+        for_all = await share(ada, topic, b"for all")
         file = await share_private(ada, topic, to_ben, content)
         assert (file["size"], file["warnings"]) == (len(content), [])
         assert await fetch(ada, topic, file, extension="jpg") == content
         encrypted = await fetch(cem, topic, of_blob(file), extension="jpg", wait=True)
-        await holds(phone, await share(ada, topic, b"for all"))
+        await stores(phone, topic, 2)
+        await phone.call("topic.join", topic_id=topic, mirror={})  # It takes the newest file first.
+        await holds(phone, for_all)
         assert await fetch(phone, topic, file) == content
         for host in (ada, phone):
             await host.call("blob.remove", hash=file["hash"])

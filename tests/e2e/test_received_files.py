@@ -114,7 +114,7 @@ async def test_a_copy_has_a_safe_extension_and_goes_with_its_blob(tmp_path):
         alias = await stored(host, ".JPG")
         for unsafe in ("html", "svg", "exe", "jpg.bat", "jpg/../a", ""):
             data = await stored(host, unsafe)
-            assert (alias.suffix, data.suffix, alias.samefile(data)) == (".jpg", ".data", bool(unsafe))
+            assert (alias.suffix, data.suffix, alias.samefile(data)) == (".jpg", ".data", False)
         await host.call("blob.remove", hash=alias.stem)
         assert not alias.parent.exists()
         await stored(host, "jpg")

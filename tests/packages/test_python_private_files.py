@@ -16,9 +16,7 @@ ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 
 def test_a_call_that_fails_leaves_no_file_and_the_last_release_adds_none():
     async def main(network):
-        async with await aio.Kukuri.open(
-            "private-files", network=network, command=command(), env=ENV
-        ) as node:
+        async with aio.Kukuri.open("private-files", network=network, command=command(), env=ENV) as node:
             room = await node.create("family")
             with pytest.raises(TypeError, match="person's id"):
                 await room.share_private("", b"secret")
@@ -28,7 +26,7 @@ def test_a_call_that_fails_leaves_no_file_and_the_last_release_adds_none():
             file = await room.share_private(room.person, b"secret", name="a.txt")
             assert (await room.fetch(file)).path.read_bytes() == b"secret"
         older = [*released.command(commit=released.SIXTH)]
-        async with await aio.Kukuri.open("private-files", network=network, command=older, env=ENV) as node:
+        async with aio.Kukuri.open("private-files", network=network, command=older, env=ENV) as node:
             room = await node.create("family")
             with pytest.raises(RpcError, match="no private files: update it"):
                 await room.share_private(room.person, b"secret")

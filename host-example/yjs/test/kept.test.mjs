@@ -380,7 +380,7 @@ test("a value that is saved in parts has each ticket in one piece", LIMIT, async
   const { room } = await start(t, null);
   const { ticket } = await room.add(new Uint8Array(1));
   const { doc, provider } = await edit(t, silent(room));
-  doc.getMap().set("album", Array(2500).fill(ticket).join(" "));
+  doc.getMap("photos").set("album", Array(2500).fill(ticket).join(" "));
   await provider.destroy();
   const values = (await room.state.list()).map(({ value }) => Buffer.from(value).toString("latin1"));
   assert.ok(values.length > 1);

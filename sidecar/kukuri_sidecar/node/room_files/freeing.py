@@ -198,20 +198,20 @@ class Freeing:
         if need is None:
             rows = [one for one in rows if self._is_freed_at_once(room, one)]
         room.grace.begin((one.hash for one in rows if one.retracted), anyio.current_time())
-        if not rows:
+        if not rows or await to_thread.run_sync(self._has_closed_store, room):
             return []
         # A public file is also served to the rooms into which others have passed its ticket on.
         kept = await self.forwarded(room.topic, [one.hash for one in rows], by_anybody=not room.topic.keys)
+        revertible = await room.revertible()
+        rows = [one for one in rows if one.hash not in revertible]
         return [one for one in rows if one.hash not in kept]
 
     async def _begin_freeing(self, rooms: list[Tracker], need: Need) -> bool:
         await self._step()
         spare: dict[BlobHash, set[str]] = {}
         for room in rooms:
-            hashes = {one.hash for one in await self._spare(room, need)}
-            if hashes and not await to_thread.run_sync(self._has_closed_store, room):
-                for one in sorted(hashes - await room.revertible()):
-                    spare.setdefault(one, set()).add(room.topic.topic_id.hex())
+            for one in await self._spare(room, need):
+                spare.setdefault(one.hash, set()).add(room.topic.topic_id.hex())
         return await self._transfers.thread.run(self._store.begin_freeing, need, spare)
 
     async def _free(self, room: Tracker, need: Need | None, *, with_added: bool = True) -> bool:
@@ -224,11 +224,11 @@ class Freeing:
         if room.has_work:
             await self._step()
         spare = [one for one in await self._spare(room, need) if with_added or not one.is_added]
-        if not spare or await to_thread.run_sync(self._has_closed_store, room):
+        if not spare:
             return True
         for other in self._rooms.values():
             other.verify()
-        revertible, is_done = await room.revertible(), True
+        is_done = True
         for copy in room.copies.values():  # A power cut must not bring back a value whose file is gone.
             await copy.settle()
             await copy.flush()
@@ -236,8 +236,6 @@ class Freeing:
         for one in sorted(spare, key=lambda one: one.hash in self._fetched_at):
             if need and store.meets(need):
                 break
-            if one.hash in revertible:
-                continue
             if room.grace.is_waiting(one.hash, anyio.current_time()):
                 is_done = False
             elif need is None and one.is_for_trash:

@@ -82,7 +82,7 @@ class RoomFiles(Service, StreamHandler):
             async with anyio.create_task_group() as self.tasks:
                 self._is_running = True
                 task_status.started()
-                if (mark := self._mark) and await anyio.to_thread.run_sync(lambda: os.path.isdir(mark)):
+                if await self._is_marked():
                     self._follow_private()
                 await anyio.sleep_forever()
         finally:
@@ -160,6 +160,9 @@ class RoomFiles(Service, StreamHandler):
         topic = self.joined.get(wanted.topic_id) if wanted.topic_id else None
         get = partial((self.rooms if topic and topic.keys else self.blobs.transfers).get, wanted)
         return await (get() if wanted.target else self.blobs.transfers.thread.with_disk_space(get))
+
+    async def _is_marked(self) -> bool:
+        return self._mark is not None and await anyio.to_thread.run_sync(os.path.isdir, self._mark)
 
     async def _begin_private(self) -> None:
         """Watch for retractions from now on, also after a restart."""
