@@ -23,6 +23,7 @@ import anyio
 from e2e.groups import bring, create, entries, pause, put, synced, texts
 from e2e.kept_files import absent, add, fetch, kept, naming, plain_in, save_over, share, share_private
 from e2e.private_messages import person
+from life.backups import back_up
 from peers import released
 from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, node
 
@@ -128,6 +129,9 @@ class FileLife:
                 await self._act(rng.choice([self._send, self._set]), rng.choice([stale, stale, who]), file)
         for private in self._private:
             await self._use_private(private)
+        for who in (*MEMBERS, "keeper"):
+            if fault := await back_up(self._hosts[who], self._folder / who):
+                self.faults.setdefault("backups_can_be_believed", fault)
         await anyio.sleep(REST_S)
         for who in self._current():
             await self._add_video(who)
