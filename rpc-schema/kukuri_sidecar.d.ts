@@ -488,6 +488,12 @@ export interface ConnectionFigures {
   handshake_p95_ms: number | null;
 }
 
+/** A condition on a field that holds a list. */
+export interface Contains {
+  /** The list must have this value, or any of these. */
+  contains: string | boolean | number | Array<string | boolean | number | null> | null;
+}
+
 /** Options for BitTorrent's Mainline DHT, which finds peers and topic members without a server. */
 export interface DhtConfig {
   /** DHT nodes to contact first, as `host:port`. With a list of your own nodes, you get a private DHT. */
@@ -708,14 +714,22 @@ export interface Finding {
 
 /** Where a cursor begins. Without `past` and `after` it begins now. */
 export interface FollowParams {
-  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
-  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
   /** Only messages whose strings contain all these words, in any case or width. Default: null. */
   search?: string | null;
   /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;
+  /** Only messages that are signed by these devices or persons. Default: null. */
+  from?: Array<string> | null;
+  /** Leave out the messages of these devices or persons. Default: null. */
+  not_from?: Array<string> | null;
+  /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
+  folded?: boolean;
+  /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
+  unread?: string | boolean | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -1094,6 +1108,10 @@ export interface HistoryMessage {
   delivery: "acked" | "queued" | null;
   /** The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message. */
   other_person: string | null;
+  /** Only with `folded`: the id of the edit that the payload includes; null: there is none. */
+  edited?: string | null;
+  /** Only with `folded`: the 32 most frequent emojis, in that order. */
+  reactions?: Array<Reaction>;
 }
 
 /** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept. */
@@ -1929,6 +1947,16 @@ export interface PublishedRecord {
   last_sent_ms: number | null;
 }
 
+/** The reactions to a message with one emoji. */
+export interface Reaction {
+  /** The text that was passed to `topic.react`. */
+  emoji: string;
+  /** How many persons have chosen it; outside groups, devices. */
+  count: number;
+  /** true: this node or its person is one of them. */
+  own: boolean;
+}
+
 /** iroh relays: servers that forward encrypted packets between peers that cannot reach each other directly. */
 export interface RelayConfig {
   /** `fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays. Default: "fallback". */
@@ -2210,26 +2238,38 @@ export interface TopicCancelResult {
 
 /** Params of `topic.count`. */
 export interface TopicCountParams {
-  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
-  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
   /** Only messages whose strings contain all these words, in any case or width. Default: null. */
   search?: string | null;
   /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;
+  /** Only messages that are signed by these devices or persons. Default: null. */
+  from?: Array<string> | null;
+  /** Leave out the messages of these devices or persons. Default: null. */
+  not_from?: Array<string> | null;
+  /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
+  folded?: boolean;
+  /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
+  unread?: string | boolean | null;
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** An `author_time_ms` for each `author`: only that author's later messages count. Of other authors, all count. Default: null. */
   read?: Record<string, number> | null;
   /** true: leave out the messages of this node, and in a group of its person. Default: false. */
   others_only?: boolean;
+  /** A field whose values `where` lists: also count each of them. Default: null. */
+  by?: string | null;
 }
 
 /** Result of `topic.count`. */
 export interface TopicCountResult {
   /** Number of stored messages that match. */
   count: number;
+  /** Only with `by`: the number for each value. One that is no text goes by its JSON. */
+  counts?: Record<string, number>;
 }
 
 /** Params of `topic.diagnose`. */
@@ -2281,6 +2321,16 @@ export interface TopicDisclosure {
   pkarr: boolean;
 }
 
+/** Params of `topic.edit`. */
+export interface TopicEditParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** Id of a stored message, which may be private. */
+  message_id: string;
+  /** The top-level fields that get new values. The others keep theirs. */
+  fields: Record<string, unknown>;
+}
+
 /** The next message or retraction of a cursor, see `topic.follow`. Sent only to subscriptions that name this type. */
 export interface TopicEntryEvent {
   type: "topic.entry";
@@ -2326,18 +2376,32 @@ export interface TopicEntryEvent {
   delivery: "acked" | "queued" | null;
   /** The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message. */
   other_person: string | null;
+  /** Only with `folded`: the id of the edit that the payload includes; null: there is none. */
+  edited?: string | null;
+  /** Only with `folded`: the 32 most frequent emojis, in that order. */
+  reactions?: Array<Reaction>;
+  /** Only with `folded`. true: it comes again, or is from before the cursor began, because it was edited or its reactions have changed. */
+  changed?: boolean;
 }
 
 /** Params of `topic.follow`. */
 export interface TopicFollowParams {
-  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
-  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
   /** Only messages whose strings contain all these words, in any case or width. Default: null. */
   search?: string | null;
   /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;
+  /** Only messages that are signed by these devices or persons. Default: null. */
+  from?: Array<string> | null;
+  /** Leave out the messages of these devices or persons. Default: null. */
+  not_from?: Array<string> | null;
+  /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
+  folded?: boolean;
+  /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
+  unread?: string | boolean | null;
   /** true: the stored messages come first, oldest first. Default: false. */
   past?: boolean;
   /** The `position` of the last entry that was handled, also in an earlier run. Default: null. */
@@ -2404,14 +2468,22 @@ export interface TopicHealth {
 
 /** Params of `topic.history`. */
 export interface TopicHistoryParams {
-  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. Default: null. */
-  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | null> | null;
+  /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
+  where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
   /** Only messages whose strings contain all these words, in any case or width. Default: null. */
   search?: string | null;
   /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;
+  /** Only messages that are signed by these devices or persons. Default: null. */
+  from?: Array<string> | null;
+  /** Leave out the messages of these devices or persons. Default: null. */
+  not_from?: Array<string> | null;
+  /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
+  folded?: boolean;
+  /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
+  unread?: string | boolean | null;
   /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** `before` of the previous page; null: start with the newest message. Default: null. */
@@ -2663,6 +2735,28 @@ export interface TopicListResult {
   cursor: string | null;
 }
 
+/** Params of `topic.mark_read`. */
+export interface TopicMarkReadParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** A name of your choice, such as that of a channel. Default: "". */
+  mark?: string;
+  /** Cover only what is sorted up to the message with this id; null: all that is stored. Default: null. */
+  up_to?: string | null;
+  /** Mark the private messages with this person instead; true: with anybody. Such a mark stays on this device. Default: null. */
+  with_person?: string | boolean | null;
+}
+
+/** Result of `topic.mark_read`. */
+export type TopicMarkReadResult = Record<string, never>;
+
+/** A read mark may have moved, on this device or on another one of its person. Count the unread again. */
+export interface TopicMarkedEvent {
+  type: "topic.marked";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+}
+
 /** The list of `topic.members` has changed. Only topics joined with `presence` have this event. */
 export interface TopicMemberEvent {
   type: "topic.member";
@@ -2799,6 +2893,24 @@ export interface TopicPublishedEvent {
   acked_by: number;
   /** For `refused`: the cause, as in `topic.invalid`. `unsigned` means that the others have joined in mode `signed`. Otherwise null. Default: null. */
   reason?: string | null;
+}
+
+/** Params of `topic.react`. */
+export interface TopicReactParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** Id of a stored message, which may be private. */
+  message_id: string;
+  /** Any text of 1 to 64 characters. */
+  emoji: string;
+  /** false: take the reaction back. Default: true. */
+  on?: boolean;
+}
+
+/** Result of `topic.react`. */
+export interface TopicReactResult {
+  /** false: the reaction was already as it is wanted. */
+  changed: boolean;
 }
 
 /** Nobody waits for the answer to a `topic.request` event any more, so stop working on it. */
@@ -3006,7 +3118,7 @@ export interface TopicUnfollowResult {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {
@@ -3160,6 +3272,12 @@ export interface Methods {
   "topic.diagnose": { params: TopicDiagnoseParams; result: TopicDiagnoseResult };
   /** Delete a stored message for everybody. This needs no connection, and is safe to repeat. */
   "topic.retract": { params: TopicRetractParams; result: TopicRetractResult };
+  /** Change fields of a message that this node or its person has sent. Read with `folded` to see the result. */
+  "topic.edit": { params: TopicEditParams; result: TopicPublishResult };
+  /** React to a message, or take a reaction back. Read with `folded` to see the counts. */
+  "topic.react": { params: TopicReactParams; result: TopicReactResult };
+  /** Note that the user has read what is stored. The filter `unread` then passes only what comes later. */
+  "topic.mark_read": { params: TopicMarkReadParams; result: TopicMarkReadResult };
   /** Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial. */
   "topic.invite": { params: TopicInviteParams; result: TopicInviteResult };
   /** Make a group: a private topic whose members are invited and removed one by one. This node owns it. */

@@ -467,6 +467,11 @@ class ConnectionFigures(TypedDict, total=False):
     handshake_p95_ms: Required[int | None]
     """95th percentile of the time from the start of a dial to the connection, in milliseconds; null: none yet."""
 
+class Contains(TypedDict, total=False):
+    """A condition on a field that holds a list."""
+    contains: Required[str | bool | int | float | list[str | bool | int | float | None] | None]
+    """The list must have this value, or any of these."""
+
 class DhtConfig(TypedDict, total=False):
     """Options for BitTorrent's Mainline DHT, which finds peers and topic members without a server."""
     bootstrap_nodes: list[str]
@@ -658,16 +663,23 @@ class Finding(TypedDict, total=False):
     peers: Required[list[str]]
     """The peers that it is about, if any."""
 
-class FollowParams(TypedDict, total=False):
+_FollowParams = TypedDict("_FollowParams", {"from": "list[str] | None"}, total=False)
+class FollowParams(_FollowParams, total=False):
     """Where a cursor begins. Without `past` and `after` it begins now."""
-    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
-    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
     """Only messages whose strings contain all these words, in any case or width."""
     search_fields: list[str] | None
     """The top-level fields in which `search` looks; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
+    not_from: list[str] | None
+    """Leave out the messages of these devices or persons."""
+    folded: bool
+    """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
+    unread: str | bool | None
+    """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     past: bool
     """true: the stored messages come first, oldest first."""
     after: str | None
@@ -1015,6 +1027,10 @@ class HistoryMessage(TypedDict, total=False):
     """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
     other_person: Required[str | None]
     """The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message."""
+    edited: str | None
+    """Only with `folded`: the id of the edit that the payload includes; null: there is none."""
+    reactions: list[Reaction]
+    """Only with `folded`: the 32 most frequent emojis, in that order."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
@@ -1781,6 +1797,15 @@ class PublishedRecord(TypedDict, total=False):
     last_sent_ms: Required[int | None]
     """Unix time in milliseconds when the record was last sent; null: not yet."""
 
+class Reaction(TypedDict, total=False):
+    """The reactions to a message with one emoji."""
+    emoji: Required[str]
+    """The text that was passed to `topic.react`."""
+    count: Required[int]
+    """How many persons have chosen it; outside groups, devices."""
+    own: Required[bool]
+    """true: this node or its person is one of them."""
+
 class RelayConfig(TypedDict, total=False):
     """iroh relays: servers that forward encrypted packets between peers that cannot reach each other directly."""
     mode: Literal["disabled", "fallback", "only", "prefer"]
@@ -2035,27 +2060,38 @@ class TopicCancelResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: no request with this label was waiting."""
 
-class TopicCountParams(TypedDict, total=False):
+_TopicCountParams = TypedDict("_TopicCountParams", {"from": "list[str] | None"}, total=False)
+class TopicCountParams(_TopicCountParams, total=False):
     """Params of `topic.count`."""
-    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
-    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
     """Only messages whose strings contain all these words, in any case or width."""
     search_fields: list[str] | None
     """The top-level fields in which `search` looks; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
+    not_from: list[str] | None
+    """Leave out the messages of these devices or persons."""
+    folded: bool
+    """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
+    unread: str | bool | None
+    """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     read: dict[str, int] | None
     """An `author_time_ms` for each `author`: only that author's later messages count. Of other authors, all count."""
     others_only: bool
     """true: leave out the messages of this node, and in a group of its person."""
+    by: str | None
+    """A field whose values `where` lists: also count each of them."""
 
 class TopicCountResult(TypedDict, total=False):
     """Result of `topic.count`."""
     count: Required[int]
     """Number of stored messages that match."""
+    counts: dict[str, int]
+    """Only with `by`: the number for each value. One that is no text goes by its JSON."""
 
 class TopicDiagnoseParams(TypedDict, total=False):
     """Params of `topic.diagnose`."""
@@ -2102,6 +2138,15 @@ class TopicDisclosure(TypedDict, total=False):
     pkarr: Required[bool]
     """Whether members also meet at pkarr relays (`rendezvous.pkarr`)."""
 
+class TopicEditParams(TypedDict, total=False):
+    """Params of `topic.edit`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    message_id: Required[str]
+    """Id of a stored message, which may be private."""
+    fields: Required[dict[str, Any]]
+    """The top-level fields that get new values. The others keep theirs."""
+
 class TopicEntryEvent(EventHeader, total=False):
     """The next message or retraction of a cursor, see `topic.follow`. Sent only to subscriptions that name this type."""
     type: Required[Literal["topic.entry"]]
@@ -2147,17 +2192,30 @@ class TopicEntryEvent(EventHeader, total=False):
     """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
     other_person: Required[str | None]
     """The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message."""
+    edited: str | None
+    """Only with `folded`: the id of the edit that the payload includes; null: there is none."""
+    reactions: list[Reaction]
+    """Only with `folded`: the 32 most frequent emojis, in that order."""
+    changed: bool
+    """Only with `folded`. true: it comes again, or is from before the cursor began, because it was edited or its reactions have changed."""
 
-class TopicFollowParams(TypedDict, total=False):
+_TopicFollowParams = TypedDict("_TopicFollowParams", {"from": "list[str] | None"}, total=False)
+class TopicFollowParams(_TopicFollowParams, total=False):
     """Params of `topic.follow`."""
-    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
-    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
     """Only messages whose strings contain all these words, in any case or width."""
     search_fields: list[str] | None
     """The top-level fields in which `search` looks; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
+    not_from: list[str] | None
+    """Leave out the messages of these devices or persons."""
+    folded: bool
+    """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
+    unread: str | bool | None
+    """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     past: bool
     """true: the stored messages come first, oldest first."""
     after: str | None
@@ -2218,16 +2276,23 @@ class TopicHealth(TypedDict, total=False):
     paused: Required[int]
     """Topics left with `forget: false`."""
 
-class TopicHistoryParams(TypedDict, total=False):
+_TopicHistoryParams = TypedDict("_TopicHistoryParams", {"from": "list[str] | None"}, total=False)
+class TopicHistoryParams(_TopicHistoryParams, total=False):
     """Params of `topic.history`."""
-    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | None] | None
-    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null."""
+    where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
+    """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
     """Only messages whose strings contain all these words, in any case or width."""
     search_fields: list[str] | None
     """The top-level fields in which `search` looks; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
+    not_from: list[str] | None
+    """Leave out the messages of these devices or persons."""
+    folded: bool
+    """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
+    unread: str | bool | None
+    """Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     before: str | None
@@ -2467,6 +2532,27 @@ class TopicListResult(TypedDict, total=False):
     cursor: Required[str | None]
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
+class TopicMarkReadParams(TypedDict, total=False):
+    """Params of `topic.mark_read`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    mark: str
+    """A name of your choice, such as that of a channel."""
+    up_to: str | None
+    """Cover only what is sorted up to the message with this id; null: all that is stored."""
+    with_person: str | bool | None
+    """Mark the private messages with this person instead; true: with anybody. Such a mark stays on this device."""
+
+class TopicMarkReadResult(TypedDict, total=False):
+    """Result of `topic.mark_read`."""
+    pass
+
+class TopicMarkedEvent(EventHeader, total=False):
+    """A read mark may have moved, on this device or on another one of its person. Count the unread again."""
+    type: Required[Literal["topic.marked"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+
 class TopicMemberEvent(EventHeader, total=False):
     """The list of `topic.members` has changed. Only topics joined with `presence` have this event."""
     type: Required[Literal["topic.member"]]
@@ -2596,6 +2682,22 @@ class TopicPublishedEvent(EventHeader, total=False):
     """Number of neighbours that have acknowledged it, except those that refuse it."""
     reason: str | None
     """For `refused`: the cause, as in `topic.invalid`. `unsigned` means that the others have joined in mode `signed`. Otherwise null."""
+
+class TopicReactParams(TypedDict, total=False):
+    """Params of `topic.react`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    message_id: Required[str]
+    """Id of a stored message, which may be private."""
+    emoji: Required[str]
+    """Any text of 1 to 64 characters."""
+    on: bool
+    """false: take the reaction back."""
+
+class TopicReactResult(TypedDict, total=False):
+    """Result of `topic.react`."""
+    changed: Required[bool]
+    """false: the reaction was already as it is wanted."""
 
 class TopicRequestEndedEvent(EventHeader, total=False):
     """Nobody waits for the answer to a `topic.request` event any more, so stop working on it."""
@@ -2784,7 +2886,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -2977,6 +3079,21 @@ class Call(Protocol):
         self, method: Literal["topic.retract"], /, *, timeout_s: float = ..., **params: Unpack[TopicRetractParams]
     ) -> TopicRetractResult:
         """Delete a stored message for everybody. This needs no connection, and is safe to repeat."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.edit"], /, *, timeout_s: float = ..., **params: Unpack[TopicEditParams]
+    ) -> TopicPublishResult:
+        """Change fields of a message that this node or its person has sent. Read with `folded` to see the result."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.react"], /, *, timeout_s: float = ..., **params: Unpack[TopicReactParams]
+    ) -> TopicReactResult:
+        """React to a message, or take a reaction back. Read with `folded` to see the counts."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.mark_read"], /, *, timeout_s: float = ..., **params: Unpack[TopicMarkReadParams]
+    ) -> TopicMarkReadResult:
+        """Note that the user has read what is stored. The filter `unread` then passes only what comes later."""
     @overload
     def __call__(
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
@@ -3354,6 +3471,21 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.retract"], /, *, timeout_s: float = ..., **params: Unpack[TopicRetractParams]
     ) -> TopicRetractResult:
         """Delete a stored message for everybody. This needs no connection, and is safe to repeat."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.edit"], /, *, timeout_s: float = ..., **params: Unpack[TopicEditParams]
+    ) -> TopicPublishResult:
+        """Change fields of a message that this node or its person has sent. Read with `folded` to see the result."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.react"], /, *, timeout_s: float = ..., **params: Unpack[TopicReactParams]
+    ) -> TopicReactResult:
+        """React to a message, or take a reaction back. Read with `folded` to see the counts."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.mark_read"], /, *, timeout_s: float = ..., **params: Unpack[TopicMarkReadParams]
+    ) -> TopicMarkReadResult:
+        """Note that the user has read what is stored. The filter `unread` then passes only what comes later."""
     @overload
     async def __call__(
         self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]

@@ -196,6 +196,12 @@ OtherPerson = Annotated[
         "conversation; null for any other message."
     ),
 ]
+Edited = Annotated[
+    MessageIdHex | None,
+    Meta(
+        description="Only with `folded`: the id of the edit that the payload includes; null: there is none."
+    ),
+]
 NeighborDownReason = Literal["evicted", "left", "evicted_us", "connection_lost", "local"]
 LogLevel = Literal["debug", "info", "warning", "error"]
 

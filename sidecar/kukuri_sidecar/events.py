@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Annotated, Any, Literal
 
-from msgspec import Meta, Struct, field
+from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from kukuri_sidecar.common_types import (
     DOUBT_TEXTS,
@@ -15,6 +15,7 @@ from kukuri_sidecar.common_types import (
     CheckStatus,
     DeliveryMark,
     DoubtReason,
+    Edited,
     EndpointIdHex,
     GroupRole,
     LogLevel,
@@ -519,6 +520,19 @@ class TopicRestoredEvent(Event, tag="topic.restored"):
     author_time_ms: Annotated[int, Meta(description="Unix time in milliseconds at which it was signed.")]
 
 
+class Reaction(Struct):
+    """The reactions to a message with one emoji."""
+
+    emoji: Annotated[str, Meta(description="The text that was passed to `topic.react`.")]
+    count: Annotated[int, Meta(description="How many persons have chosen it; outside groups, devices.")]
+    own: Annotated[bool, Meta(description="true: this node or its person is one of them.")]
+
+
+Reactions = Annotated[
+    list[Reaction], Meta(description="Only with `folded`: the 32 most frequent emojis, in that order.")
+]
+
+
 class TopicEntryEvent(Event, tag="topic.entry"):
     """The next message or retraction of a cursor, see `topic.follow`.
 
@@ -559,6 +573,24 @@ class TopicEntryEvent(Event, tag="topic.entry"):
     to_person: ToPerson
     delivery: DeliveryMark
     other_person: OtherPerson
+    edited: Edited | UnsetType = UNSET
+    reactions: Reactions | UnsetType = UNSET
+    changed: (
+        Annotated[
+            bool,
+            Meta(
+                description="Only with `folded`. true: it comes again, or is from before the cursor began, "
+                "because it was edited or its reactions have changed."
+            ),
+        ]
+        | UnsetType
+    ) = UNSET
+
+
+class TopicMarkedEvent(Event, tag="topic.marked"):
+    """A read mark may have moved, on this device or on another one of its person. Count the unread again."""
+
+    topic_id: TopicIdHex
 
 
 class TopicRetractedEvent(Event, tag="topic.retracted"):
@@ -937,6 +969,7 @@ EVENTS: tuple[type[Event], ...] = (
     TopicRestoredEvent,
     TopicEntryEvent,
     TopicRetractedEvent,
+    TopicMarkedEvent,
     TopicSyncingEvent,
     TopicSyncedEvent,
     TopicMismatchEvent,

@@ -61,6 +61,9 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.sync", {"topic_id": "68" * 32, "timeout_ms": 0}),
     ("topic.diagnose", {"topic_id": "68" * 32, "timeout_ms": 0}),
     ("topic.retract", {"topic_id": "68" * 32, "message_id": PEER}),
+    ("topic.edit", {"topic_id": "68" * 32, "message_id": PEER, "fields": {"text": None}}),
+    ("topic.react", {"topic_id": "68" * 32, "message_id": PEER, "emoji": "👍"}),
+    ("topic.mark_read", {"topic_id": "68" * 32, "mark": "dogs"}),
     ("topic.invite", {"topic_id": "68" * 32}),
     ("state.set", {"topic_id": "68" * 32, "key": "a", "value_b64": "aGVsbG8="}),
     ("state.get", {"topic_id": "68" * 32, "key": "a"}),
@@ -122,6 +125,7 @@ SCENARIO: list[tuple[str, Json]] = [
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
 FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
+FAILS |= {"topic.edit", "topic.react"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 

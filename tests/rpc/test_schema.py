@@ -101,6 +101,12 @@ def test_every_field_has_a_doc_line_and_a_plain_name() -> None:
             assert "$ref" in about or field == "type" or about.get("description"), f"{name}.{field}"
 
 
+ONLY_IF_ASKED = {
+    "TopicInviteResult": {"invitation_id", "expires_at_ms"},
+    "TopicCountResult": {"counts"},
+}
+
+
 def test_every_field_of_a_result_is_always_there() -> None:
     for name, shape in DOCUMENT["components"]["schemas"].items():
         if name.endswith("Result"):
@@ -108,7 +114,7 @@ def test_every_field_of_a_result_is_always_there() -> None:
             if name in ("TopicLeaveResult", "TopicPublishResult", "GroupSendPrivateResult", "StateSetResult"):
                 absent.remove("note")  # Without a warning these stay exactly as they were released.
             # Released hosts pass the whole result of `topic.invite` to `topic.join`.
-            assert absent == ({"invitation_id", "expires_at_ms"} if name == "TopicInviteResult" else set())
+            assert absent == ONLY_IF_ASKED.get(name, set())
 
 
 def test_the_methods_that_come_later_are_known_by_name() -> None:

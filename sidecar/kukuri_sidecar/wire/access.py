@@ -69,6 +69,14 @@ class TopicAccess:
         """Return the key of a device's person, in a group."""
         return None
 
+    def devices_of(self, person: bytes) -> list[bytes]:
+        """Return the devices that a group's person has or has had."""
+        return []
+
+    def persons(self) -> list[bytes]:
+        """Return the persons that a group has or has had."""
+        return []
+
     def has_gone(self, author: EndpointId) -> bool:
         """Return whether a group's device was removed, has left or is in doubt."""
         return False

@@ -16,7 +16,8 @@ from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history import index_keys, index_lookup, index_tables
 from kukuri_sidecar.node.history.ledger import LATE, SORTED
 from kukuri_sidecar.node.history.matching import term_of
-from kukuri_sidecar.node.history.query import STEP_ROWS, Query, finish
+from kukuri_sidecar.node.history.query import STEP_ROWS, Query
+from kukuri_sidecar.node.history.steps import finish
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.history.store import END

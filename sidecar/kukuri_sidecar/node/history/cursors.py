@@ -6,21 +6,20 @@ sorted by time. A position says how far a cursor is in both.
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Callable
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 import anyio
 from msgspec import Struct
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import hex_or_none
-from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history.ledger import HEARD, LATE, PRIVATE, SORTED
 from kukuri_sidecar.node.history.matching import Content, Filter
 from kukuri_sidecar.node.history.opening import content_of
+from kukuri_sidecar.node.history.position import Position
 from kukuri_sidecar.node.history.query import Query, beside
 from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
 from kukuri_sidecar.node.topics.topic import Heard, Topic
@@ -28,6 +27,9 @@ from kukuri_sidecar.proto.history.store import END, Row
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.reconcile import POSITION_BYTES, Kind
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.folded_rows import Folding
 
 STEP_ROWS = 64
 SORTED_ROWS = 10_000  # A burst is sorted in portions of this size.
@@ -38,35 +40,6 @@ LAST_ARRIVAL = 10**17  # A position that is made up must not push the numbers be
 
 # Whether a cursor's reader can take an entry. It gets the topic id in hex, the cursor's name, and `is_live`.
 HasRoom = Callable[[str, str | None, bool], bool]
-
-_POSITION = r"(\d{1,18})\.(\d{1,18})(?:\.([pb])([1-9]\d{0,17})\.((?:[0-9a-f]{92})?))?"
-
-
-class Position(Struct):
-    """How far a cursor is, in arrival numbers."""
-
-    live: int = 0
-    sorted: int = 0
-    # While ``until`` is set, the rows after ``sorted`` up to it are being passed by time, and those up to the
-    # position ``at`` are done. These are all rows if ``is_past``, and otherwise the sorted ones.
-    until: int = 0
-    at: bytes = b""
-    is_past: bool = False
-
-    def __str__(self) -> str:
-        if not self.until:
-            return f"{self.live}.{self.sorted}"
-        return f"{self.live}.{self.sorted}.{'p' if self.is_past else 'b'}{self.until}.{self.at.hex()}"
-
-    @classmethod
-    def parse(cls, text: str) -> Position:
-        """Reverse ``str``. Raises DecodeError."""
-        match = re.fullmatch(_POSITION, text.strip().strip("\"'").lower(), re.ASCII)
-        if match is None:
-            raise DecodeError("position", 0, "not a position of ours: pass that of a `topic.entry`")
-        return cls(
-            int(match[1]), int(match[2]), int(match[4] or 0), bytes.fromhex(match[5] or ""), match[3] == "p"
-        )
 
 
 class Cursor(Struct, eq=False):
@@ -81,6 +54,7 @@ class Cursor(Struct, eq=False):
     waiting_bytes: int = 0
     burst: list[tuple[bytes, int]] | None = None  # (position, arrival) of the rest of a burst, newest first
     awaits_secret: bool = False
+    tied: int = 0  # Of the rows whose change follows ``position.changed``, those up to this one are passed.
 
 
 class TopicCursors(Watcher):
@@ -96,6 +70,7 @@ class TopicCursors(Watcher):
         # The cursors of many badges pass the same burst together, so within a step they share their reads.
         self._bursts: dict[tuple[int, int, bytes], tuple[int, list[tuple[bytes, int]]]] = {}
         self._opened: dict[int, tuple[Row, tuple[TopicEntryEvent, Content] | None] | None] = {}
+        self._folding: Folding | None = None
         topic.on_heard = self._heard
         if history:
             self.watch(history)
@@ -125,6 +100,7 @@ class TopicCursors(Watcher):
             after = Position(last, 0, last, is_past=True) if past and last else Position(last, burst_from)
         if history:
             _number_after(history, after)
+        after = replace(after, changed=max(1, after.changed or after.live) if wanted and wanted.folded else 0)
         self.cursors[number] = Cursor(number, name, replace(after), last, deque(), wanted or Filter())
         self._book(0.0)
         return after
@@ -155,7 +131,7 @@ class TopicCursors(Watcher):
         content = (
             content_of(self._topic.access, envelope)
             if envelope and heard.is_private
-            else Content(heard.payload)
+            else Content(heard.payload, envelope)
         )
         if content:
             self._queue(arrival, self._event(heard, "message", content, is_stored=bool(arrival)), content)
@@ -167,8 +143,14 @@ class TopicCursors(Watcher):
 
     def _queue(self, arrival: int, event: TopicEntryEvent, content: Content, flags: int = 0) -> None:
         for cursor in self.cursors.values():
-            if not _wants(cursor, event, content, flags):
+            if cursor.wanted.folded and arrival:
+                continue  # It reads the row once the index has it.
+            if not self._wants(cursor, event, content, flags):
                 self._skip_sorted(cursor.position, arrival)
+                continue
+            if cursor.wanted.folded:
+                if cursor.wanted.finds(content):
+                    self._emit(cursor, replace(event, edited=None, reactions=[], changed=False))
                 continue
             cursor.waiting.append((arrival, event))
             cursor.waiting_bytes += len(event.payload_b64) + ENTRY_BYTES
@@ -221,7 +203,8 @@ class TopicCursors(Watcher):
         if history is None:
             return False
         has_burst = position.sorted < min(history.last_sorted, history.burst_end)
-        return bool(position.until) or position.live < cursor.stored_until or has_burst
+        is_unfolded = cursor.wanted.folded and min(position.live, position.changed) < history.store.last
+        return bool(position.until) or position.live < cursor.stored_until or has_burst or is_unfolded
 
     def _is_behind(self, cursor: Cursor) -> bool:
         """Return whether live entries must wait. They do not wait for the bursts of a long fetch."""
@@ -237,7 +220,7 @@ class TopicCursors(Watcher):
         history, is_blocked = self._history, True
         for cursor in self.cursors.values():
             if history and self._has_stored(cursor):
-                may_read = self._may_read(cursor, history)
+                may_read = self._may_read(cursor, history) and self._may_fold(cursor, history)
                 is_blocked = is_blocked and not may_read
                 if may_read and history.store.tried >= max(cursor.stored_until, history.burst_end):
                     self._pass_stored(cursor, history)
@@ -245,12 +228,46 @@ class TopicCursors(Watcher):
                 self._pass_waiting(cursor)
         self._bursts.clear()
         self._opened.clear()
+        if self._folding:
+            self._folding.end_step()
         if behind := list(filter(self._has_stored, self.cursors.values())):
             is_locked = all(one.awaits_secret for one in behind)
             self._book(SECRET_POLL_S if is_locked else HOST_POLL_S if is_blocked else PAUSE_S)
 
     def _may_read(self, cursor: Cursor, history: TopicHistory) -> bool:
         return history.is_whole and self._has_room(self._topic_hex, cursor.name, False)
+
+    def _may_fold(self, cursor: Cursor, history: TopicHistory) -> bool:
+        """Let a folded cursor go as far as the index has come, and return whether that gives it work."""
+        if not cursor.wanted.folded:
+            return True
+        if self._folding is None:
+            from kukuri_sidecar.node.history.folded_rows import Folding
+
+            self._folding = Folding(history)
+        position, until = cursor.position, self._folding.reach()
+        if until < min(history.store.last, max(cursor.stored_until, position.until, history.burst_end)):
+            return False
+        if position.live >= cursor.stored_until and not self._has_changes(cursor):
+            cursor.stored_until = max(cursor.stored_until, until)
+        has_burst = position.until or position.sorted < min(history.last_sorted, history.burst_end)
+        return bool(has_burst) or position.live < cursor.stored_until or self._has_changes(cursor)
+
+    def _has_changes(self, cursor: Cursor) -> bool:
+        """They take turns with the new rows, so that neither can hold up the other for long."""
+        can_fold = cursor.wanted.folded and self._folding is not None and self._folding.is_indexed
+        return can_fold and cursor.position.changed < cursor.stored_until
+
+    def _pass_changes(self, cursor: Cursor, folding: Folding) -> None:
+        position = cursor.position
+        changes = folding.changes(position.changed, cursor.tied, cursor.stored_until, STEP_ROWS)
+        for stamp, arrival, row in changes or ():
+            position.changed, cursor.tied = stamp - 1, arrival
+            # A row of a burst that is still to come will be passed as it is then.
+            if row and not (row.flags & SORTED and row.arrival > position.sorted):
+                self._pass_row(cursor, row, is_changed=True)
+        if changes is not None and len(changes) < STEP_ROWS:
+            position.changed, cursor.tied = cursor.stored_until, 0
 
     def _pass_stored(self, cursor: Cursor, history: TopicHistory) -> None:
         """Take one step. A read that has found damage moves nothing, and is repeated after the repair."""
@@ -267,6 +284,8 @@ class TopicCursors(Watcher):
                     self._pass_row(cursor, row)
             if not rows and history.is_whole:
                 position.live = cursor.stored_until
+        elif self._folding and not position.until and self._has_changes(cursor):
+            self._pass_changes(cursor, self._folding)
         elif cursor.burst is None:
             self._begin_burst(cursor, history)
         else:
@@ -317,12 +336,12 @@ class TopicCursors(Watcher):
                     return
                 self._opened[arrival] = (rows[0], self._read(rows[0])) if rows else None
             row, read = self._opened[arrival] or (None, None)
-            if row and (read is None or _wants(cursor, *read, row.flags)):
+            if row and (read is None or self._wants(cursor, *read, row.flags)):
                 if not self._may_read(cursor, history) or self._stops_at(row, cursor, history):
                     return
                 cursor.position.at = at
                 if read and row.kind == Kind.MESSAGE and at >= start:
-                    self._emit(cursor, read[0])
+                    self._emit_row(cursor, row, *read)
             else:
                 cursor.position.at, cursor.awaits_secret = at, False
             burst.pop()
@@ -339,9 +358,38 @@ class TopicCursors(Watcher):
         envelope = parse_envelope(row.content) if self._topic.access.has_persons else None
         return envelope is not None and self._topic.access.is_locked(envelope)
 
-    def _pass_row(self, cursor: Cursor, row: Row) -> None:
-        if (read := self._read(row)) and _wants(cursor, *read, row.flags):
-            self._emit(cursor, read[0])
+    def _pass_row(self, cursor: Cursor, row: Row, *, is_changed: bool = False) -> None:
+        if (read := self._read(row)) and self._wants(cursor, *read, row.flags):
+            self._emit_row(cursor, row, *read, is_changed=is_changed)
+
+    def _emit_row(
+        self, cursor: Cursor, row: Row, event: TopicEntryEvent, content: Content, *, is_changed: bool = False
+    ) -> None:
+        if not (cursor.wanted.folded and self._folding and row.kind == Kind.MESSAGE):
+            return self._emit(cursor, event)
+        payload, edited, reactions = self._folding.of(row, content)
+        if cursor.wanted.finds(Content(payload) if edited else content):
+            folded = replace(
+                event, payload_b64=payload, edited=edited, reactions=reactions, changed=is_changed
+            )
+            self._emit(cursor, folded)
+        return None
+
+    def _wants(self, cursor: Cursor, event: TopicEntryEvent, content: Content, flags: int) -> bool:
+        """A retracted message is erased, so nothing tells whether it had matched."""
+        wanted = cursor.wanted
+        if flags & PRIVATE:
+            return bool(wanted.with_person)
+        if event.kind == "retraction":
+            return True
+        # A folded row is searched later, with its present content.
+        if not (wanted.selects if wanted.folded else wanted.matches)(content):
+            return False
+        return (
+            wanted.unread is None
+            or not self._history
+            or self._history.timeline.marks.is_unread(wanted, content)
+        )
 
     # --- events --------------------------------------------------------------------------------------------
 
@@ -394,16 +442,11 @@ class TopicCursors(Watcher):
         )
 
 
-def _wants(cursor: Cursor, event: TopicEntryEvent, content: Content, flags: int) -> bool:
-    """A retracted message is erased, so nothing tells whether it had matched."""
-    if flags & PRIVATE:
-        return bool(cursor.wanted.with_person)
-    return event.kind == "retraction" or cursor.wanted.matches(content)
-
-
 def _number_after(history: TopicHistory, position: Position) -> None:
     """Keep new rows behind a position, which may stem from rows that a restored backup lacks."""
-    history.store.number_after(min(LAST_ARRIVAL, max(position.live, position.sorted, position.until)))
+    history.store.number_after(
+        min(LAST_ARRIVAL, max(position.live, position.sorted, position.until, position.changed))
+    )
 
 
 def _end_burst(cursor: Cursor) -> None:

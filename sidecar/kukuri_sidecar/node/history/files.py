@@ -6,7 +6,13 @@ from kukuri_sidecar.wire.ids import TopicId
 
 SPARE_SUFFIX = ".spare"
 MAX_UNSAVED_BYTES = 16 << 20  # While the disk fails, a topic keeps this much in memory.
+MAX_READ_MARKS = 10_000  # in one topic
 MAX_IN_FLIGHT = 16_384  # Sent messages that await a verdict; a neighbour may be 10 s behind at full rate.
+
+# The keys of the table ``notes``, or how they begin.
+HAS_EDITED = b"edited"  # This device has written a numbered edit.
+DUE = b"due/"  # The id of a message whose retraction may have left edits of ours behind.
+MARK, UNSENT = b"mark/", b"unsent/"  # A read mark, and the note that our other devices lack it.
 
 
 def file_name(topic_id: TopicId, is_private: bool) -> str:

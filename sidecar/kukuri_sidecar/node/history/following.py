@@ -10,8 +10,9 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.cursors import Cursor, HasRoom, Position, TopicCursors
+    from kukuri_sidecar.node.history.cursors import Cursor, HasRoom, TopicCursors
     from kukuri_sidecar.node.history.matching import Filter
+    from kukuri_sidecar.node.history.position import Position
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 MAX_CURSORS = 2_048  # A room takes two, and one for each filtered reader.
@@ -52,6 +53,8 @@ class Following:
         """Open a cursor, and return its number and position. Raises ModeMismatch or LimitReached."""
         if topic.access.name == "keeper":
             raise ModeMismatch("a keeper cannot read: join with a member's invitation")
+        if wanted and history is None and (wanted.folded or wanted.unread is not None):
+            raise ModeMismatch("`folded` and `unread` need a history: join in mode signed with `history`")
         self.require_room(topic.topic_id, name)
         for old in self._named(topic.topic_id, name):
             self.topics[topic.topic_id].drain(old)

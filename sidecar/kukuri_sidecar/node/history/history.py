@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from typing import TYPE_CHECKING, Self
 
 import anyio
 
 from kukuri_sidecar.errors import ModeMismatch, StorageError, UnknownTopic
 from kukuri_sidecar.node.disk import Disk
-from kukuri_sidecar.node.history.files import MAX_IN_FLIGHT, MAX_UNSAVED_BYTES, file_name, other_names
+from kukuri_sidecar.node.history.files import (
+    MARK,
+    MAX_IN_FLIGHT,
+    MAX_READ_MARKS,
+    MAX_UNSAVED_BYTES,
+    file_name,
+    other_names,
+)
 from kukuri_sidecar.node.history.following import MAX_CURSORS, Following
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.service import Replication
@@ -35,6 +42,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.history.store import HistoryStore
     from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.node.replication.saver import Saver
+    from kukuri_sidecar.node.shared_state.replica import Replica
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
 
 
@@ -48,6 +56,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> None:
         super().__init__(context, peers, topics, disk, sender)
         self.following = Following()
+        self.states: Mapping[TopicId, Replica] = {}
         self.turn = anyio.Lock()  # Queries take turns, so many delay the network no more than one.
         self._profile = disk.profile
         self._former_devices: tuple[bytes, ...] | None = None
@@ -77,7 +86,10 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             new = TopicHistory(topic, *loaded, self.sender, self.disk, self._peers.hellos.ahead_s)
             new.own_devices += self._former_devices or ()
             topic.recorder = self.open[topic.topic_id] = new
+            new.states = self.states
             new.changed()
+            # The state is opened after the history.
+            self._context.timer_queue.set((new, "resume"), anyio.current_time(), new.resume)
             if cursors := self.following.topics.get(topic.topic_id):
                 cursors.watch(new)
         history, limits = self.open.get(topic.topic_id), topic.settings.history
@@ -89,7 +101,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         if history and fields != (history.index.fields if history.index else ()):
             from kukuri_sidecar.node.history.index import Index
 
-            history.index = Index(history, fields)
+            history.index = Index(history, fields, is_kept=bool(fields))
         self.following.resume(topic, history)
 
     async def erase(self, topic: Topic) -> None:
@@ -201,6 +213,10 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             "marks_in_flight": (
                 max((len(one.marks) for one in self.open.values()), default=0),
                 MAX_IN_FLIGHT,
+            ),
+            "read_marks": (
+                max((len(one.notes.below(MARK, MAX_READ_MARKS)) for one in stores), default=0),
+                MAX_READ_MARKS,
             ),
             "cursors": (len(self.following), MAX_CURSORS),
             **self._inbox.fill(),

@@ -10,10 +10,11 @@ import anyio
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.history import index_tables
+from kukuri_sidecar.node.history.fold_tables import Link
 from kukuri_sidecar.node.history.index_keys import Keys, id_column
 from kukuri_sidecar.node.history.index_tables import State
 from kukuri_sidecar.node.history.ledger import Ledger
-from kukuri_sidecar.node.history.opening import content_of, id_of
+from kukuri_sidecar.node.history.opening import Found, content_of, id_of
 from kukuri_sidecar.node.storage.database import Values
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.reconcile import Kind
@@ -30,13 +31,14 @@ RETRY_S = 60.0  # After a failed write, the disk's room is left to the messages 
 class Index:
     """Call ``committed`` after each commit. Unless it ``is_kept``, it deletes what the file has."""
 
-    def __init__(self, history: TopicHistory, fields: tuple[str, ...]) -> None:
-        self.fields = fields
-        self.is_kept = bool(fields)
+    def __init__(self, history: TopicHistory, fields: tuple[str, ...], *, is_kept: bool) -> None:
+        self.fields, self.is_kept = fields, is_kept
         self._history, self._store, self._context = history, history.store, history.topic.context
-        self._part_count = len(index_tables.definitions(len(fields)))
+        self.is_timeline = is_kept and "folds_links" in index_tables.parts(self._store.query)
+        self._parts = index_tables.definitions(len(fields), self.is_timeline)
         # The rows that are read but not written, the file's state before them, and that after them.
         self._rows: list[Values] = []
+        self._links: list[Link] = []
         self._base: State | None = None
         self._next = State(b"", 0)
         self._awaited = 0  # A query waits for the entries up to this arrival number.
@@ -52,14 +54,26 @@ class Index:
         can_write = history.is_whole and self._store.is_writable and anyio.current_time() >= self._retry_at
         return can_write and history.index is self and not history.is_closed and bool(self._keys(b""))
 
+    def keep(self, *, is_timeline: bool) -> None:
+        """Keep the index, and rebuild it in its larger form if the timeline needs that."""
+        self.is_kept = True
+        if is_timeline and not self.is_timeline:
+            self.is_timeline, self._parts = True, index_tables.definitions(len(self.fields), True)
+            self._book()
+
     def covering(self, arrival: int) -> Keys | None:
         """Return the keys if the index has all entries up to ``arrival``; otherwise have it catch up."""
+        until, keys = self.reach(arrival)
+        return keys if until >= arrival else None
+
+    def reach(self, wanted: int) -> tuple[int, Keys | None]:
+        """Return up to which arrival number the index has all entries. Have it go on to ``wanted``."""
         opened = self._open() if self._is_settled else None
-        if opened and self._unlocked(opened[0]).until >= arrival:
-            return opened[1]
-        self._awaited = max(self._awaited, arrival)
-        self._book()
-        return None
+        until, keys = (self._unlocked(opened[0]).until, opened[1]) if opened else (-1, None)
+        if until < wanted:
+            self._awaited = max(self._awaited, wanted)
+            self._book()
+        return until, keys
 
     def committed(self) -> None:
         """Go on after our own write, or once enough is new."""
@@ -80,13 +94,14 @@ class Index:
 
     def _keys(self, salt: bytes) -> Keys | None:
         try:
-            return Keys(self._history.topic.access.tag(b"\0index" + salt), self.fields, self._history.ours)
+            key = self._history.topic.access.tag(b"\0index" + salt)
         except SidecarError:  # The group's first secret has not come yet.
             return None
+        return Keys(key, self.fields, self._history.ours, self.is_timeline)
 
     def _open(self) -> tuple[State, Keys] | None:
         store = self._store
-        state = store.at_once(lambda: index_tables.read_state(store.query, self._part_count))
+        state = store.at_once(lambda: index_tables.read_state(store.query, len(self._parts)))
         keys = self._keys(state.salt) if state else None
         if not (state and keys) or keys.seal != state.seal:
             return None
@@ -110,7 +125,7 @@ class Index:
         base, keys = opened
         self._is_settled = True
         if base != self._base or self._unlocked(self._next) != self._next:
-            self._rows, self._base, self._next = [], base, self._unlocked(base)
+            self._rows, self._links, self._base, self._next = [], [], base, self._unlocked(base)
         if not (self._rows or self._is_due):
             return
         self._read(keys)
@@ -119,11 +134,12 @@ class Index:
         elif len(self._rows) < COMMIT_ROWS and self._next.until < self._store.last:
             self._book()
         else:
-            rows, state = self._rows, self._next
+            rows, state, part_count = self._rows, self._next, len(self._parts)
+            links = self._links if self.is_timeline else None
 
             def add(ledger: Ledger) -> None:
-                if index_tables.read_state(ledger.query, self._part_count) == base:
-                    index_tables.add(ledger.sql, rows, state)
+                if index_tables.read_state(ledger.query, part_count) == base:
+                    index_tables.add(ledger.sql, rows, links, state, ledger.totals.last)
 
             self._write(add)
 
@@ -137,7 +153,11 @@ class Index:
             if content is None and access.is_locked(envelope):
                 locked = min(locked or row.arrival, row.arrival)
             name = id_of(access, row)
-            columns = keys.row(envelope, content) if content and row.kind == Kind.MESSAGE else keys.blank()
+            columns = keys.blank()
+            if content and row.kind == Kind.MESSAGE:
+                columns = keys.row(envelope, content)
+                if keys.is_timeline and (link := keys.link(access, Found(row, envelope, content))):
+                    self._links.append(link)
             self._rows.append((row.arrival, id_column(name or b"", state.added), *columns))
         until = rows[-1].arrival if rows else store.last
         self._next = state._replace(until=until, added=state.added + len(rows), locked=locked)
@@ -147,13 +167,13 @@ class Index:
         if not (self.is_kept or index_tables.parts(self._store.query)):
             self._history.index = None
         elif keys := self._keys(salt):
-            is_kept = self.is_kept
+            statements = self._parts if self.is_kept else None
 
             def renew(ledger: Ledger) -> None:
                 if names := index_tables.parts(ledger.query):
                     file.erased()
-                if index_tables.clear(ledger.sql, names) and is_kept:
-                    index_tables.create(ledger.sql, len(keys.fields), State(salt, keys.seal))
+                if index_tables.clear(ledger.sql, names) and statements:
+                    index_tables.create(ledger.sql, statements, State(salt, keys.seal))
 
             self._is_settled = False
             self._write(renew)
@@ -161,6 +181,6 @@ class Index:
     def _write(self, change: Callable[[Ledger], None]) -> None:
         """Try a change only once, as the messages in the same commit would fail with it again."""
         changes = [change]
-        self._rows, self._base, self._is_writing = [], None, True
+        self._rows, self._links, self._base, self._is_writing = [], [], None, True
         self._store.add_chore(lambda ledger, _: changes.pop()(ledger) if changes else None)
         self._history.save()

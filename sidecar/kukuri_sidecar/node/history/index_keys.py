@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from blake3 import blake3
 
+from kukuri_sidecar.node.history.fold_tables import Link
+from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.node.history.matching import Content, term_of
-from kukuri_sidecar.node.history.opening import Ours
+from kukuri_sidecar.node.history.opening import Found, Ours, writer_of
 from kukuri_sidecar.node.storage.database import Values
+from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope
 
 # An id is stored below the number of its run of so many rows. New ids then change a few pages rather than
@@ -17,14 +20,18 @@ RUN_ROWS, ID_BYTES = 16_384, 4
 class Keys:
     """Hashes of 64 bits. Peers cannot aim at a collision, as the key has a salt that only our file holds."""
 
-    def __init__(self, key: bytes, fields: tuple[str, ...], ours: Ours) -> None:
-        self.fields = fields
+    def __init__(self, key: bytes, fields: tuple[str, ...], ours: Ours, is_timeline: bool = False) -> None:
+        self.fields, self.is_timeline = fields, is_timeline
         self._key, self._ours = key, ours
         self._heads = {name: (b"o%c" % at, b"p%c" % at) for at, name in enumerate(fields)}
         self._known: dict[bytes, int] = {}  # It stays small, as keys serve only one step or query.
         self.seal = self._hash(
-            b"s" + ascii((fields, [[one.hex() for one in some] for some in ours])).encode()
+            b"s" + ascii((fields, is_timeline, [[one.hex() for one in some] for some in ours])).encode()
         )
+
+    def renewed(self) -> Keys:
+        """Return the same keys without the hashes that they remember."""
+        return Keys(self._key, self.fields, self._ours, self.is_timeline)
 
     def term(self, field: str, term: bytes | None, *, is_private: bool) -> int | None:
         """Return what stands for a value of a field."""
@@ -45,16 +52,47 @@ class Keys:
         )
         for name in self.fields:
             row += (self.term(name, term_of(content.field(name)), is_private=other is not None),)
+        if self.is_timeline:
+            shown = None if attachment_of(content) else 2 if other else 1
+            row += (
+                shown,
+                self.name(writer_of(envelope)),
+                self.name(envelope.session_key),
+                envelope.seq,
+                None,
+            )
         return row
+
+    def talk(self, content: Content) -> int:
+        """Return what stands for a message's conversation."""
+        return self.name(content.other_person) if content.other_person else 0
+
+    def link(self, access: TopicAccess, found: Found) -> Link | None:
+        """Return the row of an edit or a reaction, if it names a message."""
+        attachment = attachment_of(found.content)
+        if attachment is None or (target := attachment.target) is None:
+            return None
+        emoji = None if attachment.emoji is None else emoji_column(access, attachment.emoji)
+        return Link(
+            *(found.row.arrival, id_column(target), self.name(target), self.talk(found.content), emoji),
+            self.name(writer_of(found.envelope)),
+            attachment.number,
+            found.row.position if emoji is None else None,
+        )
 
     def blank(self) -> Values:
         """Return those columns for a retraction, or a message that we cannot read."""
-        return (None,) * (5 + len(self.fields))
+        return (None,) * (5 + len(self.fields) + 5 * self.is_timeline)
 
     def _hash(self, data: bytes) -> int:
         if (known := self._known.get(data)) is None:
             known = self._known[data] = int.from_bytes(blake3(data, key=self._key).digest(8), signed=True)
         return known
+
+
+def emoji_column(access: TopicAccess, emoji: str) -> int:
+    """Return what stands for an emoji. It has no salt, so that all members choose alike among too many."""
+    return int.from_bytes(access.tag(b"\0emoji" + emoji.encode())[:8], signed=True)
 
 
 def id_column(name: bytes, added: int = 0) -> int:

@@ -3,46 +3,73 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from copy import copy
 
 from kukuri_sidecar.node.history.index_keys import ID_BYTES, Keys, id_column
-from kukuri_sidecar.node.history.index_tables import ORDINARY, PERSON, PRIVATE, columns_of
+from kukuri_sidecar.node.history.index_tables import (
+    AUTHOR,
+    ORDINARY,
+    PERSON,
+    PRIVATE,
+    RUNS,
+    SHOWN,
+    columns_of,
+)
 from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.replication.sums import Query
+from kukuri_sidecar.node.storage.database import in_bulk
+from kukuri_sidecar.wire.access import TopicAccess
 
 STEP_ROWS, STEP_AUTHORS = 512, 128
 _LEAST, _MOST = -(1 << 63), (1 << 63) - 1
 
 
 class Lookup:
-    """What the index knows of a filter. If ``is_exact``, all that it finds matches."""
+    """What the index knows of a filter. If ``is_exact``, all that it finds matches, read or not."""
 
-    def __init__(self, query: Query, keys: Keys, wanted: Filter) -> None:
-        self.keys, self._query = keys, query
-        self.is_exact = not wanted.words and wanted.where.keys() <= set(keys.fields)
+    def __init__(self, query: Query, keys: Keys, wanted: Filter, access: TopicAccess) -> None:
+        self.keys, self._query, self._is_private = keys, query, bool(wanted.with_person)
+        self._columns = dict(zip(keys.fields, columns_of(len(keys.fields)), strict=True))
+        self.is_exact = not (wanted.search or wanted.contains) and wanted.where.keys() <= set(keys.fields)
         self._values: dict[str, list[int]] = {}
-        person = wanted.with_person
-        for field, column in zip(keys.fields, columns_of(len(keys.fields)), strict=True):
-            if (terms := wanted.where.get(field)) is not None:
-                hashes = (keys.term(field, one, is_private=bool(person)) for one in terms)
-                self._values[column] = sorted(one for one in hashes if one is not None)
-        if isinstance(person, bytes):
-            self._values[PERSON] = [keys.name(person)]
-        self._values = self._values or {PRIVATE if person else ORDINARY: [1]}
+        self._conditions: list[str] = []
+        for field, terms in wanted.where.items():
+            if field in self._columns:
+                self._values[self._columns[field]] = self._hashes(field, terms)
+        if isinstance(wanted.with_person, bytes):
+            self._values[PERSON] = [keys.name(wanted.with_person)]
+        self._values = self._values or {PRIVATE if wanted.with_person else ORDINARY: [1]}
+        self._counted = list(self._values)  # The columns that have indexes for counting.
+        if keys.is_timeline:
+            self._add_timeline(wanted, access)
+        else:
+            self.is_exact &= not (wanted.needs_timeline or wanted.muted)
+
+    @property
+    def finds_pages(self) -> bool:
+        """Whether it is faster than reading the history in order."""
+        return self._values.keys() != {ORDINARY}
+
+    def with_term(self, field: str, term: bytes | None) -> Lookup:
+        """Return the look-up for just one value of an indexed field, by which it then counts."""
+        return self._narrowed(self._columns[field], self._hashes(field, [term]))
+
+    def with_person(self, person: bytes) -> Lookup:
+        """Return the look-up for just one private conversation, by which it then counts."""
+        return self._narrowed(PERSON, [self.keys.name(person)])
 
     def with_id(self, name: bytes) -> list[int]:
         """Return the arrival numbers of the entries that may have or retract this id."""
-        bits = 8 * ID_BYTES
-        read = f"""WITH RECURSIVE runs(run) AS (SELECT min(id) >> {bits} FROM terms
-            UNION ALL SELECT run + 1 FROM runs WHERE run < (SELECT max(id) >> {bits} FROM terms)
-            LIMIT 1 << 20) SELECT arrival FROM runs CROSS JOIN terms ON id = (run << {bits} | ?)"""
-        return [arrival for (arrival,) in self._query(read, (id_column(name),))]
+        read = f"WITH RECURSIVE {RUNS} SELECT arrival FROM runs CROSS JOIN terms ON id = (run << ? | ?)"
+        return [arrival for (arrival,) in self._query(read, (8 * ID_BYTES, id_column(name)))]
 
     def window(
         self, low_ms: int, high_ms: int, size: int, *, ascending: bool
     ) -> tuple[list[int], int | None]:
         """Return the arrival numbers at one end of a span, and the first time that they do not cover."""
-        column = self._rarest(low_ms, high_ms, size, ascending=ascending)
+        paged = [one for one in self._values if one != ORDINARY]
+        column = self._rarest(paged, low_ms, high_ms, size, ascending=ascending)
         read = f"SELECT time, arrival, {self._others(column)} {self._by_time(column, ascending)} LIMIT ?"
         found = self._query(read, (low_ms, high_ms, size))
         edge_ms = found[-1][0] if len(found) == size else None
@@ -51,7 +78,7 @@ class Lookup:
     def unread(self, start_ms: int, read: Mapping[bytes, int], *, others_only: bool) -> Iterator[list[int]]:
         """Yield the arrival numbers of each author's unread messages, after every statement."""
         marks = {self.keys.name(author): time_ms for author, time_ms in read.items()}
-        column = self._rarest(start_ms, _MOST, STEP_AUTHORS, ascending=False)
+        column = self._rarest(self._counted, start_ms, _MOST, STEP_AUTHORS, ascending=False)
         table = f"FROM terms INDEXED BY terms_{column}_count WHERE {column} = ?1"
         # This leaps from one author to the next, so what has been read costs nothing.
         leap = f"""WITH RECURSIVE authors(one) AS (SELECT min(author) {table} AND author > ?2
@@ -68,6 +95,7 @@ class Lookup:
                 for author, newest_ms in authors:
                     after = (max(start_ms - 1, marks.get(author & ~1, -1)), _MOST)
                     has_more = newest_ms > after[0] and not (others_only and author & 1)
+                    has_more &= AUTHOR not in self._values or author in self._values[AUTHOR]
                     while has_more:
                         found = self._query(later, (value, author, *after, STEP_ROWS))
                         yield [arrival for _, arrival, passes in found if passes]
@@ -76,7 +104,51 @@ class Lookup:
                 if len(authors) < STEP_AUTHORS:
                     break
 
-    def _rarest(self, low_ms: int, high_ms: int, size: int, *, ascending: bool) -> str:
+    def unmarked(self, read: Mapping[bytes, int], after_ms: int) -> Iterator[list[tuple[int, int]]]:
+        """Yield time and arrival number of others' later messages with higher numbers in these sessions."""
+        column = self._rarest(self._counted, after_ms, _MOST, STEP_AUTHORS, ascending=False)
+        passes = f"time > ? AND NOT author & 1 AND {self._others(column)}"
+        table = f"terms INDEXED BY folds_{column}_unread"
+        together = f"""WITH marks(name, high) AS (VALUES {{}}) SELECT time, arrival, {passes}
+            FROM marks CROSS JOIN {table} WHERE {column} = ? AND source = name AND seq > high LIMIT ?"""
+        singly = f"""SELECT time, arrival, {passes}, seq FROM {table}
+            WHERE {column} = ? AND source = ? AND seq > ? ORDER BY seq LIMIT ?"""
+        marks = [(self.keys.name(source), high) for source, high in read.items()]
+        for value in self._values[column]:
+            for statement, some in in_bulk(together, marks):
+                found = self._query(statement, (*some, after_ms, value, STEP_ROWS))
+                is_whole = len(found) < STEP_ROWS
+                yield [one[:2] for one in found if one[2]] if is_whole else []
+                for name, high in () if is_whole else zip(some[::2], some[1::2], strict=True):
+                    after = high
+                    while found := self._query(singly, (after_ms, value, name, after, STEP_ROWS)):
+                        after = found[-1][3]
+                        yield [one[:2] for one in found if one[2]]
+
+    def _hashes(self, field: str, terms: Iterable[bytes | None]) -> list[int]:
+        hashes = (self.keys.term(field, one, is_private=self._is_private) for one in terms)
+        return sorted(one for one in hashes if one is not None)
+
+    def _add_timeline(self, wanted: Filter, access: TopicAccess) -> None:
+        def is_from(names: Iterable[bytes]) -> str:
+            listed = ",".join(map(str, sorted(map(self.keys.name, names))))
+            return f"(author & -2 IN ({listed}) OR writer IN ({listed}))"
+
+        if wanted.folded:
+            self._values[SHOWN] = [1 + self._is_private]
+        if wanted.senders is not None:
+            devices = {device for one in wanted.senders for device in access.devices_of(one) or [one]}
+            self._values[AUTHOR] = sorted(self.keys.name(one) | ours for one in devices for ours in (0, 1))
+            self._conditions.append(is_from(wanted.senders))
+        if wanted.muted:
+            self._conditions.append(f"NOT {is_from(wanted.muted)}")
+
+    def _narrowed(self, column: str, values: list[int]) -> Lookup:
+        narrowed = copy(self)
+        narrowed._values, narrowed._counted = self._values | {column: values}, [column]
+        return narrowed
+
+    def _rarest(self, columns: list[str], low_ms: int, high_ms: int, size: int, *, ascending: bool) -> str:
         """Return the column in which ``size`` rows reach furthest. SQLite does not know how values spread."""
 
         def reach(column: str) -> int:
@@ -84,15 +156,19 @@ class Lookup:
             found = self._query(read, (low_ms, high_ms, size))
             return int(found[0][0] * (1 if ascending else -1)) if found else _MOST
 
-        return max(self._values, key=reach) if len(self._values) > 1 else next(iter(self._values))
+        return max(columns, key=reach) if len(columns) > 1 else columns[0]
 
     def _by_time(self, column: str, ascending: bool) -> str:
         order = "ASC" if ascending else "DESC"
         condition = f"{self._has(column)} AND {column} IS NOT NULL AND time BETWEEN ? AND ?"
-        return f"FROM terms INDEXED BY terms_{column}_page WHERE {condition} ORDER BY time {order}"
+        index = f"{'folds' if column in (SHOWN, AUTHOR) else 'terms'}_{column}_page"
+        return f"FROM terms INDEXED BY {index} WHERE {condition} ORDER BY time {order}"
 
     def _others(self, column: str) -> str:
-        return " AND ".join(self._has(one) for one in self._values if one != column) or "1"
+        return (
+            " AND ".join([*(self._has(one) for one in self._values if one != column), *self._conditions])
+            or "1"
+        )
 
     def _has(self, column: str) -> str:
         return f"{column} IN ({','.join(map(str, self._values[column]))})"

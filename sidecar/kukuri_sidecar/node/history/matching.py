@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NoReturn
-from unicodedata import normalize
+from typing import TYPE_CHECKING, NoReturn
 
 import msgspec
 from msgspec import Struct
+
+from kukuri_sidecar.node.history.folding import attachment_of
+from kukuri_sidecar.wire.envelope import Envelope
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.search import Search
 
 MAX_DEPTH = 128  # Deeper JSON counts as text, because a parser's own limit varies with the caller's stack.
 MAX_DIGITS = 400  # No float has so many, and Python refuses much longer integers.
@@ -18,12 +23,17 @@ _UNREAD = object()
 class Content:
     """A payload, parsed at most once. ``other_person`` is the one with whom we share a private message."""
 
-    __slots__ = ("_value", "other_person", "payload", "to_person")
+    __slots__ = ("_value", "envelope", "other_person", "payload", "to_person")
 
     def __init__(
-        self, payload: bytes, to_person: bytes | None = None, other_person: bytes | None = None
+        self,
+        payload: bytes,
+        envelope: Envelope | None = None,
+        to_person: bytes | None = None,
+        other_person: bytes | None = None,
     ) -> None:
-        self.payload, self.to_person, self.other_person = payload, to_person, other_person
+        self.payload, self.envelope = payload, envelope
+        self.to_person, self.other_person = to_person, other_person
         self._value = _UNREAD
 
     @property
@@ -39,43 +49,60 @@ class Content:
         return value.get(name) if isinstance(value, dict) else None
 
 
+Terms = frozenset[bytes | None]
+"""Results of ``term_of``."""
+
+
 class Filter(Struct, frozen=True):
-    """What a reader asks for. The default is every message that is not private."""
+    """What a reader asks for. The default is every message that is not private.
 
-    where: Mapping[str, frozenset[bytes | None]] = {}  # The values are results of ``term_of``.
-    words: tuple[str, ...] = ()  # They are folded.
-    search_fields: tuple[str, ...] | None = None
+    ``unread`` names a read mark, or one for each value of the field ``by``. ``ReadMarks`` applies it.
+    """
+
+    where: Mapping[str, Terms] = {}
+    contains: Mapping[str, Terms] = {}
+    search: Search | None = None
     with_person: bytes | bool = False
+    senders: frozenset[bytes] | None = None  # devices and persons, like ``muted``
+    muted: frozenset[bytes] = frozenset()
+    folded: bool = False
+    unread: str | Mapping[bytes | None, str] | None = None
+    by: str | None = None
 
-    def matches(self, content: Content) -> bool:
-        """Return whether a message passes."""
+    @property
+    def needs_timeline(self) -> bool:
+        """Whether only the larger form of the index makes it fast."""
+        return self.folded or self.senders is not None or self.unread is not None
+
+    def takes_author(self, envelope: Envelope | None) -> bool:
+        """Apply what needs no decrypting. An unsigned message is from nobody."""
+        if self.senders is None and not self.muted:
+            return True
+        names = (envelope.author, envelope.person) if envelope else ()
+        return self.muted.isdisjoint(names) and not (
+            self.senders is not None and self.senders.isdisjoint(names)
+        )
+
+    def selects(self, content: Content) -> bool:
+        """Apply all that looks at a message as it was sent."""
         other = content.other_person
-        if self.with_person not in (other is not None, other):
-            return False
-        if self.words and not self.may_have_words(content.payload):
+        if self.with_person not in (other is not None, other) or not self.takes_author(content.envelope):
             return False
         for name, terms in self.where.items():
             if term_of(content.field(name)) not in terms:
                 return False
-        if not self.words:
-            return True
-        roots = [content.value] if self.search_fields is None else map(content.field, self.search_fields)
-        text = fold("\n".join(one for level in _levels(roots) for one in level if isinstance(one, str)))
-        return all(word in text for word in self.words)
+        for name, terms in self.contains.items():
+            if not isinstance(items := content.field(name), list) or terms.isdisjoint(map(term_of, items)):
+                return False
+        return not (self.folded and attachment_of(content))
 
-    def may_have_words(self, payload: bytes) -> bool:
-        """Rule a payload out without parsing it. That is sound only if it has no escapes."""
-        text = payload.decode("utf-8", "replace")
-        folded = fold(text)
-        for word in self.words:
-            if word not in folded:
-                return "\\" in text
-        return True
+    def finds(self, content: Content) -> bool:
+        """Apply the search."""
+        return self.search is None or self.search.matches(content)
 
-
-def fold(text: str) -> str:
-    """Return text without its differences of case and width."""
-    return text.lower() if text.isascii() else normalize("NFKC", normalize("NFKC", text).casefold())
+    def matches(self, content: Content) -> bool:
+        """Return whether a message passes, unless it is to be searched as it was edited."""
+        return self.finds(content) and self.selects(content)
 
 
 def term_of(value: object) -> bytes | None:
@@ -106,10 +133,11 @@ def _parse(payload: bytes) -> object:
 def _is_too_deep(payload: bytes, value: object) -> bool:
     if payload.count(b"[") + payload.count(b"{") <= MAX_DEPTH:
         return False
-    return sum(any(isinstance(one, (list, dict)) for one in level) for level in _levels([value])) > MAX_DEPTH
+    return sum(any(isinstance(one, (list, dict)) for one in level) for level in levels([value])) > MAX_DEPTH
 
 
-def _levels(roots: Iterable[object]) -> Iterator[list[object]]:
+def levels(roots: Iterable[object]) -> Iterator[list[object]]:
+    """Yield the values of JSON, one depth after the other."""
     level = list(roots)
     while level:
         yield level

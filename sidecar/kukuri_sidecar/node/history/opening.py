@@ -15,9 +15,9 @@ from kukuri_sidecar.wire.reconcile import Kind
 def content_of(access: TopicAccess, envelope: Envelope, *, with_private: bool = True) -> Content | None:
     """Return what an envelope says, or None if we cannot read it."""
     if (payload := access.open(envelope)) is not None:
-        return Content(payload)
+        return Content(payload, envelope)
     private = access.open_private(envelope) if with_private else None
-    return Content(private.payload, private.to_person, private.other_person) if private else None
+    return Content(private.payload, envelope, private.to_person, private.other_person) if private else None
 
 
 def id_of(access: TopicAccess, row: Row) -> bytes | None:
@@ -27,6 +27,26 @@ def id_of(access: TopicAccess, row: Row) -> bytes | None:
     envelope = parse_envelope(row.content)
     content = content_of(access, envelope) if envelope else None
     return content.payload if content else None
+
+
+def writer_of(envelope: Envelope) -> bytes:
+    """Return who may edit a message, and who counts once for a reaction: the person, or else the device."""
+    return envelope.person or envelope.author
+
+
+class Found(NamedTuple):
+    """A stored message that we can read."""
+
+    row: Row
+    envelope: Envelope
+    content: Content
+
+    @classmethod
+    def of(cls, access: TopicAccess, row: Row) -> Found | None:
+        """Open a row; None for a retraction too."""
+        envelope = parse_envelope(row.content) if row.kind == Kind.MESSAGE else None
+        content = content_of(access, envelope) if envelope else None
+        return cls(row, envelope, content) if envelope and content else None
 
 
 class Ours(NamedTuple):

@@ -2,38 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Generator, Iterator, Mapping
-from typing import NamedTuple, TypeVar, cast
-
-import anyio
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, NamedTuple
 
 from kukuri_sidecar.errors import DecodeError, StorageError, UnknownMessage, UnknownTopic
 from kukuri_sidecar.node.history.index_lookup import Lookup
 from kukuri_sidecar.node.history.ledger import HEARD
-from kukuri_sidecar.node.history.matching import Content, Filter
-from kukuri_sidecar.node.history.opening import content_of, id_of
+from kukuri_sidecar.node.history.matching import Filter
+from kukuri_sidecar.node.history.opening import Found, content_of, id_of
+from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END, Row
-from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
+from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import TIME_BYTES, time_of
 from kukuri_sidecar.wire.reconcile import Kind
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.history.folds import Fold, Folds
 
 STEP_ROWS = 512  # Opening so many takes about 5 ms.
 SEARCHED_ROWS = 2_000  # A step compares the ids of so many rows.
 WAIT_S, LONGEST_WAIT_S = 0.001, 0.25  # The index is looked at after growing pauses.
 TIED_ROWS = 8  # The index orders by time alone, so a step reads on to the end of a millisecond.
-
-_T = TypeVar("_T")
-Steps = Generator[float, None, _T]
-"""Work that yields the seconds for which it wants to pause."""
-
-
-class Found(NamedTuple):
-    """A message that matches."""
-
-    row: Row
-    envelope: Envelope
-    content: Content
+FEW_UNREAD = 2_048  # Beyond so many, the unread messages are not hard to find.
 
 
 class Page(NamedTuple):
@@ -42,6 +33,7 @@ class Page(NamedTuple):
     messages: list[Found]
     before: bytes | None
     after: bytes | None
+    folds: list[Fold] | None  # One for each message, if they were asked for.
 
 
 class Query:
@@ -54,21 +46,26 @@ class Query:
         self._wanted, self._allows_holes = wanted, allows_holes
         self._last = history.store.last if until is None else min(until, history.store.last)
         self._asked_at = self._last
-        self._is_impossible = not all(wanted.where.values()) or bool(
-            wanted.with_person and not self._access.has_persons
+        self._is_impossible = (
+            wanted.senders == frozenset()
+            or not all(wanted.where.values())
+            or bool(wanted.with_person and not self._access.has_persons)
         )
         self._lookup: Lookup | None = None  # It holds until the next pause.
         self._work = history.store.work
-        if wanted.with_person and not self._is_impossible:
-            history.keep_index()  # Trying to open everybody's private messages takes too long.
+        self._scanned: Folds | None = None
+        self._keep_index()
 
     def page(self, pivot: bytes, limit: int, max_bytes: int, *, older: bool, newer: bool) -> Steps[Page]:
         """Take messages in turns from below ``pivot`` and from there on, as far as each side is wanted."""
-        yield from self._trimmed()
-        start, share = self._store.start(), limit // (older + newer) + 2
+        yield from self.ready()
+        if self._wanted.folded:
+            yield from self.indexed()
+        start = max(self._store.start(), (yield from self._first_unread()))
+        share = limit // (older + newer) + 2
         sides = (
-            self._matches(start, pivot, share if older else 1, ascending=False),
-            self._matches(max(start, pivot), END, share if newer else 1, ascending=True),
+            self.matches(start, pivot, share if older else 1, ascending=False),
+            self.matches(max(start, pivot), END, share if newer else 1, ascending=True),
         )
         heads = [(yield from _next(sides[0])), (yield from _next(sides[1]))]
         taken: tuple[list[Found], list[Found]] = ([], [])
@@ -83,39 +80,19 @@ class Query:
         found = taken[1][::-1] + taken[0]
         before = (found[-1].row.position if found else pivot) if heads[0] else None
         after = (found[0].row.position if found else beside(pivot, -1)) if heads[1] else None
+        folds = (yield from self.folds()) if self._wanted.folded and found else None
         if self._store.last != self._last:  # A message may have been retracted since we read it.
             found = [
                 one for one in found if self._store.kind_of(one.row.position[TIME_BYTES:]) == Kind.MESSAGE
             ]
-            self._require_whole()
-        return Page(found, before, after)
+        page = Page(found, before, after, folds.of(found) if folds else None)
+        self._require_whole()
+        return page
 
     def around(self, name: bytes, limit: int, max_bytes: int) -> Steps[Page]:
         """Return the page that has a message in its middle. Raises UnknownMessage."""
         row = yield from self.find(name)
         return (yield from self.page(beside(row.position, 1), limit, max_bytes, older=True, newer=True))
-
-    def count(self, read: Mapping[bytes, int], *, others_only: bool) -> Steps[int]:
-        """Count the messages that are later than their author's time in ``read``."""
-        yield from self._trimmed()
-        wait_s = WAIT_S
-        # All badges wait for one pass of the index, rather than each reading the whole history.
-        while (index := self._history.index) and index.is_kept and not self._is_impossible:
-            if lookup := self._look():
-                unread = lookup.unread(time_of(self._store.start()), read, others_only=others_only)
-                if (counted := (yield from self._count_among(unread, lookup))) is not None:
-                    return counted
-            elif index.is_working:
-                yield from self._pause(wait_s := min(LONGEST_WAIT_S, 1.2 * wait_s))
-            else:
-                break
-        ours, count = self._history.ours, 0
-        for one in self._matches(self._store.start(), END, STEP_ROWS, ascending=False):
-            if not isinstance(one, Found):
-                yield one
-            elif not (others_only and ours.wrote(one.envelope)):
-                count += one.envelope.ts_ms > read.get(one.envelope.author, -1)
-        return count
 
     def find(self, name: bytes) -> Steps[Row]:
         """Return the row of a message, or else that of its retraction. Raises UnknownMessage."""
@@ -128,39 +105,73 @@ class Query:
                     return row
                 # Anybody can name any id in a retraction of a message that we never had.
                 claim = min(claim or row, row)
-            yield from self._breathe()
+            yield from self.breathe()
         self._require_whole()
         if claim is None:
             raise UnknownMessage("the history of this node has no message with this id")
         return claim
 
-    def _count_among(self, unread: Iterator[list[int]], lookup: Lookup) -> Steps[int | None]:
-        """Return None if the index was replaced meanwhile."""
-        count = 0
-        for arrivals in unread:
-            if lookup.is_exact:
-                count += len(arrivals)
-            else:
-                for rows in self._each(arrivals):
-                    count += sum(self._match(row) is not None for row in rows)
-                    yield from self._breathe()
-            yield from self._breathe()
-            if (now := self._look()) is None or now.keys.seal != lookup.keys.seal:
-                return None
-        return count
+    def indexed(self) -> Steps[Lookup | None]:
+        """Wait for the index, if the history has one that works. All badges then share one pass of it."""
+        wait_s = WAIT_S
+        while not self._is_impossible and not (lookup := self.look()):
+            if not ((index := self._history.index) and index.is_kept and index.is_working):
+                break
+            yield from self._pause(wait_s := min(LONGEST_WAIT_S, 1.2 * wait_s))
+        return None if self._is_impossible else lookup
 
-    def _each(self, arrivals: list[int]) -> Iterator[list[Row]]:
+    def folds(self) -> Steps[Folds]:
+        """Return the edits and reactions. If the disk has no room for the index, that reads everything."""
+        from kukuri_sidecar.node.history.folds import Folds, scan
+
+        if self._scanned is None:
+            if lookup := (yield from self.indexed()):
+                return Folds(self._history, self._store.query, lookup.keys)
+            self._scanned = yield from scan(self._history, self._all_rows())
+            self._lookup = None
+            self._require_whole()
+        return self._scanned
+
+    def matching(self, rows: Iterable[Row]) -> Steps[Iterable[Found]]:
+        """Return the messages among these rows that pass."""
+        found = filter(None, map(self._match, rows))
+        if not (self._wanted.folded and self._wanted.search):
+            return found
+        selected = list(found)
+        contents = (yield from self.folds()).contents(selected) if selected else []
+        return [one for one, now in zip(selected, contents, strict=True) if self._wanted.finds(now)]
+
+    def each(self, arrivals: list[int]) -> Iterator[list[Row]]:
+        """Yield the entries with these arrival numbers, in batches."""
         while arrivals:
             rows, rest = self._store.each(arrivals[:STEP_ROWS])
             arrivals = rest + arrivals[STEP_ROWS:]
             yield rows
 
+    def _all_rows(self) -> Iterator[list[Row]]:
+        after = 0
+        while rows := self._store.arrived(after, self._store.last, STEP_ROWS):
+            after = rows[-1].arrival
+            yield rows
+
+    def _first_unread(self) -> Steps[bytes]:
+        """Return a bound below which nothing is unread. A page would otherwise read on to the beginning."""
+        if not isinstance(name := self._wanted.unread, str) or not (lookup := (yield from self.indexed())):
+            return b""
+        times: list[int] = []
+        for found in self._history.timeline.marks.unread_rows(lookup, self._wanted, name):
+            times += (time_ms for time_ms, _ in found)
+            yield from self.breathe()
+            if len(times) > FEW_UNREAD or not self.still_has(lookup):
+                return b""
+        return min(times).to_bytes(TIME_BYTES) if times else END
+
     def _may_have_id(self, name: bytes) -> Iterator[list[Row]]:
         store, before = self._store, self._store.last + 1
         yield list(store.unsaved.values())
         while before:
-            if lookup := self._look():
-                yield from self._each(lookup.with_id(name))
+            if lookup := self.look():
+                yield from self.each(lookup.with_id(name))
                 break
             rows, before = store.search(name, before, SEARCHED_ROWS)
             yield rows
@@ -169,15 +180,15 @@ class Query:
             after = rows[-1].arrival
             yield rows
 
-    def _matches(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> Iterator[Found | float]:
+    def matches(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> Iterator[Found | float]:
         """Yield the messages of a range, and pauses. The caller expects to take ``size``."""
         needed = size
         while low < high and not self._is_impossible:
-            yield from self._breathe()
+            yield from self.breathe()
             rows, edge = self.step(low, high, size, ascending=ascending)
             self._require_whole()
             hits = 0
-            for found in filter(None, map(self._match, rows)):
+            for found in (yield from self.matching(rows)):
                 hits += 1
                 yield found
             low, high = (edge, high) if ascending else (low, edge)
@@ -187,11 +198,16 @@ class Query:
     def step(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> tuple[list[Row], bytes]:
         """Return rows that may match, and the bound of the rest of the range."""
         index, wanted = self._history.index, self._wanted
-        is_indexed = index and (wanted.with_person or not wanted.where.keys().isdisjoint(index.fields))
-        lookup = self._look() if is_indexed else None
-        if lookup and (step := self._leap(lookup, low, high, size + TIED_ROWS, ascending=ascending)):
+        is_special = wanted.with_person or wanted.needs_timeline
+        is_indexed = is_special or (index and not wanted.where.keys().isdisjoint(index.fields))
+        lookup = self.look() if is_indexed else None
+        if (
+            lookup
+            and lookup.finds_pages
+            and (step := self._leap(lookup, low, high, size + TIED_ROWS, ascending=ascending))
+        ):
             return step
-        sieve = self._may_match if wanted.words and not wanted.with_person else None
+        sieve = self._may_match if wanted.search and not (wanted.with_person or wanted.folded) else None
         rows = self._store.rows(Kind.MESSAGE, low, high, size, ascending=ascending, sieve=sieve)
         self._work -= 2 * (size - len(rows)) if sieve else 0  # The store counts only what it returns.
         if not rows:
@@ -217,14 +233,24 @@ class Query:
             return rows, high if ascending else low
         return rows, (edge_ms + (not ascending)).to_bytes(TIME_BYTES)
 
-    def _look(self) -> Lookup | None:
+    def look(self) -> Lookup | None:
         """Return the index, if it has all that this query must cover."""
-        index = self._history.index
-        if self._lookup is None and index and (keys := index.covering(self._last)):
-            self._lookup = Lookup(self._store.query, keys, self._wanted)
+        if self._lookup is None:
+            self._keep_index()
+            if (index := self._history.index) and (keys := index.covering(self._last)):
+                self._lookup = Lookup(self._store.query, keys, self._wanted, self._access)
         return self._lookup
 
-    def _breathe(self) -> Steps[None]:
+    def still_has(self, lookup: Lookup) -> bool:
+        """Return whether a look-up from before a pause is still of use."""
+        return (now := self.look()) is not None and now.keys.seal == lookup.keys.seal
+
+    def _keep_index(self) -> None:
+        """Without an index, each such query would open the whole history."""
+        if (self._wanted.with_person or self._wanted.needs_timeline) and not self._is_impossible:
+            self._history.keep_index(is_timeline=self._wanted.needs_timeline)
+
+    def breathe(self) -> Steps[None]:
         """Pause if a step's worth of work is done."""
         self._require_whole()
         if self._store.work - self._work >= 2 * STEP_ROWS:
@@ -242,15 +268,20 @@ class Query:
         except DecodeError:
             return True
         payload = self._access.open(envelope) if envelope else None
-        return payload is None or self._wanted.may_have_words(payload)
+        return payload is None or not self._wanted.search or self._wanted.search.may_match(payload)
 
     def _match(self, row: Row) -> Found | None:
-        if (envelope := parse_envelope(row.content)) is None:
+        """Leave the search of a folded query to ``matching``."""
+        wanted, envelope = self._wanted, parse_envelope(row.content)
+        if envelope is None or not wanted.takes_author(envelope):
             return None
-        content = content_of(self._access, envelope, with_private=bool(self._wanted.with_person))
-        return Found(row, envelope, content) if content and self._wanted.matches(content) else None
+        content = content_of(self._access, envelope, with_private=bool(wanted.with_person))
+        if not (content and (wanted.selects if wanted.folded else wanted.matches)(content)):
+            return None
+        is_read = wanted.unread is not None and not self._history.timeline.marks.is_unread(wanted, content)
+        return None if is_read else Found(row, envelope, content)
 
-    def _trimmed(self) -> Steps[None]:
+    def ready(self) -> Steps[None]:
         """Wait for the commit that evicts what is over the limits, and for the secrets that have come."""
         store, opener = self._store, self._history.opener
         while self._wanted.with_person and opener and opener.is_before(self._asked_at):
@@ -270,27 +301,6 @@ class Query:
                 "the history cannot be read just now, or is being repaired: ask again in a few seconds",
                 operation="read",
             )
-
-
-def run(steps: Steps[_T], turn: anyio.Lock) -> _T | Awaitable[_T]:
-    """Return the result at once if it takes only one step."""
-    try:
-        next(steps)
-    except StopIteration as end:
-        return cast("_T", end.value)
-    return finish(steps, turn)
-
-
-async def finish(steps: Steps[_T], turn: anyio.Lock) -> _T:
-    """Take the steps. Of all work that shares ``turn``, one step runs in each pass of the event loop."""
-    while True:
-        async with turn:
-            try:
-                pause_s = next(steps)
-            except StopIteration as end:
-                return cast("_T", end.value)
-        if pause_s:
-            await anyio.sleep(pause_s)
 
 
 def beside(position: bytes, by: int) -> bytes:

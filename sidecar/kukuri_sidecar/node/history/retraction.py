@@ -1,43 +1,111 @@
-"""Takes a message back."""
+"""Takes a message back, together with its numbered edits."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from itertools import chain
 
 import anyio
 
-from kukuri_sidecar.errors import UnknownMessage
+from kukuri_sidecar.errors import SidecarError, UnknownMessage
+from kukuri_sidecar.node.history.files import DUE, HAS_EDITED
 from kukuri_sidecar.node.history.matching import Filter
-from kukuri_sidecar.node.history.query import Query, run
+from kukuri_sidecar.node.history.opening import Found, writer_of
+from kukuri_sidecar.node.history.query import STEP_ROWS, Query
+from kukuri_sidecar.node.history.steps import Steps, run
 from kukuri_sidecar.node.history.topic_history import TopicHistory
-from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
+from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import retraction_scope
 from kukuri_sidecar.wire.ids import MessageId
 from kukuri_sidecar.wire.reconcile import Kind
+
+POLL_S, RETRY_S = 0.005, 10.0
 
 RetractOther = Callable[[Envelope, MessageId], Awaitable[None]]
 
 
 async def retract(history: TopicHistory, name: MessageId, of_other: RetractOther | None) -> None:
-    """Replace a stored message by a retraction, and offer that. Raises UnknownMessage."""
-    topic, secret = history.topic, history.topic.context.secret
-    found = run(Query(history, Filter()).find(name), anyio.Lock())
-    row = found if isinstance(found, Row) else await found
+    """Replace a stored message and its edits by retractions, and offer those. Raises UnknownMessage."""
+    found = run(_doomed(history, name, may_be_other=of_other is not None), anyio.Lock())
+    for message, its_name in found if isinstance(found, list) else await found:
+        await retract_one(history, message, its_name, of_other)
+
+
+async def retract_one(
+    history: TopicHistory, message: Envelope, name: MessageId, of_other: RetractOther | None
+) -> None:
+    """Retract just this message."""
+    if message.author == history.topic.context.secret.endpoint_id:
+        while history.topic.access.awaits_disk():
+            await history.store.database.writer.drained()
+        _retract_own(history, message, name)
+    elif of_other:
+        await of_other(message, name)
+
+
+def sweep(history: TopicHistory) -> Steps[None]:
+    """Retract this device's edits that a retraction has missed, as it was made elsewhere."""
+    notes, access = history.store.notes, history.topic.access
+    while due := notes.below(DUE, 1):
+        try:
+            with suppress(UnknownMessage):
+                row = yield from Query(history, Filter()).find(due[0])
+                # A retraction can name anybody's id. Only one in a place of our own is about our message.
+                if row.kind == Kind.RETRACTION and (envelope := parse_envelope(row.content)):
+                    devices = history.own_devices[:1] if history.ours.wrote(envelope) else ()
+                    for edit in (yield from _numbered_edits(history, due[0], envelope, devices)):
+                        while access.awaits_disk():
+                            yield POLL_S
+                        _retract_own(history, edit.envelope, message_id(edit.row.content))
+        except SidecarError:  # The disk fails, or this device is out of its group.
+            yield RETRY_S
+            continue
+        notes.unsaved[DUE + due[0]] = None
+        history.save()
+        yield 0
+
+
+def _doomed(
+    history: TopicHistory, name: MessageId, *, may_be_other: bool
+) -> Steps[list[tuple[Envelope, MessageId]]]:
+    """Return what to retract. The edits come first, so that a call that was cut short can be repeated."""
+    access, own_id = history.topic.access, history.topic.context.secret.endpoint_id
+    row = yield from Query(history, Filter()).find(name)
     if (message := parse_envelope(row.content)) is None:
         raise UnknownMessage("the history of this node has no message with this id")
-    if row.kind == Kind.RETRACTION and (message.author == secret.endpoint_id or topic.access.has_persons):
-        return
-    if message.author != secret.endpoint_id:
-        if of_other is None:
-            raise UnknownMessage("this message has another author, and only its author can take it back")
-        await of_other(message, name)
-        return
-    while topic.access.awaits_disk():
-        await history.store.database.writer.drained()
+    if row.kind == Kind.RETRACTION and (message.author == own_id or access.has_persons):
+        return []
+    if message.author != own_id and not may_be_other:
+        raise UnknownMessage("this message has another author, and only its author can take it back")
+    devices = access.devices_of(message.person) if message.person else [own_id]
+    has_edited = history.store.notes.get(HAS_EDITED) is not None
+    editors = [one for one in devices if one != own_id or has_edited]
+    edits = yield from _numbered_edits(history, name, message, editors)
+    return [*((one.envelope, message_id(one.row.content)) for one in edits), (message, name)]
+
+
+def _numbered_edits(
+    history: TopicHistory, name: bytes, target: Envelope, devices: Sequence[bytes]
+) -> Steps[list[Found]]:
+    """Read only these devices' messages rather than build an index that the room may have no use for."""
+    if not devices:
+        return []
+    from kukuri_sidecar.node.history.folds import scan
+
+    if history.index and history.index.is_timeline:
+        folds = yield from Query(history, Filter(folded=True)).folds()
+    else:
+        folds = yield from scan(history, chain(*(history.store.by_author(one, STEP_ROWS) for one in devices)))
+    return [one for one in folds.numbered_edits(name, writer_of(target)) if one.envelope.author in devices]
+
+
+def _retract_own(history: TopicHistory, message: Envelope, name: MessageId) -> None:
+    topic = history.topic
     topic.access.require_writer()
     content = topic.access.seal(
-        *(secret, bytes(name), topic.context.rng.getrandbits),
+        *(topic.context.secret, bytes(name), topic.context.rng.getrandbits),
         ts_ms=message.ts_ms,
         session=message.session,
         seq=message.seq,

@@ -6,9 +6,10 @@ from itertools import islice
 
 import anyio
 
-from kukuri_sidecar.node.history import old_files, secrets
+from kukuri_sidecar.node.history import old_files
 from kukuri_sidecar.node.history.files import SPARE_SUFFIX, other_names
 from kukuri_sidecar.node.history.ledger import SORTED
+from kukuri_sidecar.node.history.side_table import SideTable
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.saver import IMPORT_ROWS, Saver
 from kukuri_sidecar.node.storage.database import ERRORS, classify
@@ -30,7 +31,8 @@ class HistorySaver(Saver):
 
     async def _import_file(self, name: str) -> bool:
         if name == self._damaged:
-            return await self._import_secrets(name) and await super()._import_file(name)
+            imported = [await self._import_table(name, table) for table in self._store.side_tables]
+            return all(imported) and await super()._import_file(name)
         old = await self._writer.call(old_files.read, self._profile.path / name)
         if old.damage:
             self._warn(old.damage)
@@ -38,15 +40,15 @@ class HistorySaver(Saver):
         await self._add_old(old)
         return True
 
-    async def _import_secrets(self, name: str) -> bool:
-        """They may stem from a person's key that this device has since forgotten."""
+    async def _import_table(self, name: str, table: SideTable) -> bool:
+        """No neighbour has these rows."""
         if not (path := self._profile.path / name).is_file():
             return True
-        found = readable_rows(path, secrets.TABLE, "number")
+        found = readable_rows(path, table.name, "key")
         try:
             while rows := await self._writer.call(lambda: list(islice(found, IMPORT_ROWS))):
                 intact = (row for row in rows if list(map(type, row)) == [bytes, bytes])
-                self._store.secrets.unsaved.update(intact)
+                table.unsaved = dict(intact) | table.unsaved
                 if not await self._store.settle():
                     return False
         finally:

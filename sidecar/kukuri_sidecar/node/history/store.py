@@ -26,7 +26,7 @@ from kukuri_sidecar.node.history.ledger import (
     read_source,
 )
 from kukuri_sidecar.node.history.retention import Retention
-from kukuri_sidecar.node.history.secrets import Secrets
+from kukuri_sidecar.node.history.side_table import SideTable
 from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES, WORK_PER_QUERY, SqlStore
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values, in_bulk
@@ -73,7 +73,10 @@ class HistoryStore(SqlStore):
         self.unsaved_bytes = 0
         self.lost: list[bytes] = []  # Deleted messages of ours that nobody else has, for the owner to report.
         self.acked = Acked()
-        self.secrets = Secrets(self._query)
+        # The secrets of private messages that have no box for this device, and what the timeline remembers.
+        self.side_tables = self.secrets, self.notes = tuple(
+            SideTable(self._query, one) for one in ("secrets", "notes")
+        )
         self.is_untrimmed = True  # Whether the rows may not fit the limits.
         self._last = 0
         # Numbers begin at the time in microseconds, so they also grow across a file that was lost.
@@ -91,7 +94,8 @@ class HistoryStore(SqlStore):
         self.is_readable = True
         self.totals = self._read_totals(Totals) or self.totals
         self.acked.load(self._query)
-        self.secrets.load()
+        for table in self.side_tables:
+            table.load()
         self.tried = max(self.tried, self.totals.last)
         self._last = max(self._last, self.totals.last)
         self.number_after(self._last)
@@ -120,7 +124,7 @@ class HistoryStore(SqlStore):
     def is_saved(self) -> bool:
         """Whether ``commit`` has nothing to do, and none is under way."""
         has_changes = self.unsaved or self._chores or self._shared or self.acked.unsaved or self.is_untrimmed
-        return not (has_changes or self.secrets.unsaved or self.database.is_committing)
+        return not (has_changes or self.secrets.unsaved or self.notes.unsaved or self.database.is_committing)
 
     @property
     def has_chores(self) -> bool:
@@ -242,6 +246,24 @@ class HistoryStore(SqlStore):
         """Return the saved message that has this source and number."""
         rows = self._current(self._rows(OF_NUMBERS, (number, number), "substr(position, 7)", 1))
         return rows[0] if rows and rows[0].kind == Kind.MESSAGE and rows[0].content else None
+
+    def by_author(self, author: bytes, limit: int) -> Iterator[list[Row]]:
+        """Yield a device's entries in batches. One may come twice."""
+        yield [row for number, row in self.unsaved.items() if number.startswith(author)]
+        low, high = author, author + b"\xff" * 8
+        while rows := self._rows(OF_NUMBERS, (low, high), "substr(position, 7)", limit):
+            yield self._current(rows)
+            low = rows[-1].position[TIME_BYTES:] + b"\0"
+
+    def sessions(self, after: tuple[int, bytes], limit: int) -> list[tuple[int, bytes, int]]:
+        """Return the latest date, the name and the highest saved number of sources, the latest first."""
+        read = "SELECT time, source, high FROM sources WHERE (time, source) < (?, ?) ORDER BY 1 DESC, 2 DESC"
+        return self._query(f"{read} LIMIT ?", (*after, limit))
+
+    def positions(self, source: bytes, last: int, limit: int) -> list[bytes]:
+        """Return the saved positions of a source, from the number ``last`` down."""
+        read = f"SELECT position FROM entries WHERE {OF_NUMBERS} ORDER BY substr(position, 7) DESC LIMIT ?"  # noqa: S608
+        return [one for (one,) in self._query(read, (source, source + last.to_bytes(4), limit))]
 
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
         """Yield (number, envelope) of a source's visible entries, ascending; a retraction has no envelope."""
@@ -416,7 +438,7 @@ class HistoryStore(SqlStore):
         rows, chores, shared = list(self.unsaved.values()), self._chores[:], self._shared[:]
         totals, limits, wall_ms, last = copy(self.totals), self.limits, self.wall_ms(), self._last
         rebalance_from = self._rolling_below if self.is_untrimmed else None
-        secrets = dict(self.secrets.unsaved)
+        beside = [(table, dict(table.unsaved)) for table in self.side_tables if table.unsaved]
         marks = self.acked.changes(lambda name: min(self._source(name).low, self._source(name).evicted))
 
         def change(sql: sqlite3.Connection) -> tuple[Ledger, int, bool, list[Chore]]:
@@ -429,7 +451,8 @@ class HistoryStore(SqlStore):
             retention.evict()
             ledger.close()
             self.acked.write(sql, marks)
-            self.secrets.write(sql, secrets)
+            for table, changes in beside:
+                table.write(sql, changes)
             if ledger.has_retracted:
                 database.file.erased()
             elif not ledger.has_deleted:
@@ -441,7 +464,8 @@ class HistoryStore(SqlStore):
                 ledger, self._rolling_below, is_unfinished, again = outcome
                 self._committed(ledger, rows)
                 self.acked.written(marks)
-                self.secrets.written(secrets)
+                for table, changes in beside:
+                    table.written(changes)
                 self._chores[: len(chores)], self._shared[: len(shared)] = again, []
                 self.is_untrimmed = is_unfinished or limits != self.limits
             self.tried = last

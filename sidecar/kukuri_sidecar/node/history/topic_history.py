@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Protocol
@@ -13,10 +13,11 @@ import anyio
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicRetractedEvent
 from kukuri_sidecar.node.disk import Disk
-from kukuri_sidecar.node.history.files import MAX_UNSAVED_BYTES
+from kukuri_sidecar.node.history.files import DUE, HAS_EDITED, MAX_UNSAVED_BYTES, UNSENT
+from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, OURS, PRIVATE, SORTED
 from kukuri_sidecar.node.history.marks import Marks
-from kukuri_sidecar.node.history.opening import Ours
+from kukuri_sidecar.node.history.opening import Ours, content_of
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.catch_up import CatchUp
 from kukuri_sidecar.node.replication.local_copy import BACKLOG_BYTES, POLL_S, LocalCopy
@@ -33,11 +34,13 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, encode_history, position_of
-from kukuri_sidecar.wire.ids import EndpointId, MessageId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 from kukuri_sidecar.wire.reconcile import Get, Kind, Outline, encode_reconcile
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.history.index_keys import Keys
+    from kukuri_sidecar.node.history.timeline import Timeline
+    from kukuri_sidecar.node.shared_state.replica import Replica
 
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
@@ -67,10 +70,17 @@ class FieldIndex(Protocol):
 
     fields: tuple[str, ...]
     is_kept: bool
+    is_timeline: bool
 
     @property
     def is_working(self) -> bool:
         """Whether it is worth waiting for the index."""
+
+    def keep(self, *, is_timeline: bool) -> None:
+        """Keep the index, in its larger form if the timeline needs that."""
+
+    def reach(self, wanted: int) -> tuple[int, Keys | None]:
+        """Return up to which arrival number the index has all entries. Have it go on to ``wanted``."""
 
     def covering(self, arrival: int) -> Keys | None:
         """Return the keys if the index has all entries up to ``arrival``."""
@@ -114,6 +124,8 @@ class TopicHistory(LocalCopy):
         self.watcher: Watcher | None = None
         self.index: FieldIndex | None = None
         self.opener: Opener | None = None
+        self.states: Mapping[TopicId, Replica] = {}  # In a group, read marks travel in the state.
+        self._timeline: Timeline | None = None
         self.own_devices: tuple[bytes, ...] = (context.secret.endpoint_id,)
         self.on_retracting: Callable[[Row], None] | None = None  # It gets the message before it is erased.
         self.newest: Row | None = None  # The row that was recorded last.
@@ -145,13 +157,30 @@ class TopicHistory(LocalCopy):
         """Whose messages are the user's own."""
         return Ours(self.own_devices, self.topic.access.own_persons)
 
-    def keep_index(self) -> None:
+    @property
+    def timeline(self) -> Timeline:
+        """What edits, reactions and read marks need."""
+        if self._timeline is None:
+            from kukuri_sidecar.node.history.timeline import Timeline
+
+            self._timeline = Timeline(self)
+        return self._timeline
+
+    def resume(self, _: float = 0.0) -> None:
+        """Go on with what an earlier run has left of the timeline's work."""
+        if not self.is_closed and self.store.notes.below(DUE, 1):
+            self.timeline.sweep()
+        if not self.is_closed and self.store.notes.below(UNSENT, 1):
+            self.timeline.marks.sharing.resume()
+
+    def keep_index(self, *, is_timeline: bool) -> FieldIndex:
         """Have an index from now on, even if the host has named no fields."""
         if self.index is None:
             from kukuri_sidecar.node.history.index import Index
 
-            self.index = Index(self, ())
-        self.index.is_kept = True
+            self.index = Index(self, (), is_kept=True)
+        self.index.keep(is_timeline=is_timeline)
+        return self.index
 
     def limit(self, limits: HistoryLimits) -> None:
         """Change the limits."""
@@ -161,6 +190,8 @@ class TopicHistory(LocalCopy):
     async def close(self) -> None:
         """Also stop looking for marks."""
         self.marks.close()
+        if self._timeline:
+            self._timeline.close()
         await super().close()
 
     # --- for delivery and the publisher --------------------------------------------------------------------
@@ -235,7 +266,21 @@ class TopicHistory(LocalCopy):
         row = self._add(Kind.RETRACTION, envelope, content, flags)
         if row and not flags & HEARD and self.watcher:
             self.watcher.retracted(row)
+        if row and name and self.ours.wrote(envelope) and self.store.notes.get(HAS_EDITED) is not None:
+            self._check_edits(name)
         return name if row and known else None
+
+    def _check_edits(self, name: bytes) -> None:
+        self.store.notes.unsaved[DUE + name] = b""
+        self.timeline.sweep()
+
+    def _note_restored(self, content: bytes) -> None:
+        """An edit that this device has written and forgotten may come after its target's retraction."""
+        envelope = parse_envelope(content)
+        opened = content_of(self.topic.access, envelope) if envelope else None
+        if opened and (edit := attachment_of(opened)) and edit.number and edit.target:
+            self.store.notes.unsaved[HAS_EDITED] = b""
+            self._check_edits(edit.target)
 
     def replace(self, retraction: bytes, *, tells_host: bool) -> None:
         """Add a retraction that this node has made."""
@@ -318,6 +363,8 @@ class TopicHistory(LocalCopy):
             self.last_sorted, self._burst_until = self.store.last, min(self._burst_until, now + BURST_S)
             for one in news:
                 self._note_taken(one.envelope, peer, "messages")
+                if one.envelope.author == self.own_devices[0]:
+                    self._note_restored(one.content)
             messages = [(one.envelope, one.content) for one in news]
             if self.topic.part(Delivery).deliver_past(peer, messages, now):
                 self._book_save(now + SAVE_S)  # After a crash, the host would get the unsaved ones again.
@@ -373,6 +420,7 @@ class TopicHistory(LocalCopy):
         is_received = kind == Kind.MESSAGE and not flags & OURS
         if is_received and position.startswith(self._context.secret.endpoint_id, TIME_BYTES):
             self.store.acked.add(position[TIME_BYTES:])
+            self._note_restored(content)
         if flags & SORTED:
             self.last_sorted, self._burst_until = row.arrival, min(self._burst_until, now + BURST_S)
         if self.store.unsaved_bytes >= SAVE_BYTES:
@@ -437,6 +485,7 @@ class TopicHistory(LocalCopy):
         if has_imported:
             self.last_sorted = self.burst_end = self.store.last
             super()._recovered(has_imported=True)
+            self.resume()
         self.save()
         self.wake()
 

@@ -14,6 +14,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.state import (
     MAX_KEYS_BYTES,
     MAX_VALUES_BYTES,
+    fault_of,
     may_write,
     next_stamp,
     own_prefix,
@@ -105,6 +106,7 @@ def seal(topic: Topic, owner: bytes, store: StateStore, calls: Sequence[HostCall
             )
         stamps |= dict.fromkeys(call.changes, stamp)
         content = seal_write(access, context.secret, call.changes, stamp, context.rng.getrandbits)
-        values = [None if value is None else (key, value) for key, value in call.changes.items()]
+        # A key that no host could write is the sidecar's own, and stays hidden.
+        values = [None if one is None or fault_of(key) else (key, one) for key, one in call.changes.items()]
         writes.append(Opened(parse_write(content), content, values))
     return writes

@@ -70,6 +70,7 @@ class Replica(LocalCopy):
         self.limit_bytes = 0
         self.waiting_bytes = 0
         self.on_merged: Callable[[list[Merged]], None] | None = None
+        self.on_hidden: Callable[[], None] | None = None  # Our person has written keys that no host sees.
         self.catch_up = CatchUp(topic.topic_id.hex(), self._report, self._caught_up)
         self.exchange = StateExchange(topic.access, store, topic.context.rng, self._lines, all_pass=all_pass)
         self._backlogged = backlogged
@@ -300,6 +301,9 @@ class Replica(LocalCopy):
 
     def _took(self, page: _Page, results: list[Merged], gone: Gone) -> None:
         now, exchange, peer = anyio.current_time(), self.exchange, page.peer
+        hidden = (one.write.envelope.person for one in results if one.outcome == "taken" and not one.changes)
+        if self.on_hidden and any(person in self.topic.access.own_persons for person in hidden):
+            self.on_hidden()
         taken = [
             write.content for write, one in zip(page.writes, results, strict=True) if one.outcome == "taken"
         ]

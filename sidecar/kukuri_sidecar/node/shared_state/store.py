@@ -27,11 +27,20 @@ from kukuri_sidecar.node.shared_state.merge import (
 )
 from kukuri_sidecar.node.storage.database import ERRORS, Database, Values, in_bulk
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.proto.history.state_exchange import WRITE
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.history import SeqRange, time_of
-from kukuri_sidecar.wire.state import MAX_VALUES_BYTES, Write, last_stamp, open_item, parse_write, value_of
+from kukuri_sidecar.wire.state import (
+    MAX_VALUES_BYTES,
+    Write,
+    last_stamp,
+    open_item,
+    parse_write,
+    slot_of,
+    value_of,
+)
 
 PAGE_BYTES = 384 << 10  # A page of entries ends once its keys and values have this size.
 # It also ends after scanning or loading this much of the writes that hold them, to free the event loop.
@@ -244,6 +253,16 @@ class StateStore(SqlStore):
             return None
         opened = open_item(self._access, write.envelope, write.items[0])
         return Entry(*opened, write.envelope) if opened else None
+
+    def hidden(self, owner: bytes, key: bytes) -> bytes | None:
+        """Return the value of a key that hosts do not see, and that is therefore not in the index of keys."""
+        slot = slot_of(self._access, owner, key)
+        position = self.position_of(slot)
+        for row in self.rows(WRITE, position, position + b"\0", 1) if position else ():
+            write = parse_write(row.content)
+            for item in (one for one in write.items if one.slot == slot and one.body):
+                return value_of(self._access, write.envelope, item, key)
+        return None
 
     def position_of(self, slot: bytes) -> bytes:
         """Return the position of the write that holds a slot, or nothing."""

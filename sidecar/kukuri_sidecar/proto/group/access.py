@@ -78,6 +78,15 @@ class GroupAccess(TopicAccess):
         grant = group.roster.active.get(device) or (grants[-1] if grants else None)
         return grant.person.key if grant and grant.kind == "device" else None
 
+    def devices_of(self, person: bytes) -> list[bytes]:
+        """Return the devices that a person has or has had."""
+        persons = (one for one in self._group.log.by_key.get(person, ()) if one.kind == "person")
+        return list({one.key: None for grant in persons for one in grant.below if one.kind == "device"})
+
+    def persons(self) -> list[bytes]:
+        """Return the persons that the group has or has had."""
+        return list({one.person.key: None for one in self._group.log.devices if one.kind == "device"})
+
     def grant_of(self, envelope: Envelope) -> Grant | None:
         """Return the grant under which an envelope claims to be written."""
         payload = envelope.payload

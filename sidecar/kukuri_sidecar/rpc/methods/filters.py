@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated
 
-from msgspec import Meta
+from msgspec import Meta, field
 
 from kukuri_sidecar.common_types import Params
 from kukuri_sidecar.errors import DecodeError
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 # Ours. They bound what a cursor holds, and what one message costs it.
 MAX_FIELDS, MAX_VALUES, MAX_FIELD_CHARS, MAX_SEARCH_CHARS = 16, 256, 256, 1_024
 MAX_INDEXED_FIELDS = 8
+MAX_SENDERS = 1_024
+MAX_MARK_CHARS = 256
 
 FieldName = Annotated[str, Meta(max_length=MAX_FIELD_CHARS)]
 Value = str | bool | int | float | None
@@ -28,18 +30,31 @@ IndexParam = Annotated[
 ]
 
 
+Values = Value | Annotated[list[Value], Meta(max_length=MAX_VALUES)]
+MarkName = Annotated[str, Meta(max_length=MAX_MARK_CHARS)]
+Senders = Annotated[list[Annotated[str, Meta(max_length=256)]], Meta(max_length=MAX_SENDERS)]
+WithPerson = Annotated[str, Meta(max_length=256)] | bool | None
+
+
+class Contains(Params):
+    """A condition on a field that holds a list."""
+
+    contains: Annotated[Values, Meta(description="The list must have this value, or any of these.")]
+
+
 class FilterParams(Params, kw_only=True):
     """A message must pass all of these."""
 
     where: Annotated[
         Annotated[
-            dict[str, Value | Annotated[list[Value], Meta(max_length=MAX_VALUES)]],
+            dict[str, Values | Contains],
             Meta(max_length=MAX_FIELDS),
         ]
         | None,
         Meta(
             description="Only messages whose top-level JSON fields have these values. A list means any of "
-            "its values, and the value null means that the field is absent or null."
+            "its values, and the value null means that the field is absent or null. "
+            "`{contains}` looks inside a list."
         ),
     ] = None
     search: Annotated[
@@ -51,27 +66,65 @@ class FilterParams(Params, kw_only=True):
         Meta(description="The top-level fields in which `search` looks; null: the whole message."),
     ] = None
     with_person: Annotated[
-        Annotated[str, Meta(max_length=256)] | bool | None,
+        WithPerson,
         Meta(
             description="Only the private messages between this node's person and that one; true: with "
             "anybody. Without it, no private message is included."
         ),
     ] = None
 
+    from_: Annotated[
+        Senders | None, Meta(description="Only messages that are signed by these devices or persons.")
+    ] = field(default=None, name="from")
+    not_from: Annotated[
+        Senders | None, Meta(description="Leave out the messages of these devices or persons.")
+    ] = None
+    folded: Annotated[
+        bool,
+        Meta(
+            description="true: leave out edits and reactions, and give each message with its present "
+            "content, `edited` and `reactions`. `search` sees that content, and `where` the original."
+        ),
+    ] = False
+    unread: Annotated[
+        MarkName | bool | None,
+        Meta(
+            description="Only the messages of others that this mark of `topic.mark_read` does not cover. "
+            "true: the mark without a name, or with `by` the mark that is named like each value."
+        ),
+    ] = None
+
     def wanted(self) -> Filter:
         """Return the filter. Raises InvalidParams."""
-        from kukuri_sidecar.node.history.matching import Filter, fold, term_of
+        from kukuri_sidecar.node.history.matching import Filter, term_of
+        from kukuri_sidecar.node.history.search import Search
 
-        person = self.with_person
+        where, contains = {}, {}
+        for name, one in (self.where or {}).items():
+            if isinstance(one, Contains):
+                contains[name] = frozenset(map(term_of, listed(one.contains)))
+            else:
+                where[name] = frozenset(map(term_of, listed(one)))
         return Filter(
-            {
-                name: frozenset(map(term_of, values if isinstance(values, list) else [values]))
-                for name, values in (self.where or {}).items()
-            },
-            tuple(dict.fromkeys(fold(self.search or "").split())),
-            None if self.search_fields is None else tuple(self.search_fields),
-            read_id(person, "with_person") if isinstance(person, str) else bool(person),
+            where,
+            contains,
+            Search(self.search or "", self.search_fields) or None,
+            read_person(self.with_person),
+            None if self.from_ is None else frozenset(read_id(one, "from") for one in self.from_),
+            frozenset(read_id(one, "not_from") for one in self.not_from or ()),
+            self.folded,
+            self.unread if isinstance(self.unread, str) else "" if self.unread else None,
         )
+
+
+def listed(values: Value | list[Value]) -> list[Value]:
+    """Return one value as a list."""
+    return values if isinstance(values, list) else [values]
+
+
+def read_person(person: str | bool | None) -> bytes | bool:
+    """Return the value of `with_person`. Raises InvalidParams."""
+    return read_id(person, "with_person") if isinstance(person, str) else bool(person)
 
 
 def read_id(text: str, path: str) -> bytes:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Annotated, Literal
 
-from msgspec import Meta
-from msgspec.structs import asdict
+from msgspec import UNSET, Meta, UnsetType
+from msgspec.structs import asdict, replace
 
 from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
     DeliveryMark,
+    Edited,
     EndpointIdHex,
     MessageIdHex,
     OtherPerson,
@@ -29,14 +30,16 @@ from kukuri_sidecar.errors import (
     UnknownMessage,
     UnknownTopic,
 )
+from kukuri_sidecar.events import Reactions
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_FOREVER_BYTES, MAX_MESSAGES, HistoryLimits
 from kukuri_sidecar.rpc.call import Call
-from kukuri_sidecar.rpc.methods.filters import FilterParams, read_id
+from kukuri_sidecar.rpc.methods.filters import Contains, FieldName, FilterParams, Value, listed, read_id
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.query import Found, Steps
+    from kukuri_sidecar.node.history.opening import Found
+    from kukuri_sidecar.node.history.steps import Steps
     from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.node.node import Node
     from kukuri_sidecar.node.replication.catch_up import CatchUp
@@ -135,6 +138,8 @@ class HistoryMessage(Result):
     to_person: ToPerson
     delivery: DeliveryMark
     other_person: OtherPerson
+    edited: Edited | UnsetType = UNSET
+    reactions: Reactions | UnsetType = UNSET
 
 
 class TopicHistoryResult(Result):
@@ -164,12 +169,24 @@ class TopicCountParams(FilterParams, kw_only=True):
     others_only: Annotated[
         bool, Meta(description="true: leave out the messages of this node, and in a group of its person.")
     ] = False
+    by: Annotated[
+        FieldName | None, Meta(description="A field whose values `where` lists: also count each of them.")
+    ] = None
 
 
 class TopicCountResult(Result):
     """Result of `topic.count`."""
 
     count: Annotated[int, Meta(description="Number of stored messages that match.")]
+    counts: (
+        Annotated[
+            dict[str, int],
+            Meta(
+                description="Only with `by`: the number for each value. One that is no text goes by its JSON."
+            ),
+        ]
+        | UnsetType
+    ) = UNSET
 
 
 class TopicSyncParams(Params):
@@ -224,9 +241,9 @@ def topic_history(
     cursor is null. A page with fewer than `limit` messages need not be the last, because pages also have a
     size limit. Pass at most one of `before`, `after` and `around`. A long search can be cancelled.
     """
-    from kukuri_sidecar.node.history.query import run
+    from kukuri_sidecar.node.history.steps import run
 
-    return run(_page(_readable(call, params.topic_id), params), call.server.node.history.turn)
+    return run(_page(readable(call, params.topic_id), params), call.server.node.history.turn)
 
 
 def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHistoryResult]:
@@ -247,8 +264,25 @@ def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHisto
     else:
         pivot = END if params.before is None else _cursor(params.before, "before")
         steps = query.page(pivot, *limits, older=True, newer=False)
-    found, before, after = yield from steps
-    return TopicHistoryResult(_messages(history, found), hex_or_none(before), hex_or_none(after))
+    found, before, after, folds = yield from steps
+    messages = _messages(history, found)
+    for message, fold in zip(messages, folds or (), strict=False):
+        message.payload_b64, message.edited, message.reactions = fold
+    size_bytes = sum(map(_size_of, messages)) if folds else 0
+    while size_bytes > PAGE_BYTES and len(messages) > 1:  # Edits and reactions have made them larger.
+        is_oldest = params.after is None and not _is_last(messages, params.around)
+        size_bytes -= _size_of(messages.pop(-1 if is_oldest else 0))
+        found = found[:-1] if is_oldest else found[1:]
+        before, after = (found[-1].row.position, after) if is_oldest else (before, found[0].row.position)
+    return TopicHistoryResult(messages, hex_or_none(before), hex_or_none(after))
+
+
+def _is_last(messages: list[HistoryMessage], around: str | None) -> bool:
+    return around is not None and messages[-1].message_id == read_id(around, "around").hex()
+
+
+def _size_of(message: HistoryMessage) -> int:
+    return len(message.payload_b64) + sum(6 * len(one.emoji) + 40 for one in message.reactions or ())
 
 
 def _messages(history: TopicHistory, found: list[Found]) -> list[HistoryMessage]:
@@ -275,15 +309,34 @@ def _messages(history: TopicHistory, found: list[Found]) -> list[HistoryMessage]
 async def topic_count(call: Call, params: TopicCountParams) -> TopicCountResult:
     """Count the stored messages that `topic.history` would return with the same filters.
 
-    For a badge, pass `others_only` and `read`. That has a time for each author, so a message that was
-    written offline and arrives late still counts. Without an `index`, the call reads the whole history.
+    For a badge, pass `unread`. With `by`, one call gives the badges of all channels, or the replies to each
+    post of a page. Without an `index` on the fields of `where`, the call reads the whole history.
     """
-    from kukuri_sidecar.node.history.query import Query, finish
+    from kukuri_sidecar.node.history.counting import Counting
+    from kukuri_sidecar.node.history.matching import term_of
+    from kukuri_sidecar.node.history.steps import finish
 
-    query = Query(_readable(call, params.topic_id), params.wanted())
+    history, wanted, names = readable(call, params.topic_id), params.wanted(), {}
+    if params.read is not None and wanted.unread is not None:
+        raise invalid("read", "pass either read or unread")
+    if params.by is not None:
+        if isinstance(values := (params.where or {}).get(params.by, Contains(None)), Contains):
+            raise invalid("by", "list the values of this field in `where`")
+        names = {term_of(one): _name_of(one) for one in listed(values)}
+        wanted = replace(wanted, by=params.by, unread=names if params.unread is True else wanted.unread)
     read = {read_id(author, "read"): time_ms for author, time_ms in (params.read or {}).items()}
-    steps = query.count(read, others_only=params.others_only)
-    return TopicCountResult(await finish(steps, call.server.node.history.turn))
+    steps = Counting(history, wanted, read, others_only=params.others_only).steps()
+    found, counts = await finish(steps, call.server.node.history.turn), dict.fromkeys(names.values(), 0)
+    for term, name in names.items():
+        counts[name] += found[term]
+    return TopicCountResult(found.total(), UNSET if params.by is None else counts)
+
+
+def _name_of(value: Value) -> str:
+    from json import dumps
+
+    is_whole = isinstance(value, float) and value.is_integer()
+    return value if isinstance(value, str) else dumps(int(value or 0) if is_whole else value)
 
 
 @rpc("topic.sync", errors=(UnknownTopic, ModeMismatch), waits=True)
@@ -331,18 +384,20 @@ async def topic_retract(call: Call, params: TopicRetractParams) -> TopicRetractR
     The text is erased here before the answer. Members and keepers with `history` erase it as soon as they
     hear of the retraction, and their hosts get `topic.retracted`. Sidecars of version 0.1.0 keep it.
 
-    In a group, a person's other devices and admins can take a message back too.
+    In a group, a person's other devices and admins can take a message back too. The edits that `topic.edit`
+    has made go with it.
     """
     from kukuri_sidecar.wire.ids import MessageId
 
     name = MessageId(read_id(params.message_id, "message_id"))
-    node, history = call.server.node, _readable(call, params.topic_id)
+    node, history = call.server.node, readable(call, params.topic_id)
     membership = node.groups.open.get(history.topic.topic_id)
     await node.history.retract(history, name, membership.retract if membership else None)
     return TopicRetractResult()
 
 
-def _readable(call: Call, topic_id: str) -> TopicHistory:
+def readable(call: Call, topic_id: str) -> TopicHistory:
+    """Return a history that the host may read. Raises UnknownTopic or ModeMismatch."""
     history = call.server.node.history.of(read_topic_id(topic_id, "topic_id"))
     if history.topic.access.name == "keeper":
         raise ModeMismatch("a keeper can neither read nor write: join with a member's invitation")

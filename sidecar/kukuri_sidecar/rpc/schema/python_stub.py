@@ -62,16 +62,21 @@ def _declaration(name: str, schema: Json, base: str | None) -> Iterator[str]:
     if schema.get("type") != "object":
         yield f"{name}: TypeAlias = Union[{_type(schema).replace(' | ', ', ')}]"
     else:
-        yield f"class {name}({base or 'TypedDict'}, total=False):"
+        fields = schema.get("properties", {})
+        # A class cannot have a field such as `from`, but can inherit it.
+        if words := {one: _type(shape) for one, shape in fields.items() if keyword.iskeyword(one)}:
+            yield f'_{name} = TypedDict("_{name}", {json.dumps(words)}, total=False)'
+        bases = [*[base] * bool(base), *[f"_{name}"] * bool(words)]
+        yield f"class {name}({', '.join(map(str, bases)) or 'TypedDict'}, total=False):"
         yield from _doc(schema.get("description"))
         required = schema.get("required", [])
-        for field, shape in schema.get("properties", {}).items():
-            if keyword.iskeyword(field):
-                raise ValueError(f"{name}.{field} is a word of Python's")
+        for field, shape in fields.items():
+            if field in words:
+                continue
             kind = "ErrorKind" if (name, field) == ("ErrorData", "kind") else _type(shape)
             yield f"    {field}: {f'Required[{kind}]' if field in required else kind}"
             yield from _doc(shape.get("description"))
-        if not schema.get("properties"):
+        if len(fields) == len(words):
             yield "    pass"
     yield ""
 

@@ -1,0 +1,55 @@
+"""Prepares our edits and reactions. Hold ``Timeline.turn`` until the result is published."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from kukuri_sidecar.errors import InvalidParams, NotPermitted, UnknownMessage
+from kukuri_sidecar.node.history import folding
+from kukuri_sidecar.node.history.files import HAS_EDITED
+from kukuri_sidecar.node.history.folds import Folds
+from kukuri_sidecar.node.history.matching import Filter
+from kukuri_sidecar.node.history.opening import Found, writer_of
+from kukuri_sidecar.node.history.query import Query
+from kukuri_sidecar.node.history.steps import Steps
+from kukuri_sidecar.node.history.topic_history import TopicHistory
+
+
+def edit(history: TopicHistory, name: bytes, fields: Mapping[str, object]) -> Steps[tuple[Found, bytes]]:
+    """Return a message and its next edit. Raises UnknownMessage, NotPermitted or InvalidParams."""
+    target, folds = yield from _target(history, name)
+    own_id = history.topic.context.secret.endpoint_id
+    if writer_of(target.envelope) != (history.topic.access.person_of(own_id) or own_id):
+        raise NotPermitted("only its author can edit a message", needs="nobody")
+    if folding.fields_of(target.content) is None:
+        raise _invalid("message_id", "only a message that is a JSON object has fields to edit")
+    changes: dict[str, object] = dict(fields)
+    for field in folding.FIXED_FIELDS:  # A host may pass all that the message has.
+        if changes.pop(field, was := target.content.field(field)) != was:
+            raise _invalid(f"fields.{field}", "an edit cannot change this field: send a new message")
+    number = 0
+    if (last := folds.edit_of(target)) and (attachment := folding.attachment_of(last.content)):
+        number, changes = attachment.number, {**folding.changes_of(last.content), **changes}
+    history.store.notes.unsaved[HAS_EDITED] = b""
+    return target, folding.encode_edit(name, min(number + 1, folding.LAST_NUMBER), changes)
+
+
+def reactions(history: TopicHistory, name: bytes, emoji: str) -> Steps[tuple[Found, list[Found]]]:
+    """Return a message, and our reactions to it with an emoji. Raises UnknownMessage or InvalidParams."""
+    target, folds = yield from _target(history, name)
+    return target, folds.own_reactions(target, emoji)
+
+
+def _target(history: TopicHistory, name: bytes) -> Steps[tuple[Found, Folds]]:
+    history.topic.access.require_writer()
+    query = Query(history, Filter(folded=True))
+    yield from query.indexed()
+    if (target := Found.of(history.topic.access, (yield from query.find(name)))) is None:
+        raise UnknownMessage("the message with this id was retracted, or this device cannot read it")
+    if folding.attachment_of(target.content):
+        raise _invalid("message_id", "this is itself an edit or a reaction: pass the id of its target")
+    return target, (yield from query.folds())
+
+
+def _invalid(path: str, reason: str) -> InvalidParams:
+    return InvalidParams(f"{path}: {reason}", path=path, reason=reason)

@@ -1,0 +1,152 @@
+"""What the user has read of one history. The marks are in its file, and ``mark_sharing`` passes them on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import takewhile
+
+from kukuri_sidecar.errors import LimitReached, SidecarError
+from kukuri_sidecar.events import TopicMarkedEvent
+from kukuri_sidecar.node.history.files import MARK, MAX_READ_MARKS
+from kukuri_sidecar.node.history.index_lookup import Lookup
+from kukuri_sidecar.node.history.mark_sharing import MarkSharing
+from kukuri_sidecar.node.history.matching import Content, Filter, term_of
+from kukuri_sidecar.node.history.steps import Steps
+from kukuri_sidecar.node.history.topic_history import TopicHistory
+from kukuri_sidecar.proto.history.store import END
+from kukuri_sidecar.wire.history import numbering_of, time_of
+from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, NAME_BYTES, ReadMark, decode_mark, encode_mark
+
+STEP_SESSIONS = STEP_ROWS = 512
+MAX_CACHED_SESSIONS = 16_384  # of all cached marks; so many take 3 MB
+_LATEST = (1 << 62, b"")
+
+Session = tuple[int, bytes, int]
+"""A source's latest date, its name, and its highest number."""
+
+
+class ReadMarks:
+    """A mark has a name, and for private messages also a person, or True for all of them."""
+
+    def __init__(self, history: TopicHistory) -> None:
+        self._history, self._store, self._context = history, history.store, history.topic.context
+        self._cached: dict[tuple[str, bytes | bool], ReadMark] = {}
+        self._cached_sessions = 0
+        self._latest: tuple[object, list[Session]] = (None, [])  # With the totals that it holds for.
+        self.sharing = MarkSharing(history, self._load, self._changed)
+
+    def is_unread(self, wanted: Filter, content: Content) -> bool:
+        """Apply the filter ``unread``."""
+        envelope, name = content.envelope, wanted.unread
+        if envelope is None or name is None or self._history.ours.wrote(envelope):
+            return False
+        name = name if isinstance(name, str) else name[term_of(content.field(wanted.by or ""))]
+        mark = self._get(name, content.other_person or False)
+        return envelope.ts_ms > mark.floor_ms and envelope.seq > mark.read_of(envelope.session_key)
+
+    def unread_rows(self, lookup: Lookup, wanted: Filter, name: str) -> Iterator[list[tuple[int, int]]]:
+        """Yield time and arrival number of the unread messages that the index finds, in batches."""
+        access, start_ms = self._history.topic.access, time_of(self._store.start())
+        persons = access.persons() if wanted.with_person is True else [wanted.with_person]
+        for person in persons:
+            mark = self._get(name, person)
+            narrowed, authors = lookup, None
+            if isinstance(person, bytes):
+                narrowed, authors = lookup.with_person(person), set(access.devices_of(person))
+            after_ms = max(mark.floor_ms, start_ms - 1)
+            for sessions in self._sessions(after_ms):
+                read = {
+                    source: number
+                    for _, source, high in sessions
+                    if (number := mark.read_of(source)) < high and (authors is None or source[:-4] in authors)
+                }
+                yield from narrowed.unmarked(read, after_ms) if read else [[]]
+
+    def mark(self, name: str, person: bytes | bool, up_to: bytes = END) -> Steps[None]:
+        """Cover the saved messages up to a position. Raises LimitReached, and why we are not in the group."""
+        key, notes = self._key(name, person), self._store.notes
+        if notes.get(MARK + key) is None and len(notes.below(MARK, MAX_READ_MARKS)) >= MAX_READ_MARKS:
+            text = "this topic has too many read marks: use the same names again"
+            raise LimitReached(text, limit="read_marks", max=MAX_READ_MARKS, retry_at_ms=None)
+        seen = yield from self._seen(up_to)
+        before = self._load(key, is_shared=not person)
+        if (after := before.merged(seen).trimmed(self._context.wall_ms())) != before:
+            notes.unsaved[MARK + key] = encode_mark(after)
+            if not person:
+                self.sharing.send(key)
+            self._changed()
+
+    def _seen(self, up_to: bytes) -> Steps[ReadMark]:
+        """A session's dates need not rise, as its author's clock may have been corrected."""
+        mark, until_ms = ReadMark(), time_of(up_to) if up_to != END else _LATEST[0]
+        for sessions in self._sessions(-1):
+            found = {}
+            for time_ms, source, high in sessions:
+                read = (
+                    (high, time_ms) if time_ms < until_ms else (yield from self._last_by(source, high, up_to))
+                )
+                if read[0]:
+                    found[source[-NAME_BYTES:]] = read
+            mark = mark.merged(ReadMark(0, found)).trimmed(self._context.wall_ms())
+            if len(mark.sessions) == MAX_SESSIONS and sessions and mark.floor_ms >= sessions[-1][0]:
+                break
+            if len(sessions) == STEP_SESSIONS:
+                yield 0
+        return mark
+
+    def _last_by(self, source: bytes, high: int, up_to: bytes) -> Steps[tuple[int, int]]:
+        limit = 8
+        while high > 0 and (positions := self._store.positions(source, high, limit)):
+            for position in positions:
+                if position <= up_to:
+                    return numbering_of(position)[1], time_of(position)
+            if limit == STEP_ROWS:
+                yield 0
+            high, limit = numbering_of(positions[-1])[1] - 1, STEP_ROWS
+        return 0, 0
+
+    def _sessions(self, after_ms: int) -> Iterator[list[Session]]:
+        """Yield the sources with later messages, in batches. The badges of one call share the first."""
+        if self._latest[0] is not self._store.totals:
+            self._latest = self._store.totals, self._store.sessions(_LATEST, STEP_SESSIONS)
+        sessions = self._latest[1]
+        while True:
+            yield (later := list(takewhile(lambda one: one[0] > after_ms, sessions)))
+            if len(later) < STEP_SESSIONS:
+                return
+            sessions = self._store.sessions(later[-1][:2], STEP_SESSIONS)
+
+    def _get(self, name: str, person: bytes | bool) -> ReadMark:
+        if (mark := self._cached.get((name, person))) is not None:
+            return mark
+        try:
+            mark = self._load(self._key(name, person), is_shared=not person)
+            mark = mark.merged(self._get(name, True)) if isinstance(person, bytes) else mark
+        except SidecarError:  # The group's first secret has not come yet.
+            return ReadMark()
+        if self._cached_sessions > MAX_CACHED_SESSIONS:
+            self._cached, self._cached_sessions = {}, 0
+        if self._history.is_whole and self.sharing.is_whole:
+            self._cached[name, person] = mark
+            self._cached_sessions += len(mark.sessions) + 1
+        return mark
+
+    def _load(self, key: bytes, *, is_shared: bool = True) -> ReadMark:
+        """Take over what other devices have read, so that a restore of one of them undoes nothing."""
+        notes, now_ms = self._store.notes, self._context.wall_ms()
+        mark = own = decode_mark(notes.get(MARK + key) or b"", now_ms)
+        for value in self.sharing.values(key) if is_shared else ():
+            mark = mark.merged(decode_mark(value, now_ms))
+        if (mark := mark.trimmed(now_ms)) != own:
+            notes.unsaved[MARK + key] = encode_mark(mark)
+            self._history.save()
+        return mark
+
+    def _key(self, name: str, person: bytes | bool) -> bytes:
+        """Hash the name, as the file must not show with whom we talk."""
+        whom = person if isinstance(person, bytes) else bytes([person]) * 32
+        return self._history.topic.access.tag(b"\0mark" + whom + name.encode("utf-8", "surrogatepass"))[:16]
+
+    def _changed(self) -> None:
+        self._cached, self._cached_sessions = {}, 0
+        self._context.emit(TopicMarkedEvent(self._history.topic.topic_id.hex()))
