@@ -66,6 +66,9 @@ bench-history: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: how soon a late join
 bench-archive: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer far"]: a history of a million messages: memory, pages, catching up beside Hypercore
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/archive.py $(ARGS)
 
+bench-timeline: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 20000"]: folded pages and badges among 100,000 messages, half of them reactions
+	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/timeline.py $(ARGS)
+
 bench-queries: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 100000 --only answers"]: channels, jumps, badges and searches among a million messages; catching up with an index
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/queries.py $(ARGS)
 

@@ -32,7 +32,7 @@ OF_ONE = """
     node.topics.private_sessions.MAX_TRIED rpc.methods.filters.MAX_INDEXED_FIELDS
     rpc.methods.history.MAX_READ_AUTHORS rpc.methods.filters.MAX_SENDERS
     node.history.folding.MAX_EMOJIS node.history.folds.MAX_SCANNED node.history.folds.MAX_KNOWN_EMOJIS
-    node.history.read_marks.MAX_CACHED_SESSIONS
+    node.history.read_marks.MAX_CACHED_SESSIONS node.history.read_marks.MAX_QUESTIONS
     node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
     rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes

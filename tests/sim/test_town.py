@@ -1,8 +1,6 @@
 """Friends who are online meet, whatever has happened before. `make town` runs more stories."""
 
 from asyncio import sleep
-from functools import wraps
-from inspect import Parameter, signature
 
 import pytest
 
@@ -11,24 +9,10 @@ from sim.town import stories, traffic
 from sim.town.servers import PKARR_RELAY
 from sim.town.stories import AT_ONCE_S, SOON_S, WAYS
 from sim.town.system import OURS, released_program
-from sim.town.town import run
+from sim.town.town import in_town
 
 AWAY_S = 300.0  # By then the quick dials are long over.
 long = pytest.mark.long
-
-
-def in_town(test):
-    """Run an async test in a new town, which it gets as its first argument."""
-
-    @wraps(test)
-    def plain(seed, **arguments):
-        run(lambda town: test(town, **arguments), seed)
-
-    _, *others = signature(test).parameters.values()
-    plain.__signature__ = signature(test).replace(
-        parameters=[Parameter("seed", Parameter.POSITIONAL_OR_KEYWORD), *others]
-    )
-    return plain
 
 
 async def together(town, laptops, **options):

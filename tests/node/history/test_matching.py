@@ -2,7 +2,7 @@
 
 import pytest
 
-from kukuri_sidecar.node.history.matching import MAX_DEPTH, Content
+from kukuri_sidecar.node.history.content import MAX_DEPTH, Content
 from kukuri_sidecar.rpc.methods.filters import FilterParams
 
 

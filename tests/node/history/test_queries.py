@@ -14,8 +14,8 @@ import pytest
 from kukuri_sidecar.errors import InvalidParams, StorageError, UnknownMessage, UnknownTopic
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history import index_keys, index_lookup, index_tables
+from kukuri_sidecar.node.history.content import term_of
 from kukuri_sidecar.node.history.ledger import LATE, SORTED
-from kukuri_sidecar.node.history.matching import term_of
 from kukuri_sidecar.node.history.query import STEP_ROWS, Query
 from kukuri_sidecar.node.history.steps import finish
 from kukuri_sidecar.node.topics.envelopes import Mode
@@ -313,6 +313,10 @@ async def test_leaving_ends_a_count_that_waits(room):
         (TopicCountParams, filters.MAX_FIELDS, lambda n: {"search_fields": ["a"] * n}),
         (TopicCountParams, filters.MAX_VALUES, lambda n: {"where": {"a": [1] * n}}),
         (TopicCountParams, filters.MAX_SEARCH_CHARS, lambda n: {"search": "a" * n}),
+        (TopicCountParams, filters.MAX_VALUES, lambda n: {"where": {"a": {"contains": [1] * n}}}),
+        (TopicCountParams, filters.MAX_SENDERS, lambda n: {"from": ["a"] * n}),
+        (TopicCountParams, filters.MAX_SENDERS, lambda n: {"not_from": ["a"] * n}),
+        (TopicCountParams, filters.MAX_MARK_CHARS, lambda n: {"unread": "a" * n}),
         (TopicCountParams, MAX_READ_AUTHORS, lambda n: {"read": {f"{at:064x}": 1 for at in range(n)}}),
     ],
 )

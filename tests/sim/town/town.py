@@ -4,6 +4,8 @@ import logging
 import tempfile
 from asyncio import sleep
 from contextlib import suppress
+from functools import wraps
+from inspect import Parameter, signature
 from logging.handlers import BufferingHandler
 from math import inf
 from pathlib import Path
@@ -151,3 +153,17 @@ def run(story, seed, *arguments):
         logging.root.removeHandler(errors)
     assert not errors.buffer, [errors.format(record) for record in errors.buffer[:3]]
     return result
+
+
+def in_town(test):
+    """Run an async test in a new town, which it gets as its first argument."""
+
+    @wraps(test)
+    def plain(seed, **arguments):
+        run(lambda town: test(town, **arguments), seed)
+
+    _, *others = signature(test).parameters.values()
+    plain.__signature__ = signature(test).replace(
+        parameters=[Parameter("seed", Parameter.POSITIONAL_OR_KEYWORD), *others]
+    )
+    return plain

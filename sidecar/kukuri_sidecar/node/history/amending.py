@@ -1,8 +1,10 @@
-"""Prepares our edits and reactions. Hold ``Timeline.turn`` until the result is published."""
+"""Prepares our edits and reactions. Hold ``turn_of`` until the result is published."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+
+import anyio
 
 from kukuri_sidecar.errors import InvalidParams, NotPermitted, UnknownMessage
 from kukuri_sidecar.node.history import folding
@@ -13,6 +15,15 @@ from kukuri_sidecar.node.history.opening import Found, writer_of
 from kukuri_sidecar.node.history.query import Query
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
+
+
+def turn_of(history: TopicHistory) -> anyio.Lock:
+    """Return the lock by which edits and reactions take turns, as each depends on those before it."""
+    return history.part(_new_lock)
+
+
+def _new_lock(_: TopicHistory) -> anyio.Lock:
+    return anyio.Lock()
 
 
 def edit(history: TopicHistory, name: bytes, fields: Mapping[str, object]) -> Steps[tuple[Found, bytes]]:

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
+from kukuri_sidecar.node.history.content import term_of
 from kukuri_sidecar.node.history.index_lookup import Lookup
-from kukuri_sidecar.node.history.matching import Filter, term_of
+from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import Found
 from kukuri_sidecar.node.history.query import STEP_ROWS, Query
+from kukuri_sidecar.node.history.read_marks import ReadMarks
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END
@@ -71,7 +73,7 @@ class Counting:
         if mark is None:
             start_ms = time_of(self._history.store.start())
             return lookup.unread(start_ms, self._read, others_only=self._others_only)
-        found = self._history.timeline.marks.unread_rows(lookup, self._wanted, mark)
+        found = self._history.part(ReadMarks).unread_rows(lookup, self._wanted, mark)
         return ([arrival for _, arrival in some] for some in found)
 
     def _term(self, found: Found) -> bytes | None:

@@ -16,11 +16,13 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicEntryEvent
+from kukuri_sidecar.node.history.content import Content
 from kukuri_sidecar.node.history.ledger import HEARD, LATE, PRIVATE, SORTED
-from kukuri_sidecar.node.history.matching import Content, Filter
+from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import content_of
 from kukuri_sidecar.node.history.position import Position
 from kukuri_sidecar.node.history.query import Query, beside
+from kukuri_sidecar.node.history.read_marks import ReadMarks
 from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
 from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.history.store import END, Row
@@ -388,7 +390,7 @@ class TopicCursors(Watcher):
         return (
             wanted.unread is None
             or not self._history
-            or self._history.timeline.marks.is_unread(wanted, content)
+            or self._history.part(ReadMarks).is_unread(wanted, content)
         )
 
     # --- events --------------------------------------------------------------------------------------------

@@ -12,6 +12,7 @@ MAX_IN_FLIGHT = 16_384  # Sent messages that await a verdict; a neighbour may be
 # The keys of the table ``notes``, or how they begin.
 HAS_EDITED = b"edited"  # This device has written a numbered edit.
 DUE = b"due/"  # The id of a message whose retraction may have left edits of ours behind.
+COVERED = b"covered/"  # The arrival number up to which a read mark covers every entry.
 MARK, UNSENT = b"mark/", b"unsent/"  # A read mark, and the note that our other devices lack it.
 
 

@@ -6,8 +6,9 @@ from math import inf
 
 import anyio
 
+from kukuri_sidecar.node.history.content import Content
 from kukuri_sidecar.node.history.folds import Fold, Folds
-from kukuri_sidecar.node.history.matching import Content
+from kukuri_sidecar.node.history.index import keep_index
 from kukuri_sidecar.node.history.opening import Found
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import Row
@@ -30,7 +31,7 @@ class Folding:
     def reach(self) -> int:
         """Return the arrival number up to which rows can be passed. A full disk must not hold them up."""
         if self._until is None:
-            index = self._history.keep_index(is_timeline=True)
+            index = keep_index(self._history, is_timeline=True)
             if (now := anyio.current_time()) >= self._asked_at + GATHER_S and self._wanted < self._store.last:
                 self._wanted, self._asked_at = self._store.last, now
             until, keys = index.reach(self._wanted)

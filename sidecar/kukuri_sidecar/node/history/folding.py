@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
-if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.matching import Content
+from kukuri_sidecar.node.history.content import Content
 
 NUMBER = "edit_number"
 FIXED_FIELDS = ("kind", "target", NUMBER)  # An edit needs them for itself.

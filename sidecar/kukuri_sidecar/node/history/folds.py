@@ -11,9 +11,9 @@ from typing import NamedTuple
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.events import Reaction
 from kukuri_sidecar.node.history import fold_tables
+from kukuri_sidecar.node.history.content import Content
 from kukuri_sidecar.node.history.folding import MAX_EMOJIS, attachment_of, edited
 from kukuri_sidecar.node.history.index_keys import Keys, emoji_column
-from kukuri_sidecar.node.history.matching import Content
 from kukuri_sidecar.node.history.opening import Found, writer_of
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
@@ -97,7 +97,7 @@ class Folds:
         return {places[one.row.arrival]: one for one in self._open([(one,) for one in places])}
 
     def _reactions(self, post: Values, tallies: list[Values]) -> list[Reaction]:
-        texts, reactions = self._history.timeline.emojis, []
+        texts, reactions = self._history.part(_emoji_texts), []
         for fewer, emoji, is_own in sorted(tallies)[:MAX_EMOJIS]:
             if emoji not in texts:  # The index has no text, so one of the reactions must tell.
                 if len(texts) >= MAX_KNOWN_EMOJIS:
@@ -121,6 +121,10 @@ class Folds:
             some, rest = store.each(left[:256])
             found, left = found + some, rest + left[256:]
         return list(filter(None, (Found.of(self._access, row) for row in found)))
+
+
+def _emoji_texts(_: TopicHistory) -> dict[int, str]:
+    return {}
 
 
 def scan(history: TopicHistory, batches: Iterable[list[Row]]) -> Steps[Folds]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Self
 
 import anyio
@@ -10,10 +11,12 @@ import anyio
 from kukuri_sidecar.errors import ModeMismatch, StorageError, UnknownTopic
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.history.files import (
+    DUE,
     MARK,
     MAX_IN_FLIGHT,
     MAX_READ_MARKS,
     MAX_UNSAVED_BYTES,
+    UNSENT,
     file_name,
     other_names,
 )
@@ -41,8 +44,8 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.history.retraction import RetractOther
     from kukuri_sidecar.node.history.store import HistoryStore
     from kukuri_sidecar.node.history.topic_history import TopicHistory
+    from kukuri_sidecar.node.replication.hidden_state import HiddenState
     from kukuri_sidecar.node.replication.saver import Saver
-    from kukuri_sidecar.node.shared_state.replica import Replica
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
 
 
@@ -56,7 +59,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> None:
         super().__init__(context, peers, topics, disk, sender)
         self.following = Following()
-        self.states: Mapping[TopicId, Replica] = {}
+        self.states: Mapping[TopicId, HiddenState] = {}
         self.turn = anyio.Lock()  # Queries take turns, so many delay the network no more than one.
         self._profile = disk.profile
         self._former_devices: tuple[bytes, ...] | None = None
@@ -86,10 +89,10 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             new = TopicHistory(topic, *loaded, self.sender, self.disk, self._peers.hellos.ahead_s)
             new.own_devices += self._former_devices or ()
             topic.recorder = self.open[topic.topic_id] = new
-            new.states = self.states
+            new.states, new.on_due = self.states, partial(_resume, new)
             new.changed()
             # The state is opened after the history.
-            self._context.timer_queue.set((new, "resume"), anyio.current_time(), new.resume)
+            self._context.timer_queue.set((new, "resume"), anyio.current_time(), partial(_resume, new))
             if cursors := self.following.topics.get(topic.topic_id):
                 cursors.watch(new)
         history, limits = self.open.get(topic.topic_id), topic.settings.history
@@ -231,6 +234,18 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             "ones we have"
             for topic_id, one in self.open.items()
         ]
+
+
+def _resume(history: TopicHistory, _: float = 0.0) -> None:
+    """Do the work that the history has noted, in this run or an earlier one."""
+    if not history.is_closed and history.store.notes.below(DUE, 1):
+        from kukuri_sidecar.node.history.retraction import sweep
+
+        sweep(history)
+    if not history.is_closed and history.store.notes.below(UNSENT, 1):
+        from kukuri_sidecar.node.history.read_marks import ReadMarks
+
+        history.part(ReadMarks).sharing.resume()
 
 
 def _import_modules() -> None:

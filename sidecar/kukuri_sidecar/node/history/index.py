@@ -20,12 +20,19 @@ from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.reconcile import Kind
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.topic_history import TopicHistory
+    from kukuri_sidecar.node.history.topic_history import FieldIndex, TopicHistory
 
 STEP_ROWS = 256
 COMMIT_ROWS = 4_096  # Rows that are written together share most of their pages.
 LAG_ROWS = 256  # Fewer new rows wait for the next query, so that a message costs no writes of its own.
 RETRY_S = 60.0  # After a failed write, the disk's room is left to the messages for this long.
+
+
+def keep_index(history: TopicHistory, *, is_timeline: bool) -> FieldIndex:
+    """Give a history an index from now on, even if the host has named no fields."""
+    index = history.index = history.index or Index(history, (), is_kept=True)
+    index.keep(is_timeline=is_timeline)
+    return index
 
 
 class Index:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from blake3 import blake3
 
+from kukuri_sidecar.node.history.content import Content, term_of
 from kukuri_sidecar.node.history.fold_tables import Link
 from kukuri_sidecar.node.history.folding import attachment_of
-from kukuri_sidecar.node.history.matching import Content, term_of
 from kukuri_sidecar.node.history.opening import Found, Ours, writer_of
 from kukuri_sidecar.node.storage.database import Values
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.read_mark import NAME_BYTES
 
 # An id is stored below the number of its run of so many rows. New ids then change a few pages rather than
 # pages all over the file, and a look-up costs one seek for each run.
@@ -57,7 +58,7 @@ class Keys:
             row += (
                 shown,
                 self.name(writer_of(envelope)),
-                self.name(envelope.session_key),
+                envelope.session_key[-NAME_BYTES:],
                 envelope.seq,
                 None,
             )

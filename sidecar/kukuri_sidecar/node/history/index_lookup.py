@@ -18,7 +18,6 @@ from kukuri_sidecar.node.history.index_tables import (
 )
 from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.replication.sums import Query
-from kukuri_sidecar.node.storage.database import in_bulk
 from kukuri_sidecar.wire.access import TopicAccess
 
 STEP_ROWS, STEP_AUTHORS = 512, 128
@@ -28,7 +27,8 @@ _LEAST, _MOST = -(1 << 63), (1 << 63) - 1
 class Lookup:
     """What the index knows of a filter. If ``is_exact``, all that it finds matches, read or not."""
 
-    def __init__(self, query: Query, keys: Keys, wanted: Filter, access: TopicAccess) -> None:
+    def __init__(self, query: Query, keys: Keys, wanted: Filter, access: TopicAccess, until: int) -> None:
+        self.until = until  # The index has all entries up to this arrival number.
         self.keys, self._query, self._is_private = keys, query, bool(wanted.with_person)
         self._columns = dict(zip(keys.fields, columns_of(len(keys.fields)), strict=True))
         self.is_exact = not (wanted.search or wanted.contains) and wanted.where.keys() <= set(keys.fields)
@@ -50,6 +50,11 @@ class Lookup:
     def finds_pages(self) -> bool:
         """Whether it is faster than reading the history in order."""
         return self._values.keys() != {ORDINARY}
+
+    @property
+    def question(self) -> str:
+        """Is equal for look-ups that find the same."""
+        return f"{self.keys.seal} {self._others('')}"
 
     def with_term(self, field: str, term: bytes | None) -> Lookup:
         """Return the look-up for just one value of an indexed field, by which it then counts."""
@@ -104,26 +109,20 @@ class Lookup:
                 if len(authors) < STEP_AUTHORS:
                     break
 
-    def unmarked(self, read: Mapping[bytes, int], after_ms: int) -> Iterator[list[tuple[int, int]]]:
-        """Yield time and arrival number of others' later messages with higher numbers in these sessions."""
-        column = self._rarest(self._counted, after_ms, _MOST, STEP_AUTHORS, ascending=False)
-        passes = f"time > ? AND NOT author & 1 AND {self._others(column)}"
-        table = f"terms INDEXED BY folds_{column}_unread"
-        together = f"""WITH marks(name, high) AS (VALUES {{}}) SELECT time, arrival, {passes}
-            FROM marks CROSS JOIN {table} WHERE {column} = ? AND source = name AND seq > high LIMIT ?"""
-        singly = f"""SELECT time, arrival, {passes}, seq FROM {table}
-            WHERE {column} = ? AND source = ? AND seq > ? ORDER BY seq LIMIT ?"""
-        marks = [(self.keys.name(source), high) for source, high in read.items()]
+    def arrived(self, after: int, after_ms: int) -> Iterator[list[tuple[int, int, bytes, int]]]:
+        """Yield arrival number, time, session and number of others' later messages, in batches."""
+        columns = [one for one in self._counted if one not in (ORDINARY, PRIVATE)]
+        columns = columns or [SHOWN if SHOWN in self._values else self._counted[0]]
+        column = self._rarest(columns, after_ms, _MOST, STEP_AUTHORS, ascending=False)
+        index = "NOT INDEXED" if column in (ORDINARY, PRIVATE) else f"INDEXED BY folds_{column}_unread"
+        read = f"""SELECT arrival, time, source, seq, time > ? AND NOT author & 1 AND {self._others(column)}
+            FROM terms {index} WHERE {column} = ? AND arrival > ? ORDER BY arrival LIMIT ?"""
         for value in self._values[column]:
-            for statement, some in in_bulk(together, marks):
-                found = self._query(statement, (*some, after_ms, value, STEP_ROWS))
-                is_whole = len(found) < STEP_ROWS
-                yield [one[:2] for one in found if one[2]] if is_whole else []
-                for name, high in () if is_whole else zip(some[::2], some[1::2], strict=True):
-                    after = high
-                    while found := self._query(singly, (after_ms, value, name, after, STEP_ROWS)):
-                        after = found[-1][3]
-                        yield [one[:2] for one in found if one[2]]
+            last, found = after, None
+            while found is None or len(found) == STEP_ROWS:
+                found = self._query(read, (after_ms, value, last, STEP_ROWS))
+                yield [one[:4] for one in found if one[4]]
+                last = found[-1][0] if found else last
 
     def _hashes(self, field: str, terms: Iterable[bytes | None]) -> list[int]:
         hashes = (self.keys.term(field, one, is_private=self._is_private) for one in terms)

@@ -54,7 +54,7 @@ def definitions(field_count: int, is_timeline: bool = False) -> list[str]:
     further = "CREATE INDEX folds_{0}_{1} ON terms ({0}, {2}) WHERE {0} IS NOT NULL"
     timeline = [
         *(further.format(one, "page", "time") for one in (SHOWN, AUTHOR)),
-        *(further.format(one, "unread", "source, seq") for one in columns if one != PRIVATE),
+        *(further.format(one, "unread", "arrival") for one in (SHOWN, *columns[2:])),
         further.format("changed", "order", "arrival"),
         *fold_tables.LINKS,
         *fold_tables.UPKEEP,

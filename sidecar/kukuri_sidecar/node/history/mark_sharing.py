@@ -25,7 +25,7 @@ class MarkSharing:
         self._history, self._access, self._notes = history, history.topic.access, history.store.notes
         self._state = history.states.get(history.topic.topic_id) if self._access.has_persons else None
         self._load = load
-        self.sending = Background(history.topic.context.timer_queue)
+        self._sending = Background(history)
         if self._state:
             self._state.on_hidden = changed
             self.resume()
@@ -39,7 +39,7 @@ class MarkSharing:
         """Yield what the devices of our person have written for a mark."""
         for person in self._access.own_persons:
             for device in self._access.devices_of(person):
-                if self._state and (value := self._state.store.hidden(person, _key(person, device, mark))):
+                if self._state and (value := self._state.hidden(person, _key(person, device, mark))):
                     yield value
 
     def send(self, mark: bytes) -> None:
@@ -50,13 +50,13 @@ class MarkSharing:
 
     def resume(self) -> None:
         """Write the marks that have changed."""
-        self.sending.start(self._send())
+        self._sending.start(self._send())
 
     def _send(self) -> Steps[None]:
         state, device = self._state, self._history.topic.context.secret.endpoint_id
         while state and (marks := self._notes.below(UNSENT, WRITE_MARKS)):
             # After a restore, a neighbour may have a later value of our own key, which we must not overwrite.
-            if state.exchange.partners and state.catch_up.synced and self._history.is_whole:
+            if state.is_caught_up and self._history.is_whole:
                 values = {mark: encode_mark(self._load(mark)) for mark in marks}
                 try:
                     call = state.write({_key(state.owner, device, mark): one for mark, one in values.items()})

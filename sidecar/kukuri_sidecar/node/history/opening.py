@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kukuri_sidecar.node.history.matching import Content
+from kukuri_sidecar.node.history.content import Content
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope

@@ -10,6 +10,7 @@ from kukuri_sidecar.node.history.index_lookup import Lookup
 from kukuri_sidecar.node.history.ledger import HEARD
 from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import Found, content_of, id_of
+from kukuri_sidecar.node.history.read_marks import ReadMarks
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END, Row
@@ -159,7 +160,7 @@ class Query:
         if not isinstance(name := self._wanted.unread, str) or not (lookup := (yield from self.indexed())):
             return b""
         times: list[int] = []
-        for found in self._history.timeline.marks.unread_rows(lookup, self._wanted, name):
+        for found in self._history.part(ReadMarks).unread_rows(lookup, self._wanted, name):
             times += (time_ms for time_ms, _ in found)
             yield from self.breathe()
             if len(times) > FEW_UNREAD or not self.still_has(lookup):
@@ -238,7 +239,7 @@ class Query:
         if self._lookup is None:
             self._keep_index()
             if (index := self._history.index) and (keys := index.covering(self._last)):
-                self._lookup = Lookup(self._store.query, keys, self._wanted, self._access)
+                self._lookup = Lookup(self._store.query, keys, self._wanted, self._access, self._last)
         return self._lookup
 
     def still_has(self, lookup: Lookup) -> bool:
@@ -248,7 +249,9 @@ class Query:
     def _keep_index(self) -> None:
         """Without an index, each such query would open the whole history."""
         if (self._wanted.with_person or self._wanted.needs_timeline) and not self._is_impossible:
-            self._history.keep_index(is_timeline=self._wanted.needs_timeline)
+            from kukuri_sidecar.node.history.index import keep_index
+
+            keep_index(self._history, is_timeline=self._wanted.needs_timeline)
 
     def breathe(self) -> Steps[None]:
         """Pause if a step's worth of work is done."""
@@ -278,7 +281,7 @@ class Query:
         content = content_of(self._access, envelope, with_private=bool(wanted.with_person))
         if not (content and (wanted.selects if wanted.folded else wanted.matches)(content)):
             return None
-        is_read = wanted.unread is not None and not self._history.timeline.marks.is_unread(wanted, content)
+        is_read = wanted.unread is not None and not self._history.part(ReadMarks).is_unread(wanted, content)
         return None if is_read else Found(row, envelope, content)
 
     def ready(self) -> Steps[None]:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import takewhile
+from math import inf
 
 from kukuri_sidecar.errors import LimitReached, SidecarError
 from kukuri_sidecar.events import TopicMarkedEvent
-from kukuri_sidecar.node.history.files import MARK, MAX_READ_MARKS
+from kukuri_sidecar.node.history.content import Content, term_of
+from kukuri_sidecar.node.history.files import COVERED, MARK, MAX_READ_MARKS
 from kukuri_sidecar.node.history.index_lookup import Lookup
 from kukuri_sidecar.node.history.mark_sharing import MarkSharing
-from kukuri_sidecar.node.history.matching import Content, Filter, term_of
+from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END
@@ -19,6 +20,7 @@ from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, NAME_BYTES, ReadMark, de
 
 STEP_SESSIONS = STEP_ROWS = 512
 MAX_CACHED_SESSIONS = 16_384  # of all cached marks; so many take 3 MB
+MAX_QUESTIONS = 1_024
 _LATEST = (1 << 62, b"")
 
 Session = tuple[int, bytes, int]
@@ -30,9 +32,10 @@ class ReadMarks:
 
     def __init__(self, history: TopicHistory) -> None:
         self._history, self._store, self._context = history, history.store, history.topic.context
-        self._cached: dict[tuple[str, bytes | bool], ReadMark] = {}
+        self._cached: dict[tuple[str, bytes | bool], tuple[ReadMark, int]] = {}
         self._cached_sessions = 0
-        self._latest: tuple[object, list[Session]] = (None, [])  # With the totals that it holds for.
+        # Up to these arrival numbers, earlier questions have found nothing unread, and so never will.
+        self._read_until: dict[object, int] = {}
         self.sharing = MarkSharing(history, self._load, self._changed)
 
     def is_unread(self, wanted: Filter, content: Content) -> bool:
@@ -41,26 +44,26 @@ class ReadMarks:
         if envelope is None or name is None or self._history.ours.wrote(envelope):
             return False
         name = name if isinstance(name, str) else name[term_of(content.field(wanted.by or ""))]
-        mark = self._get(name, content.other_person or False)
+        mark, _ = self._get(name, content.other_person or False)
         return envelope.ts_ms > mark.floor_ms and envelope.seq > mark.read_of(envelope.session_key)
 
     def unread_rows(self, lookup: Lookup, wanted: Filter, name: str) -> Iterator[list[tuple[int, int]]]:
         """Yield time and arrival number of the unread messages that the index finds, in batches."""
         access, start_ms = self._history.topic.access, time_of(self._store.start())
-        persons = access.persons() if wanted.with_person is True else [wanted.with_person]
-        for person in persons:
-            mark = self._get(name, person)
-            narrowed, authors = lookup, None
-            if isinstance(person, bytes):
-                narrowed, authors = lookup.with_person(person), set(access.devices_of(person))
-            after_ms = max(mark.floor_ms, start_ms - 1)
-            for sessions in self._sessions(after_ms):
-                read = {
-                    source: number
-                    for _, source, high in sessions
-                    if (number := mark.read_of(source)) < high and (authors is None or source[:-4] in authors)
-                }
-                yield from narrowed.unmarked(read, after_ms) if read else [[]]
+        for person in access.persons() if wanted.with_person is True else [wanted.with_person]:
+            mark, covered = self._get(name, person)
+            narrowed = lookup.with_person(person) if isinstance(person, bytes) else lookup
+            question = (name, person, access.secret_count, hash(narrowed.question))
+            after = max(covered, self._read_until.get(question, 0))
+            first_unread: float = inf
+            for found in narrowed.arrived(after, max(mark.floor_ms, start_ms - 1)):
+                unread = [(time_ms, at) for at, time_ms, source, seq in found if seq > mark.read_of(source)]
+                first_unread = min(first_unread, unread[0][1]) if unread else first_unread
+                yield unread
+            if len(self._read_until) >= MAX_QUESTIONS:
+                self._read_until.clear()
+            if self._history.is_whole:
+                self._read_until[question] = int(min(lookup.until, first_unread - 1))
 
     def mark(self, name: str, person: bytes | bool, up_to: bytes = END) -> Steps[None]:
         """Cover the saved messages up to a position. Raises LimitReached, and why we are not in the group."""
@@ -68,10 +71,12 @@ class ReadMarks:
         if notes.get(MARK + key) is None and len(notes.below(MARK, MAX_READ_MARKS)) >= MAX_READ_MARKS:
             text = "this topic has too many read marks: use the same names again"
             raise LimitReached(text, limit="read_marks", max=MAX_READ_MARKS, retry_at_ms=None)
+        covered = (self._store.first_arrival_after(up_to) or self._store.totals.last + 1) - 1
         seen = yield from self._seen(up_to)
         before = self._load(key, is_shared=not person)
         if (after := before.merged(seen).trimmed(self._context.wall_ms())) != before:
             notes.unsaved[MARK + key] = encode_mark(after)
+            notes.unsaved[COVERED + key] = max(covered.to_bytes(8), notes.get(COVERED + key) or b"")
             if not person:
                 self.sharing.send(key)
             self._changed()
@@ -79,7 +84,7 @@ class ReadMarks:
     def _seen(self, up_to: bytes) -> Steps[ReadMark]:
         """A session's dates need not rise, as its author's clock may have been corrected."""
         mark, until_ms = ReadMark(), time_of(up_to) if up_to != END else _LATEST[0]
-        for sessions in self._sessions(-1):
+        for sessions in self._sessions():
             found = {}
             for time_ms, source, high in sessions:
                 read = (
@@ -88,7 +93,7 @@ class ReadMarks:
                 if read[0]:
                     found[source[-NAME_BYTES:]] = read
             mark = mark.merged(ReadMark(0, found)).trimmed(self._context.wall_ms())
-            if len(mark.sessions) == MAX_SESSIONS and sessions and mark.floor_ms >= sessions[-1][0]:
+            if len(mark.sessions) == MAX_SESSIONS and mark.floor_ms >= sessions[-1][0]:
                 break
             if len(sessions) == STEP_SESSIONS:
                 yield 0
@@ -105,31 +110,31 @@ class ReadMarks:
             high, limit = numbering_of(positions[-1])[1] - 1, STEP_ROWS
         return 0, 0
 
-    def _sessions(self, after_ms: int) -> Iterator[list[Session]]:
-        """Yield the sources with later messages, in batches. The badges of one call share the first."""
-        if self._latest[0] is not self._store.totals:
-            self._latest = self._store.totals, self._store.sessions(_LATEST, STEP_SESSIONS)
-        sessions = self._latest[1]
-        while True:
-            yield (later := list(takewhile(lambda one: one[0] > after_ms, sessions)))
-            if len(later) < STEP_SESSIONS:
-                return
-            sessions = self._store.sessions(later[-1][:2], STEP_SESSIONS)
+    def _sessions(self) -> Iterator[list[Session]]:
+        after = _LATEST
+        while sessions := self._store.sessions(after, STEP_SESSIONS):
+            yield sessions
+            after = sessions[-1][:2]
 
-    def _get(self, name: str, person: bytes | bool) -> ReadMark:
-        if (mark := self._cached.get((name, person))) is not None:
-            return mark
+    def _get(self, name: str, person: bytes | bool) -> tuple[ReadMark, int]:
+        """Return a mark, and an arrival number up to which it covers everything."""
+        if (known := self._cached.get((name, person))) is not None:
+            return known
         try:
-            mark = self._load(self._key(name, person), is_shared=not person)
-            mark = mark.merged(self._get(name, True)) if isinstance(person, bytes) else mark
+            key = self._key(name, person)
         except SidecarError:  # The group's first secret has not come yet.
-            return ReadMark()
+            return ReadMark(), 0
+        mark = self._load(key, is_shared=not person)
+        covered = int.from_bytes(self._store.notes.get(COVERED + key) or b"")
+        if isinstance(person, bytes):
+            of_all, its_covered = self._get(name, True)
+            mark, covered = mark.merged(of_all), max(covered, its_covered)
         if self._cached_sessions > MAX_CACHED_SESSIONS:
             self._cached, self._cached_sessions = {}, 0
         if self._history.is_whole and self.sharing.is_whole:
-            self._cached[name, person] = mark
+            self._cached[name, person] = mark, covered
             self._cached_sessions += len(mark.sessions) + 1
-        return mark
+        return mark, covered
 
     def _load(self, key: bytes, *, is_shared: bool = True) -> ReadMark:
         """Take over what other devices have read, so that a restore of one of them undoes nothing."""

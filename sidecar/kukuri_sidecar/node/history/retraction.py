@@ -13,7 +13,7 @@ from kukuri_sidecar.node.history.files import DUE, HAS_EDITED
 from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import Found, writer_of
 from kukuri_sidecar.node.history.query import STEP_ROWS, Query
-from kukuri_sidecar.node.history.steps import Steps, run
+from kukuri_sidecar.node.history.steps import Background, Steps, run
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
@@ -45,8 +45,12 @@ async def retract_one(
         await of_other(message, name)
 
 
-def sweep(history: TopicHistory) -> Steps[None]:
-    """Retract this device's edits that a retraction has missed, as it was made elsewhere."""
+def sweep(history: TopicHistory) -> None:
+    """Begin to retract this device's edits that a retraction has missed, as it was made elsewhere."""
+    history.part(Background).start(_sweep(history))
+
+
+def _sweep(history: TopicHistory) -> Steps[None]:
     notes, access = history.store.notes, history.topic.access
     while due := notes.below(DUE, 1):
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from unicodedata import normalize
 
-from kukuri_sidecar.node.history.matching import Content, levels
+from kukuri_sidecar.node.history.content import Content, levels
 
 
 class Search:

@@ -7,7 +7,7 @@ from typing import TypeVar, cast
 
 import anyio
 
-from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.replication.local_copy import LocalCopy
 
 _T = TypeVar("_T")
 Steps = Generator[float, None, _T]
@@ -36,10 +36,10 @@ async def finish(steps: Steps[_T], turn: anyio.Lock) -> _T:
 
 
 class Background:
-    """Takes steps that nobody waits for."""
+    """Takes steps that nobody waits for, until the copy is closed."""
 
-    def __init__(self, timer_queue: TimerQueue) -> None:
-        self._timer_queue = timer_queue
+    def __init__(self, copy: LocalCopy) -> None:
+        self._copy, self._timer_queue = copy, copy.topic.context.timer_queue
         self._steps: Steps[None] | None = None
 
     def start(self, steps: Steps[None]) -> None:
@@ -48,13 +48,8 @@ class Background:
             self._steps = steps
             self._timer_queue.set(self, anyio.current_time(), self._step)
 
-    def close(self) -> None:
-        """Give the work up."""
-        self._steps = None
-        self._timer_queue.cancel(self)
-
     def _step(self, _: float) -> None:
-        if self._steps and (pause_s := next(self._steps, None)) is not None:
+        if self._steps and not self._copy.is_closed and (pause_s := next(self._steps, None)) is not None:
             self._timer_queue.set(self, anyio.current_time() + max(pause_s, 0.001), self._step)
         else:
             self._steps = None

@@ -260,6 +260,11 @@ class HistoryStore(SqlStore):
         read = "SELECT time, source, high FROM sources WHERE (time, source) < (?, ?) ORDER BY 1 DESC, 2 DESC"
         return self._query(f"{read} LIMIT ?", (*after, limit))
 
+    def first_arrival_after(self, position: bytes) -> int | None:
+        """Return the lowest arrival number among the saved messages that are sorted after a position."""
+        read = "SELECT min(+arrival) FROM entries INDEXED BY by_position WHERE kind = ? AND position > ?"
+        return next((one for (one,) in self._query(read, (Kind.MESSAGE, position))), None)
+
     def positions(self, source: bytes, last: int, limit: int) -> list[bytes]:
         """Return the saved positions of a source, from the number ``last`` down."""
         read = f"SELECT position FROM entries WHERE {OF_NUMBERS} ORDER BY substr(position, 7) DESC LIMIT ?"  # noqa: S608

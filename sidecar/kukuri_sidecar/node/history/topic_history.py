@@ -6,20 +6,21 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 import anyio
 
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicRetractedEvent
 from kukuri_sidecar.node.disk import Disk
-from kukuri_sidecar.node.history.files import DUE, HAS_EDITED, MAX_UNSAVED_BYTES, UNSENT
+from kukuri_sidecar.node.history.files import DUE, HAS_EDITED, MAX_UNSAVED_BYTES
 from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, OURS, PRIVATE, SORTED
 from kukuri_sidecar.node.history.marks import Marks
 from kukuri_sidecar.node.history.opening import Ours, content_of
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.catch_up import CatchUp
+from kukuri_sidecar.node.replication.hidden_state import HiddenState
 from kukuri_sidecar.node.replication.local_copy import BACKLOG_BYTES, POLL_S, LocalCopy
 from kukuri_sidecar.node.replication.saver import Saver
 from kukuri_sidecar.node.replication.stream import HistorySender
@@ -39,8 +40,6 @@ from kukuri_sidecar.wire.reconcile import Get, Kind, Outline, encode_reconcile
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.history.index_keys import Keys
-    from kukuri_sidecar.node.history.timeline import Timeline
-    from kukuri_sidecar.node.shared_state.replica import Replica
 
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
@@ -53,6 +52,8 @@ DUE_S, DUE_BYTES = 10.0, 8 << 20
 EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
 CLOCK_KNOWN_S = 3.0  # They are also deleted this long after a neighbour came, when we know its clock.
 MARKS = 256  # We know to this fraction of the window for how long we have held a message.
+
+_T = TypeVar("_T")
 
 
 class Watcher:
@@ -124,8 +125,9 @@ class TopicHistory(LocalCopy):
         self.watcher: Watcher | None = None
         self.index: FieldIndex | None = None
         self.opener: Opener | None = None
-        self.states: Mapping[TopicId, Replica] = {}  # In a group, read marks travel in the state.
-        self._timeline: Timeline | None = None
+        self.states: Mapping[TopicId, HiddenState] = {}  # In a group, read marks travel in the state.
+        self.on_due: Callable[[], None] = lambda: None  # The table ``notes`` may name work to be done.
+        self._parts: dict[object, object] = {}
         self.own_devices: tuple[bytes, ...] = (context.secret.endpoint_id,)
         self.on_retracting: Callable[[Row], None] | None = None  # It gets the message before it is erased.
         self.newest: Row | None = None  # The row that was recorded last.
@@ -157,30 +159,11 @@ class TopicHistory(LocalCopy):
         """Whose messages are the user's own."""
         return Ours(self.own_devices, self.topic.access.own_persons)
 
-    @property
-    def timeline(self) -> Timeline:
-        """What edits, reactions and read marks need."""
-        if self._timeline is None:
-            from kukuri_sidecar.node.history.timeline import Timeline
-
-            self._timeline = Timeline(self)
-        return self._timeline
-
-    def resume(self, _: float = 0.0) -> None:
-        """Go on with what an earlier run has left of the timeline's work."""
-        if not self.is_closed and self.store.notes.below(DUE, 1):
-            self.timeline.sweep()
-        if not self.is_closed and self.store.notes.below(UNSENT, 1):
-            self.timeline.marks.sharing.resume()
-
-    def keep_index(self, *, is_timeline: bool) -> FieldIndex:
-        """Have an index from now on, even if the host has named no fields."""
-        if self.index is None:
-            from kukuri_sidecar.node.history.index import Index
-
-            self.index = Index(self, (), is_kept=True)
-        self.index.keep(is_timeline=is_timeline)
-        return self.index
+    def part(self, type_: Callable[[TopicHistory], _T]) -> _T:
+        """Return the history's one object of a class. It is made on first use, so it costs others nothing."""
+        if type_ not in self._parts:
+            self._parts[type_] = type_(self)
+        return cast("_T", self._parts[type_])
 
     def limit(self, limits: HistoryLimits) -> None:
         """Change the limits."""
@@ -190,8 +173,6 @@ class TopicHistory(LocalCopy):
     async def close(self) -> None:
         """Also stop looking for marks."""
         self.marks.close()
-        if self._timeline:
-            self._timeline.close()
         await super().close()
 
     # --- for delivery and the publisher --------------------------------------------------------------------
@@ -272,7 +253,7 @@ class TopicHistory(LocalCopy):
 
     def _check_edits(self, name: bytes) -> None:
         self.store.notes.unsaved[DUE + name] = b""
-        self.timeline.sweep()
+        self.on_due()
 
     def _note_restored(self, content: bytes) -> None:
         """An edit that this device has written and forgotten may come after its target's retraction."""
@@ -485,7 +466,7 @@ class TopicHistory(LocalCopy):
         if has_imported:
             self.last_sorted = self.burst_end = self.store.last
             super()._recovered(has_imported=True)
-            self.resume()
+            self.on_due()
         self.save()
         self.wake()
 

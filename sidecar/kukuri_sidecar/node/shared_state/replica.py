@@ -111,6 +111,15 @@ class Replica(LocalCopy):
         own_id = self._context.secret.endpoint_id
         return self.topic.access.person_of(own_id) or own_id
 
+    @property
+    def is_caught_up(self) -> bool:
+        """Whether we have a neighbour, and all that it has."""
+        return bool(self.exchange.partners and self.catch_up.synced)
+
+    def hidden(self, owner: bytes, key: bytes) -> bytes | None:
+        """Return the value of a key that no host sees."""
+        return self.store.hidden(owner, key)
+
     def limit(self, max_bytes: int) -> None:
         """Change the limit. A lower one deletes nothing."""
         self.limit_bytes = max_bytes

@@ -96,7 +96,8 @@ class FilterParams(Params, kw_only=True):
 
     def wanted(self) -> Filter:
         """Return the filter. Raises InvalidParams."""
-        from kukuri_sidecar.node.history.matching import Filter, term_of
+        from kukuri_sidecar.node.history.content import term_of
+        from kukuri_sidecar.node.history.matching import Filter
         from kukuri_sidecar.node.history.search import Search
 
         where, contains = {}, {}

@@ -312,8 +312,8 @@ async def topic_count(call: Call, params: TopicCountParams) -> TopicCountResult:
     For a badge, pass `unread`. With `by`, one call gives the badges of all channels, or the replies to each
     post of a page. Without an `index` on the fields of `where`, the call reads the whole history.
     """
+    from kukuri_sidecar.node.history.content import term_of
     from kukuri_sidecar.node.history.counting import Counting
-    from kukuri_sidecar.node.history.matching import term_of
     from kukuri_sidecar.node.history.steps import finish
 
     history, wanted, names = readable(call, params.topic_id), params.wanted(), {}

@@ -98,7 +98,7 @@ async def topic_edit(call: Call, params: TopicEditParams) -> TopicPublishResult:
     from kukuri_sidecar.node.history.steps import finish
 
     history, name = readable(call, params.topic_id), read_id(params.message_id, "message_id")
-    async with history.timeline.turn:
+    async with amending.turn_of(history):
         steps = amending.edit(history, name, params.fields)
         return await _send(call, history.topic.topic_id, *await finish(steps, call.server.node.history.turn))
 
@@ -120,7 +120,7 @@ async def topic_react(call: Call, params: TopicReactParams) -> TopicReactResult:
         raise invalid("emoji", f"1 to {folding.MAX_EMOJI_CHARS} characters expected")
     history = readable(call, params.topic_id)
     topic_id = history.topic.topic_id
-    async with history.timeline.turn:
+    async with amending.turn_of(history):
         target, own = await finish(amending.reactions(history, name, params.emoji), node.history.turn)
         if params.on and not own:
             await _send(call, topic_id, target, folding.encode_reaction(name, params.emoji))
@@ -142,6 +142,7 @@ async def topic_mark_read(call: Call, params: TopicMarkReadParams) -> TopicMarkR
     """
     from kukuri_sidecar.node.history.matching import Filter
     from kukuri_sidecar.node.history.query import Query
+    from kukuri_sidecar.node.history.read_marks import ReadMarks
     from kukuri_sidecar.node.history.steps import finish
     from kukuri_sidecar.proto.history.store import END
 
@@ -150,7 +151,7 @@ async def topic_mark_read(call: Call, params: TopicMarkReadParams) -> TopicMarkR
     if params.up_to is not None:
         up_to = (await finish(Query(history, Filter()).find(read_id(params.up_to, "up_to")), turn)).position
     await history.settle()
-    await finish(history.timeline.marks.mark(params.mark, person, up_to), turn)
+    await finish(history.part(ReadMarks).mark(params.mark, person, up_to), turn)
     if not (await history.store.settle() and history.is_whole):
         raise StorageError(
             "the mark may be incomplete or lost, as the history cannot be saved just now", operation="write"

@@ -1,0 +1,236 @@
+"""Edits, reactions and read marks at their edges. `test_timeline.py` has the random lives."""
+
+import json
+import shutil
+from asyncio import gather, sleep
+from base64 import b64encode
+from contextlib import closing
+from sqlite3 import connect
+
+import pytest
+
+from kukuri_sidecar.errors import InvalidParams, LimitReached, NotPermitted, UnknownMessage
+from kukuri_sidecar.node.history import folding, read_marks
+from kukuri_sidecar.node.history.retraction import _retract_own
+from kukuri_sidecar.wire import read_mark
+from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark
+from sim.timeline import Device, data_of
+from sim.town.stories import WAYS
+from sim.town.system import OURS, released_program
+from sim.town.town import in_town
+
+
+async def start(town, **options):
+    device = Device(await town.laptop(WAYS["no DHT"], **options).start())
+    await sleep(2)
+    return device
+
+
+async def founder(town, *, is_group=True):
+    ada = await start(town)
+    if is_group:
+        made = await ada.laptop.call("group.create", name="family")
+        ada.topic_id, ada.who = made["topic_id"], made["person"]
+    else:
+        ada.topic_id = await ada.laptop.join(
+            topic="square", history={"forever": True}, max_message_bytes=1 << 18
+        )
+    return ada
+
+
+async def guest(town, inviter, role="member", program=OURS):
+    device = await start(town, program=program)
+    invitation = (await inviter.call("topic.invite", role=role))["invitation"]
+    device.topic_id = await device.laptop.join(invitation=invitation)
+    await sleep(5)
+    return device
+
+
+async def send(device, data, **private):
+    payload = b64encode(data if isinstance(data, bytes) else json.dumps(data).encode()).decode()
+    method, how = ("group.send_private", private) if private else ("topic.publish", {"if_isolated": "queue"})
+    return (await device.call(method, payload_b64=payload, **how))["message_id"]
+
+
+async def listed(device, **filters):
+    return [one async for one in device.pages(**filters)]
+
+
+async def count(device, **filters):
+    return (await device.call("topic.count", **filters))["count"]
+
+
+async def switch(*devices, is_up):
+    for device in devices:
+        device.laptop.router.is_up = is_up
+    await sleep(40)
+
+
+@in_town
+async def test_a_deleted_private_message_survives_in_no_edit(town):
+    """One edit is of another device, and one of a device that is away and is then killed."""
+    ada = await founder(town)
+    phone, tablet, ben = [await guest(town, ada, role) for role in ("device", "device", "member")]
+    post = await send(ada, {"text": "secret"}, person=(await ben.call("group.members"))["person"])
+    await sleep(1)
+    await phone.call("topic.edit", message_id=post, fields={"text": "secret 2"})
+    await switch(tablet, is_up=False)
+    await tablet.call("topic.edit", message_id=post, fields={"text": "secret 3"})
+    assert (await count(ben, with_person=True, search="secret"), await count(ben)) == (2, 0)
+    await ada.call("topic.retract", message_id=post)
+    await sleep(1)
+    assert [await count(one, with_person=True) for one in (ada, ben)] == [0, 0]
+    await tablet.laptop.kill()
+    await tablet.laptop.start()
+    await switch(tablet, is_up=True)
+    assert [await count(one, with_person=True) for one in (ada, phone, tablet, ben)] == [0] * 4
+
+
+@in_town
+async def test_nobody_has_anothers_edits_retracted_by_naming_their_target(town):
+    ada = await founder(town, is_group=False)
+    eve, post = await guest(town, ada), await send(ada, {"text": "a"})
+    await ada.call("topic.edit", message_id=post, fields={"text": "b"})
+    await sleep(1)
+    with pytest.raises(NotPermitted):
+        await eve.call("topic.edit", message_id=post, fields={"text": "c"})
+    with eve.laptop._running():
+        history = eve.laptop.sidecar.node.history.of(bytes.fromhex(eve.topic_id))
+        (row,) = history.store.arrived(history.store.last - 1, history.store.last, 1)
+        _retract_own(history, parse_envelope(row.content)._replace(seq=77), bytes.fromhex(post))
+    await sleep(5)
+    assert len(ada.laptop.sidecar.node.history.of(bytes.fromhex(ada.topic_id)).store) == 3
+    assert [data_of(one) for one in await listed(ada, folded=True)] == [{"text": "b"}]
+
+
+@in_town
+async def test_a_restore_undoes_no_mark_and_forgets_no_edit_while_0_4_0_carries_them(town):
+    ada = await founder(town)
+    ben, post = await guest(town, ada, program=released_program()), await send(ada, {"text": "a"})
+    await send(ben, {"text": "old"})
+    await sleep(2)
+    await ada.laptop.quit()
+    backup = shutil.copytree(ada.laptop._profile, town.new_folder(), dirs_exist_ok=True)
+    await ada.laptop.start()
+    await sleep(10)
+    await send(ben, {"text": "new"})
+    await ada.call("topic.edit", message_id=post, fields={"text": "b"})
+    await sleep(1)
+    await ada.call("topic.mark_read")
+    await sleep(3)
+    await ada.laptop.quit()
+    ada.laptop._profile, ada.laptop.router.is_up = backup, False
+    await ada.laptop.start()
+    await ada.call("topic.mark_read")
+    await ada.call("topic.retract", message_id=post)
+    await switch(ada, is_up=True)
+    phone = await guest(town, ada, "device")
+    for device in (ada, phone):
+        assert (await count(device), await count(device, unread=True)) == (2, 0)
+    assert (await count(ben), (await ben.call("state.list"))["entries"]) == (2, [])
+
+
+@in_town
+async def test_a_private_mark_stays_on_its_device_and_survives_a_repair(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    await send(ben, {"text": "psst"}, person=ada.who)
+    await sleep(1)
+    assert await count(ada, with_person=True, unread=True) == 1
+    await ada.call("topic.mark_read", with_person=(await ben.call("group.members"))["person"])
+    await sleep(3)
+    assert ben.laptop.sidecar.node.shared_states.open[bytes.fromhex(ben.topic_id)].store.size_bytes == 0
+    await ada.laptop.quit()
+    (path,) = ada.laptop._profile.glob("history-*.sqlite2")
+    with closing(connect(path)) as sql, sql:
+        sql.execute("UPDATE totals SET json = 'damaged'")
+    await ada.laptop.start()
+    await sleep(3)
+    assert [await count(ada, with_person=True, unread=one) for one in (None, True)] == [1, 0]
+
+
+@in_town
+async def test_calls_that_overlap_take_effect_in_their_order(town):
+    ada = await founder(town, is_group=False)
+    post = await send(ada, b'{"kind":"post","big":12345678901234567890.50,"cut":"\\ud83d"}')
+    results = await gather(
+        *(ada.call("topic.react", message_id=post, emoji="👍", on=on) for on in (True, True, False))
+    )
+    assert [one["changed"] for one in results] == [True, False, True]
+    await gather(
+        *(ada.call("topic.edit", message_id=post, fields={name: 1, "kind": "post"}) for name in "ab")
+    )
+    (row,) = await listed(ada, folded=True)
+    assert (list(data_of(row)), data_of(row)["cut"], row["reactions"]) == (
+        ["kind", "big", "cut", "a", "b"],
+        "\ud83d",
+        [],
+    )
+    for message_id, fields in ((post, {"kind": "x"}), (row["edited"], {}), (await send(ada, b"text"), {})):
+        with pytest.raises(InvalidParams):
+            await ada.call("topic.edit", message_id=message_id, fields=fields)
+    await ada.call("topic.retract", message_id=post)
+    with pytest.raises(UnknownMessage):
+        await ada.call("topic.react", message_id=post, emoji="👍")
+
+
+@in_town
+async def test_the_bounds_of_reactions_marks_and_pages(town, monkeypatch):
+    ada = await founder(town, is_group=False)
+    post, most = await send(ada, {}), folding.MAX_EMOJI_CHARS
+    for emoji in ("", "x" * (most + 1)):
+        with pytest.raises(InvalidParams):
+            await ada.call("topic.react", message_id=post, emoji=emoji)
+    for number in range(folding.MAX_EMOJIS + 1):
+        await ada.call("topic.react", message_id=post, emoji="x" * (most - number))
+        assert len((await listed(ada, folded=True))[0]["reactions"]) == min(number + 1, folding.MAX_EMOJIS)
+    posts = [post, *[await send(ada, {"n": number}) for number in range(4)]]
+    for one in posts:
+        await ada.call("topic.edit", message_id=one, fields={"text": "x" * 200_000})
+    assert [one["message_id"] for one in await listed(ada, folded=True)] == posts[::-1]
+    page = await ada.call("topic.history", folded=True, around=posts[1])
+    assert [one["message_id"] for one in page["messages"]] == [posts[2], posts[1]]
+    monkeypatch.setattr(read_marks, "MAX_READ_MARKS", 2)
+    for name in "aba":
+        await ada.call("topic.mark_read", mark=name)
+    with pytest.raises(LimitReached):
+        await ada.call("topic.mark_read", mark="c")
+
+
+@in_town
+async def test_tags_counts_by_value_and_more_sessions_than_a_mark_lists(town, monkeypatch):
+    for module in (read_mark, read_marks):
+        monkeypatch.setattr(module, "MAX_SESSIONS", 2)
+    ada = await founder(town, is_group=False)
+    ben = await guest(town, ada)
+    for number in range(4):
+        await send(ben, {"tags": ["dogs", number], "to": number % 2 or "1"})
+        await ben.laptop.quit()
+        await ben.laptop.start()
+        await sleep(5)
+    await send(ada, {"tags": "dogs", "to": None})
+    assert [await count(ada, where={"tags": {"contains": one}}) for one in ("dogs", [0, 1.0], [])] == [
+        4,
+        2,
+        0,
+    ]
+    by = await ada.call("topic.count", where={"to": [1.0, None, "other"]}, by="to")
+    assert by == {"count": 3, "counts": {"1": 2, "null": 1, "other": 0}}
+    with pytest.raises(InvalidParams):
+        await ada.call("topic.count", by="to")
+    await ada.call("topic.mark_read")
+    await send(ben, {"to": "last"})
+    await sleep(1)
+    assert [data_of(one) for one in await listed(ada, unread=True)] == [{"to": "last"}]
+    assert await count(ada, unread=True, search="") == await count(ada, unread=True, where={"no": None}) == 1
+
+
+@pytest.mark.parametrize("sessions", [MAX_SESSIONS - 1, MAX_SESSIONS, MAX_SESSIONS + 1])
+@pytest.mark.parametrize("now_ms", [50, 10_000])
+def test_a_marks_date_stands_for_the_dropped_sessions_and_is_never_in_the_future(sessions, now_ms):
+    mark = ReadMark(0, {at.to_bytes(12): (7, 100 + at) for at in range(sessions)}).trimmed(now_ms)
+    assert mark.floor_ms == (min(100, now_ms - 1) if sessions > MAX_SESSIONS else 0)
+    assert decode_mark(encode_mark(mark), now_ms) == mark
+    assert decode_mark(encode_mark(mark), 10).floor_ms == 0
+    assert decode_mark(encode_mark(mark)[:-1], now_ms) == ReadMark()
