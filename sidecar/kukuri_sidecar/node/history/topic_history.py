@@ -237,6 +237,11 @@ class TopicHistory(LocalCopy):
         """Yield (seq, envelope) for the messages of ``source`` from ``first`` to ``last``, ascending."""
         return self.store.numbered(source, first, last)
 
+    def newest_ms(self, until_ms: int) -> int:
+        """Return the latest date up to ``until_ms`` of a stored message, readable or not, or else 0."""
+        newest = self.store.sizes(Kind.MESSAGE, b"", (until_ms + 1).to_bytes(TIME_BYTES), 1)
+        return int.from_bytes(newest[0][0][:TIME_BYTES]) if newest else 0
+
     def arrive_again(self, row: Row) -> None:
         """Treat a saved message like one that has just been fetched, because we can read it only now."""
         self.last_sorted = self.store.renew(row).arrival
