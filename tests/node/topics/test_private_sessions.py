@@ -18,11 +18,16 @@ from kukuri_sidecar.wire.envelope import parse_envelope
 def test_only_gaps_that_are_known_to_be_private_are_left_out(seen, role, is_stored):
     ada = founded()
     access, log, events = GroupAccess(admitted(ada, role)), Log(), []
-    envelopes, sessions, stored = Envelopes(ada.device, ada.rng, lambda: NOW_MS), {}, {}
+    envelopes, sessions, stored = Envelopes(ada.device, ada.rng), {}, {}
     for series in Series:
         to = ada.own.person.key if series is Series.PRIVATE else None
         content = envelopes.seal(
-            GroupAccess(ada), b"", series, is_logged=series is not Series.NEIGHBORS, to_person=to
+            GroupAccess(ada),
+            b"",
+            series,
+            ts_ms=NOW_MS,
+            is_logged=series is not Series.NEIGHBORS,
+            to_person=to,
         )
         envelope = parse_envelope(content)
         assert access.admit(envelope)

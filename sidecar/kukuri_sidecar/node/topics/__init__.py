@@ -4,7 +4,8 @@
 - ``topic.py`` owns everything about one topic, most of it in a list of parts. ``topics.py`` is the registry.
 - The parts here: ``joining.py`` finds neighbours, ``delivery.py`` passes received messages to the
   application, ``presence.py`` lists the members, and ``outbox.py`` holds what waits to be sent.
-- ``publisher.py`` sends the application's messages, and ``receipts.py`` reports their fate.
+- ``publisher.py`` sends the application's messages, ``dates.py`` dates them, and ``receipts.py`` reports
+  their fate.
 - ``swarm.py`` drives the gossip state machine, and ``streams.py`` carries the frames of all parts.
 - ``gate.py`` keeps outsiders from a private topic, and ``inviting.py`` makes and reads invitations.
 - ``common_topics.py`` finds the topics that we share with a connected peer.

@@ -153,6 +153,8 @@ class DeliveryDriver:
     def deliver(self, envelope: Envelope | None, message: Logged) -> None:
         """Pass a message to the application; ``envelope`` is None for an unsigned one."""
         topic = self.topic
+        if envelope:
+            topic.dates.note(envelope.ts_ms)
         if topic.on_taken and envelope and not message.is_stored:
             topic.on_taken(envelope, message.sender, {"messages": 1})
         if message.is_stored and self.skip_stored(1):
@@ -205,6 +207,7 @@ class DeliveryDriver:
 
     def restored(self, envelope: Envelope, name: bytes) -> None:
         """Tell the application that one of its own messages is back in the history."""
+        self.topic.dates.note(envelope.ts_ms)
         if (payload := self._open(envelope)) is not None:
             self._around.context.emit(
                 TopicRestoredEvent(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from enum import IntEnum, StrEnum
 
-from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, FLAG_LOGGED, OVERHEAD_BYTES
@@ -34,10 +33,9 @@ class Series(IntEnum):
 class Envelopes:
     """Signs outgoing messages. All topics share one instance."""
 
-    def __init__(self, secret: SecretKey, rng: Rng, wall_ms: WallMs) -> None:
+    def __init__(self, secret: SecretKey, rng: Rng) -> None:
         self._secret = secret
         self._rng = rng
-        self._wall_ms = wall_ms
         self._session = rng.getrandbits(32)
         self._next_seq: dict[tuple[TopicId, Series], int] = {}
         self._renewed: dict[TopicId, int] = {}
@@ -54,6 +52,7 @@ class Envelopes:
         payload: bytes,
         series: Series,
         *,
+        ts_ms: int,
         is_logged: bool,
         to_person: bytes | None = None,
     ) -> bytes:
@@ -62,7 +61,7 @@ class Envelopes:
         seq = self._next_seq.get((access.topic_id, series), 1)
         self._next_seq[access.topic_id, series] = seq + 1
         flags = FLAG_LOGGED * is_logged | FLAG_LIVE_ONLY * (series is Series.LIVE_ONLY)
-        session, ts_ms = self._renewed.get(access.topic_id, self._session) ^ series, self._wall_ms()
+        session = self._renewed.get(access.topic_id, self._session) ^ series
         return access.seal(
             self._secret,
             payload,

@@ -81,7 +81,7 @@ class Publisher:
         self._swarm = swarm
         self._streams = swarm.streams
         self._receipts = receipts
-        self.envelopes = Envelopes(context.secret, context.rng, context.wall_ms)
+        self.envelopes = Envelopes(context.secret, context.rng)
         self._instants = instants
         self._sent_at = -inf
         self._rate = _publish_rate(context.config)
@@ -250,7 +250,10 @@ class Publisher:
         is_logged = (
             topic.settings.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._streams.announces
         )
-        return self.envelopes.seal(topic.access, payload, series, is_logged=is_logged, to_person=to_person)
+        ts_ms = topic.dates.take(topic.recorder)
+        return self.envelopes.seal(
+            topic.access, payload, series, ts_ms=ts_ms, is_logged=is_logged, to_person=to_person
+        )
 
     def _broadcast(
         self,

@@ -53,6 +53,9 @@ class Recorder(Protocol):
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
         """Yield (seq, envelope) for the messages of ``source`` from ``first`` to ``last``, ascending."""
 
+    def newest_ms(self, until_ms: int) -> int:
+        """Return the latest date up to ``until_ms`` of a stored message, readable or not, or else 0."""
+
     def offer(self) -> None:
         """Invite the neighbours to fetch what they lack."""
 

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.common_types import NeighborDownReason, Role
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
+from kukuri_sidecar.node.topics.dates import Dates
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.join import JoinSupervisor
@@ -159,6 +160,7 @@ class Topic:
         self.is_visitor = False  # True if the latest join has said that its settings differ on purpose.
         self.join = JoinSupervisor(context.secret.endpoint_id, context.rng)
         self.queue = Queue(self.topic_id, context.timer_queue, context.emit)
+        self.dates = Dates(context.wall_ms)
         self.bootstrap: dict[EndpointId, None] = {}
         self.roles: dict[EndpointId, Role] = {}  # Who has proved to know a private topic's secret.
         # Fires when a peer becomes a neighbour or is listed as present, and with None when we have left.
