@@ -716,9 +716,9 @@ export interface Finding {
 export interface FollowParams {
   /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
   where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
-  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  /** Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole. Default: null. */
   search?: string | null;
-  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  /** The fields in which `search` looks, such as `text` or `file.name`; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;
@@ -2240,9 +2240,9 @@ export interface TopicCancelResult {
 export interface TopicCountParams {
   /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
   where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
-  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  /** Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole. Default: null. */
   search?: string | null;
-  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  /** The fields in which `search` looks, such as `text` or `file.name`; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;
@@ -2388,9 +2388,9 @@ export interface TopicEntryEvent {
 export interface TopicFollowParams {
   /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
   where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
-  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  /** Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole. Default: null. */
   search?: string | null;
-  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  /** The fields in which `search` looks, such as `text` or `file.name`; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;
@@ -2470,9 +2470,9 @@ export interface TopicHealth {
 export interface TopicHistoryParams {
   /** Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list. Default: null. */
   where?: Record<string, string | boolean | number | Array<string | boolean | number | null> | Contains | null> | null;
-  /** Only messages whose strings contain all these words, in any case or width. Default: null. */
+  /** Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole. Default: null. */
   search?: string | null;
-  /** The top-level fields in which `search` looks; null: the whole message. Default: null. */
+  /** The fields in which `search` looks, such as `text` or `file.name`; null: the whole message. Default: null. */
   search_fields?: Array<string> | null;
   /** Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included. Default: null. */
   with_person?: string | boolean | null;

@@ -669,9 +669,9 @@ class FollowParams(_FollowParams, total=False):
     where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
     """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
-    """Only messages whose strings contain all these words, in any case or width."""
+    """Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole."""
     search_fields: list[str] | None
-    """The top-level fields in which `search` looks; null: the whole message."""
+    """The fields in which `search` looks, such as `text` or `file.name`; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None
@@ -2066,9 +2066,9 @@ class TopicCountParams(_TopicCountParams, total=False):
     where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
     """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
-    """Only messages whose strings contain all these words, in any case or width."""
+    """Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole."""
     search_fields: list[str] | None
-    """The top-level fields in which `search` looks; null: the whole message."""
+    """The fields in which `search` looks, such as `text` or `file.name`; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None
@@ -2205,9 +2205,9 @@ class TopicFollowParams(_TopicFollowParams, total=False):
     where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
     """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
-    """Only messages whose strings contain all these words, in any case or width."""
+    """Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole."""
     search_fields: list[str] | None
-    """The top-level fields in which `search` looks; null: the whole message."""
+    """The fields in which `search` looks, such as `text` or `file.name`; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None
@@ -2282,9 +2282,9 @@ class TopicHistoryParams(_TopicHistoryParams, total=False):
     where: dict[str, str | bool | int | float | list[str | bool | int | float | None] | Contains | None] | None
     """Only messages whose top-level JSON fields have these values. A list means any of its values, and the value null means that the field is absent or null. `{contains}` looks inside a list."""
     search: str | None
-    """Only messages whose strings contain all these words, in any case or width."""
+    """Only messages whose strings contain all these words, whatever their case, width or accents. Words in quotes are a phrase. Hashes and tickets match only whole."""
     search_fields: list[str] | None
-    """The top-level fields in which `search` looks; null: the whole message."""
+    """The fields in which `search` looks, such as `text` or `file.name`; null: the whole message."""
     with_person: str | bool | None
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None

@@ -22,10 +22,12 @@ WORDS = [
     "50%",
     '"',
 ]
-WORDS += ["a_c", "abc", "c:\\new", "two\nlines", "🐕"]
+_HASH = "abc1" * 16
+WORDS += ["a_c", "abc", "c:\\new", "two\nlines", "🐕", "uber", "ro\xadse", "かぎ", "かき", "“two”", _HASH]
 # Also parts of words, patterns, and what stands in a message's bytes but in none of its strings.
 SOUGHT = [*WORDS, "会議", "üBER", "os", "%", "_", ".*", "\\", "\\n", "u6771", "channel", "true", "1", "{"]
-_FOLDED = {wide: code for code, wide in _WIDE.items()} | str.maketrans("ｶﾒﾗ", "カメラ")
+SOUGHT += ['"two lines"', "「rose abc」", '"ROSES', "lines two"]
+_FOLDED = {wide: code for code, wide in _WIDE.items()} | str.maketrans("ｶﾒﾗÜü“”「」", 'カメラuu""""', "\xad")
 # Payloads without fields, and the text in each.
 _NO_OBJECTS = {
     b"\xffrose": "",
@@ -44,6 +46,8 @@ def payload(rng: Random) -> bytes:
     data["text"] = " ".join(rng.sample(WORDS, rng.randrange(5)))
     if rng.random() < 0.2:
         data[_field(rng)] = rng.choice([["dogs"], {"channel": "dogs", "b": [rng.choice(WORDS)]}])
+    if rng.random() < 0.2:
+        data["a"] = rng.choice([{"b": rng.choice(WORDS)}, [{"b": rng.choice(WORDS), "c": "rose"}]])
     return json.dumps(data, ensure_ascii=rng.random() < 0.5).encode()
 
 
@@ -61,7 +65,7 @@ def filters(rng: Random) -> Json:
     if rng.random() < 0.35:
         query["search"] = " ".join(rng.sample(SOUGHT, rng.choice([1, 1, 2])))
         if rng.random() < 0.4:
-            query["search_fields"] = rng.sample(["text", _field(rng)], rng.randint(1, 2))
+            query["search_fields"] = rng.sample(["text", "a.b", _field(rng)], rng.randint(1, 2))
     return query
 
 
@@ -81,9 +85,22 @@ def matches(message: Json, query: Json, own_person: str | None) -> bool:
         if not any(_same(data.get(name), one) for one in (wanted if isinstance(wanted, list) else [wanted])):
             return False
     texts = _strings([data.get(name) for name in query.get("search_fields", data)])
+    if "a.b" in query.get("search_fields", ()) and (inner := data.get("a")):
+        texts.append((inner[0] if isinstance(inner, list) else inner)["b"])
     if raw in _NO_OBJECTS and "search_fields" not in query:
         texts = [_NO_OBJECTS[raw]]
-    return all(any(word in _fold(text) for text in texts) for word in _fold(query.get("search", "")).split())
+    texts = [" ".join(_fold(text).split()) for text in texts]
+    return all(
+        any(term in (text if _HASH in term else text.replace(_HASH, "#")) for text in texts)
+        for term in _terms(_fold(query.get("search", "")))
+    )
+
+
+def _terms(search: str) -> list[str]:
+    """Every second part stands in quotes."""
+    parts = [part.split() for part in search.split('"')]
+    words = [word for part in parts[::2] for word in part]
+    return words + [" ".join(part) for part in parts[1::2] if part] or search.split()
 
 
 def _field(rng: Random) -> str:

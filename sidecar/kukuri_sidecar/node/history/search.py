@@ -2,17 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from unicodedata import normalize
+import re
+from collections.abc import Iterator, Sequence
 
 from kukuri_sidecar.node.history.matching import Content, levels
+from kukuri_sidecar.node.history.spelling import fold
+
+_APART = "\0"  # No word has it, so none is found across two strings.
+# A phrase, which may still be open, or a word. After a digit or a Hebrew letter, a quote is part of the word.
+_TERM = re.compile(r'"([^"]*)"?|((?:[^\s"]|(?<=[0-9\u05d0-\u05ea])")+)')
+# Tickets, invitations and hashes have most short words in them by chance.
+_CODE = re.compile(
+    r"(?:private\.[0-9a-f]{128}\.blob|blob|endpoint|kukuritopic)[a-z2-7]{52,}"
+    r"|(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])"
+)
 
 
 class Search:
-    """Looks for all words in these top-level fields, or in the whole message. It is false without words."""
+    """Looks for all words and phrases in these fields, or in the whole message. It is false without words."""
 
     def __init__(self, text: str, fields: Sequence[str] | None) -> None:
-        self._words, self._fields = tuple(dict.fromkeys(fold(text).split())), fields
+        text = fold(text).replace(_APART, " ")
+        terms = [" ".join((phrase or word).split()) for phrase, word in _TERM.findall(text)]
+        # Quotes with nothing in them are sought themselves, or they would find everything.
+        self._terms = tuple(dict.fromkeys(filter(None, terms) if any(terms) else text.split()))
+        self._words = tuple(dict.fromkeys(" ".join(self._terms).split()))
+        self._has_phrase, self._fields = self._words != self._terms, fields
 
     def __bool__(self) -> bool:
         return bool(self._words)
@@ -21,20 +36,41 @@ class Search:
         """Return whether a message has the words."""
         if not self.may_match(content.payload):
             return False
-        roots = [content.value] if self._fields is None else map(content.field, self._fields)
-        text = fold("\n".join(one for level in levels(roots) for one in level if isinstance(one, str)))
-        return all(word in text for word in self._words)
+        strings = (one for level in levels(self._roots(content)) for one in level if isinstance(one, str))
+        text = fold(_APART.join(strings))
+        if self._has_phrase:
+            text = " ".join(text.split())
+        if not all(term in text for term in self._terms):
+            return False
+        if not (codes := set(_CODE.findall(text))):
+            return True
+        prose = _CODE.sub(_APART, text)
+        return all(term in prose or set() < set(_CODE.findall(term)) <= codes for term in self._terms)
 
     def may_match(self, payload: bytes) -> bool:
         """Rule a payload out without parsing it. That is sound only if it has no escapes."""
         text = payload.decode("utf-8", "replace")
-        folded = fold(text)
-        for word in self._words:
-            if word not in folded:
-                return "\\" in text
+        if "\\" not in text:
+            text = fold(text)
+            for word in self._words:
+                if word not in text:
+                    return False
         return True
 
+    def _roots(self, content: Content) -> list[object]:
+        value = content.value
+        if self._fields is None:
+            return [value]
+        return [one for path in self._fields for one in _at(value, path)] if isinstance(value, dict) else []
 
-def fold(text: str) -> str:
-    """Return text without its differences of case and width."""
-    return text.lower() if text.isascii() else normalize("NFKC", normalize("NFKC", text).casefold())
+
+def _at(value: object, path: str) -> Iterator[object]:
+    """Yield what a path such as ``file.name`` leads to, also through lists. A name may have dots itself."""
+    if isinstance(value, list):
+        for one in value:
+            yield from _at(one, path)
+    elif isinstance(value, dict):
+        yield value.get(path)
+        for name in value if "." in path else ():
+            if path.startswith(f"{name}."):
+                yield from _at(value[name], path[len(name) + 1 :])

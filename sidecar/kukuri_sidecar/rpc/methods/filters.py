@@ -59,11 +59,17 @@ class FilterParams(Params, kw_only=True):
     ] = None
     search: Annotated[
         Annotated[str, Meta(max_length=MAX_SEARCH_CHARS)] | None,
-        Meta(description="Only messages whose strings contain all these words, in any case or width."),
+        Meta(
+            description="Only messages whose strings contain all these words, whatever their case, width or "
+            "accents. Words in quotes are a phrase. Hashes and tickets match only whole."
+        ),
     ] = None
     search_fields: Annotated[
         Annotated[list[FieldName], Meta(max_length=MAX_FIELDS)] | None,
-        Meta(description="The top-level fields in which `search` looks; null: the whole message."),
+        Meta(
+            description="The fields in which `search` looks, such as `text` or `file.name`; null: the whole "
+            "message."
+        ),
     ] = None
     with_person: Annotated[
         WithPerson,
