@@ -42,6 +42,10 @@ export class Checks {
     this.#room = room;
   }
 
+  get checksMessages() {
+    return Boolean(this.#schemas.messages);
+  }
+
   /**
    * Takes the schemas of a join, and returns whether those of the state have changed.
    * @param {Schemas} schemas
@@ -81,14 +85,16 @@ export class Checks {
   /**
    * Returns a reader of messages that skips the invalid ones.
    * @param {{ next(): Promise<IteratorResult<RoomMessage>> }} reader
+   * @param {(message: RoomMessage) => void} [onInvalid]
    */
-  reader(reader) {
+  reader(reader, onInvalid) {
     const next = async () => {
       for (;;) {
         const read = await reader.next();
         if (read.done || !this.#schemas.messages) return read;
         const value = await this.message(read.value);
         if (value) return { value, done: false };
+        onInvalid?.(read.value);
       }
     };
     return { next };

@@ -7,6 +7,7 @@
  */
 import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
+import { STORED } from "./inside.mjs";
 import { explainOlder } from "./queries.mjs";
 import { costOf, iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
 import { Seen } from "./seen.mjs";
@@ -91,7 +92,7 @@ export class Loops {
     }
   }
 
-  open({ past, after, filter, fromNow }) {
+  open({ past, after, filter, fromNow, onEarly, onInvalid }) {
     const early = filter ? null : this.#early;
     if (!filter) this.#early = null;
     const kind = filter?.with_person ? "private" : "ordinary";
@@ -119,11 +120,12 @@ export class Loops {
     loop.reader = new Reader((message) => this.#take(loop, message));
     this.#loops.add(loop);
     for (const { message, stored } of early?.entries ?? []) if (!isBehind || !stored) this.#give(loop, message, stored);
+    for (const { message } of early?.entries ?? []) onEarly?.(message);
     const count = isBehind ? early?.droppedUnstored : early?.dropped;
     if (count) this.#room.emit("gap", { author: null, count, keep: true });
     if (this.#isOver) this.#end(loop);
     else if (isBehind) this.#catchUp(loop);
-    return iterate(this.#room.checks.reader(loop.reader), () => {
+    return iterate(this.#room.checks.reader(loop.reader, onInvalid), () => {
       loop.reader.close();
       this.#end(loop);
     });
@@ -145,6 +147,7 @@ export class Loops {
   async pass(entry) {
     const { stored } = entry;
     const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
+    if (message && stored) this.#room.emit(STORED, message);
     if (message && this.#early) this.#keepEarly(message, stored);
     for (const loop of this.#loops) {
       if (loop.filter) continue;
@@ -183,10 +186,15 @@ export class Loops {
   }
 
   #give(loop, message, stored) {
+    if (message.changed) return void loop.reader.push(message);
     if (message.own && message.seq <= loop.sent?.get(message.session)) return;
+    if (loop.lastSent === loop.lastOwn) loop.lastSent = null; // An edit or a reaction may follow it.
     if (message.own && !message.direct) loop.lastOwn = message.id;
     if (loop.held) return void loop.held.push(message);
-    if (loop.seen && (stored || this.#node.isOlder) && !loop.seen.add(message)) return;
+    if (loop.seen && (stored || this.#node.isOlder) && !loop.seen.add(message)) {
+      // A sidecar that fetches a message anew may have other edits and reactions for it.
+      return void (loop.filter?.folded && loop.reader.push({ ...message, changed: true }));
+    }
     // Whoever saves the room's position from a loop that is behind would skip the messages between.
     loop.reader.push(loop.isBehind && !stored ? { ...message, position: loop.position } : message);
   }

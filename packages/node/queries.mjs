@@ -4,23 +4,30 @@ import { checkOptions } from "./warnings.mjs";
 
 /** @import { CountOptions, HistoryOptions, HistoryPage, MessageFilters } from "./rooms.d.cts" */
 
-const FILTERS = ["where", "search", "searchFields", "withPerson"];
+const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFrom", "folded", "unread"];
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
-/** An option of `messages` for stores, which read the past in pages: a cursor of its own that begins now. */
-export const FROM_NOW = Symbol("from now");
-/** Marks a listener of `delivery` that needs only what the sidecar tells unasked, and so costs no receipts. */
-export const UNASKED = Symbol("unasked");
+export const MAX_VALUES = 256; // as many as `where` takes for one field
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
-const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after"];
-const OLDER = "the sidecar is older than this client, and has no filters, jumps, counts or private messages: update it";
+const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after", "from", "not_from", "folded", "unread", "by"];
+const OLDER = "the sidecar is older than this client, and lacks this call or one of its options: update it";
 
 /** @param {unknown} value */
 const isScalar = (value) => value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
 
+/** @param {unknown} value @returns {value is Record<string, any>} */
+export const isTable = (value) => Object.prototype.toString.call(value) === "[object Object]";
+
 /** Returns the entries in key order, so that equal options are equal as JSON. @template T @param {string} name @param {Record<string, T>} table */
 function sorted(name, table) {
-  if (Object.prototype.toString.call(table) !== "[object Object]") throw new TypeError(`${name} must be a plain object`);
+  if (!isTable(table)) throw new TypeError(`${name} must be a plain object`);
   return Object.entries(table).sort(([a], [b]) => (a < b ? -1 : 1));
+}
+
+/** @param {string} field @param {any} value */
+function valuesOf(field, value) {
+  const copy = Array.isArray(value) ? Array.from(value) : value;
+  if (![copy].flat().every(isScalar)) throw new TypeError(`where.${field} must be text, a number, a boolean, null for an absent field, a list of these, or { contains }`);
+  return copy;
 }
 
 /**
@@ -29,13 +36,12 @@ function sorted(name, table) {
  */
 export function filtersOf(what, options, others) {
   checkOptions(what, options, [...others, ...FILTERS]);
-  const { where, search, searchFields, withPerson } = options;
+  const { where, search, searchFields, withPerson, folded, unread } = options;
   /** @type {MessageFilters} */
   const filters = {};
   for (const [field, value] of sorted("where", where ?? {})) {
-    const copy = Array.isArray(value) ? Array.from(value) : value;
-    if (![copy].flat().every(isScalar)) throw new TypeError(`where.${field} must be text, a number, a boolean, null for an absent field, or a list of these`);
-    filters.where = { ...filters.where, [field]: copy };
+    const isContains = isTable(value) && Object.keys(value).join() === "contains";
+    filters.where = { ...filters.where, [field]: isContains ? { contains: valuesOf(field, Object(value).contains) } : valuesOf(field, value) };
   }
   if (typeof (search ?? "") !== "string") throw new TypeError("search must be text");
   if (!Array.isArray(searchFields ?? [])) throw new TypeError('searchFields must be a list, such as ["text"]');
@@ -44,14 +50,47 @@ export function filtersOf(what, options, others) {
     if (!withPerson || (withPerson !== true && typeof withPerson !== "string")) throw new TypeError("withPerson must be a person's id, or true for all: leave it out to read ordinary messages");
     filters.withPerson = withPerson;
   }
+  for (const name of /** @type {const} */ (["from", "notFrom"])) {
+    if (!(name in Object(options))) continue;
+    const ids = Array.isArray(options[name]) ? Array.from(options[name]) : [options[name]];
+    if (!ids.every((id) => typeof id === "string")) throw new TypeError(`${name} must be a list of the ids of devices or persons`);
+    filters[name] = ids;
+  }
+  if ("folded" in Object(options) && typeof folded !== "boolean") throw new TypeError("folded must be true or false");
+  if (folded) filters.folded = true;
+  if ("unread" in Object(options) && typeof unread !== "string" && typeof unread !== "boolean") throw new TypeError("unread must be the name of a mark, or true");
+  if (unread || unread === "") filters.unread = unread;
   return filters;
 }
 
-/** @param {string} what @param {CountOptions} options @returns {CountOptions} */
+/** @param {string} what @param {CountOptions & { by?: string }} options @returns {CountOptions & { by?: string }} */
 export function countOptionsOf(what, options) {
-  const filters = filtersOf(what, options, ["read", "othersOnly"]);
-  const { read, othersOnly } = options;
-  return { ...filters, ...(read && { read: Object.fromEntries(sorted("read", read)) }), ...(othersOnly && { othersOnly }) };
+  const filters = filtersOf(what, options, ["read", "othersOnly", "by"]);
+  const { read, othersOnly, by } = options;
+  if (by !== undefined && (typeof by !== "string" || !Object.hasOwn(filters.where ?? {}, by) || isTable(filters.where?.[by]))) {
+    throw new TypeError('by must name a field whose values `where` lists, as in { where: { channel: ["dogs", "cats"] }, by: "channel" }');
+  }
+  return { ...filters, ...(read && { read: Object.fromEntries(sorted("read", read)) }), ...(othersOnly && { othersOnly }), ...(by !== undefined && { by }) };
+}
+
+/** Returns the options of `count` for a badge. @param {string} what @param {string} mark @param {MessageFilters} options */
+export function unreadOptionsOf(what, mark, options) {
+  if (typeof mark !== "string") throw new TypeError(`${what} takes the name of a mark, such as "" or a channel's, and then the filters`);
+  return filtersOf(what, { folded: true, ...options, unread: mark }, []);
+}
+
+/** @param {string} mark @param {import("./rooms.d.cts").MarkOptions} options */
+export function markParamsOf(mark, options) {
+  if (typeof mark !== "string") throw new TypeError(`markRead takes the name of a mark, such as "" or a channel's, and then the options`);
+  checkOptions("markRead", options, ["upTo", "withPerson"]);
+  const { upTo, withPerson } = options;
+  if ("upTo" in options && typeof upTo !== "string") throw new TypeError("upTo must be a message's id: leave it out to mark all that is stored");
+  return { mark, up_to: upTo, ...("withPerson" in options && paramsOf(filtersOf("markRead", { withPerson }, []))) };
+}
+
+/** The sidecar cannot read a request with half a surrogate pair, which would fail the other open calls too. @param {object} params */
+export function requireWellFormed(params) {
+  if (/(?<!\\)(\\\\)*\\ud[89a-f]/.test(JSON.stringify(params))) throw new TypeError("a text has half of a character, such as an emoji that was cut: use toWellFormed()");
 }
 
 /** @param {CountOptions} checked */
@@ -59,8 +98,22 @@ export const paramsOf = (checked) => Object.fromEntries(Object.entries(checked).
 
 /** @param {any} error @returns {never} */
 export function explainOlder(error) {
-  if (error && (error.kind === "method_not_found" || NEW_PARAMS.some((name) => isUnknown(error, name)))) error.message = OLDER;
+  const lacksContains = error?.kind === "invalid_params" && /^where\b/.test(error.details.path) && /got `?object/.test(error.details.reason);
+  if (error && (error.kind === "method_not_found" || lacksContains || NEW_PARAMS.some((name) => isUnknown(error, name)))) error.message = OLDER;
   throw error;
+}
+
+/**
+ * Joins as many counts with `by` as its values need, since a list can have more rows than one call takes.
+ * @param {(params: object) => Promise<{ counts: Record<string, number> }>} read @param {Record<string, any>} params
+ */
+export async function readCounts(read, params) {
+  const [values, all] = [[...new Set([params.where[params.by]].flat())], new Map()];
+  do {
+    const { counts } = await read({ ...params, where: { ...params.where, [params.by]: values.splice(0, MAX_VALUES) } });
+    for (const [name, count] of Object.entries(counts)) all.set(name, (all.get(name) ?? 0) + count);
+  } while (values.length > 0);
+  return Object.fromEntries(all);
 }
 
 /**

@@ -2,21 +2,30 @@
  * `kukuri-sidecar/react`: the stores as hooks, for React 18 and later. A hook whose room is null stays `loading`.
  * @module
  */
-import type { CountOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
-import type { FileProgress, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, WindowOptions } from "./stores.d.mts";
+import type { CountOptions, FoldedMessage, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
+import type { FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
 
 export type { RoomInfo, Snapshot, Status, SyncInfo } from "./stores.d.mts";
 
-/** The remembered rooms, in the order of joining. A node has one such list, so pass the same options everywhere. */
+/** The remembered rooms, in the order of joining. A node has one such list, and warns unless you pass the same options everywhere. */
 export declare function useRooms<Data = any, Value = any, DataIn = any, ValueIn = any>(node: NodeSource, options?: RoomsOptions<Data, Value, DataIn, ValueIn>): Snapshot<readonly Room<Data, Value, DataIn, ValueIn>[], RoomsActions<Data, Value, DataIn, ValueIn>>;
 /** Whether the node is switched offline. */
 export declare function useOffline(node: NodeSource): Snapshot<boolean, OfflineSwitch>;
 /** The room's name, and this device's place in it. */
 export declare function useRoom(room: MaybeRoom): Snapshot<RoomInfo | undefined>;
+/** The messages of several rooms as one list, each with its `room`. */
+export declare function useMessages<Data = any>(rooms: readonly MaybeRoom<Data>[], options: Omit<WindowOptions, "around"> & { folded: true }): Snapshot<readonly InRoom<FoldedMessage<Data>, Data>[], Paging>;
+export declare function useMessages<Data = any>(rooms: readonly MaybeRoom<Data>[], options?: Omit<WindowOptions, "around">): Snapshot<readonly InRoom<RoomMessage<Data>, Data>[], Paging>;
+/** With `folded`, a message is replaced when it is edited or its reactions change. */
+export declare function useMessages<Data = any>(room: MaybeRoom<Data>, options: WindowOptions & { folded: true }): Snapshot<readonly FoldedMessage<Data>[], Paging>;
 /** The newest `pageSize` messages (50) and those that follow, oldest first. */
 export declare function useMessages<Data = any>(room: MaybeRoom<Data>, options?: WindowOptions): Snapshot<readonly RoomMessage<Data>[], Paging>;
-/** How many stored messages match. It follows new and retracted ones. */
+/** With `by`, a field whose values `where` lists: the number for each value. */
+export declare function useCount(room: MaybeRoom, options: CountOptions & { by: string }): Snapshot<Readonly<Record<string, number>>>;
+/** How many stored messages match. It follows new and retracted ones, and read marks. */
 export declare function useCount(room: MaybeRoom, options?: CountOptions): Snapshot<number>;
+/** How many messages of others a mark of `room.markRead` does not cover. Edits and reactions do not count. */
+export declare function useUnread(room: MaybeRoom, mark?: string, filters?: UnreadFilters): Snapshot<number>;
 /** The entries of the state whose keys begin with `prefix`, in key order. An unchanged entry stays the same object. */
 export declare function useEntries<Value = any>(room: MaybeRoom<any, Value>, prefix?: string): Snapshot<readonly RoomEntry<Value>[]>;
 /** One entry of the state, or undefined if the key has no value. */
@@ -25,7 +34,7 @@ export declare function useEntry<Value = any>(room: MaybeRoom<any, Value>, key: 
 export declare function useMembers(room: MaybeRoom): Snapshot<readonly RoomMember[]>;
 /** A group's people, online or not. */
 export declare function usePeople(room: MaybeRoom): Snapshot<readonly RoomPerson[]>;
-/** The name of a group's person, also after a removal. It needs the option `names`. */
+/** The name of a group's person, also after a removal, or outside a group that of a member. It needs the option `names`. */
 export declare function useName(room: MaybeRoom, person: string | null | undefined): Snapshot<string | null>;
 /** Whether this device has caught up with the members that are online. It needs `history` or `state`. */
 export declare function useSync(room: MaybeRoom): Snapshot<SyncInfo | undefined>;

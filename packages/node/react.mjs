@@ -14,10 +14,12 @@ export const useRooms = (node, options) => useStore(stores.roomsStore(node, opti
 export const useOffline = (node) => useStore(stores.offlineStore(node));
 /** @type {typeof Api.useRoom} */
 export const useRoom = (room) => useStore(stores.roomStore(room));
-/** @type {typeof Api.useMessages} */
+/** @param {any} room @param {import("./stores.d.mts").WindowOptions} [options] */
 export const useMessages = (room, options) => useStore(stores.messagesStore(room, options));
-/** @type {typeof Api.useCount} */
+/** @param {any} room @param {import("./rooms.d.cts").CountOptions} [options] */
 export const useCount = (room, options) => useStore(stores.countStore(room, options));
+/** @type {typeof Api.useUnread} */
+export const useUnread = (room, mark, filters) => useStore(stores.unreadStore(room, mark, filters));
 /** @type {typeof Api.useEntries} */
 export const useEntries = (room, prefix) => useStore(stores.entriesStore(room, prefix));
 /** @type {typeof Api.useEntry} */

@@ -2,16 +2,17 @@
 import { Checks } from "./checks.mjs";
 import { addCopy, forPerson, getFile, isUnsent, removeFile } from "./files.mjs";
 import { Group, personOf } from "./group.mjs";
+import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED } from "./inside.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
 import { addBlob, isBlob, urlOf } from "./page_files.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
-import { countOptionsOf, explainOlder, filtersOf, FROM_NOW, paramsOf, readPages, SCAN_MS, UNASKED } from "./queries.mjs";
+import { countOptionsOf, explainOlder, filtersOf, isTable, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "end"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` and `blob.kept` take
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
@@ -19,7 +20,7 @@ const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 export class Room {
   #node;
   #members = new Map();
-  #listeners = new Map(EVENTS.map((name) => [name, new Set()]));
+  #listeners = new Map([...EVENTS, STORED, NAMED].map((name) => [name, new Set()]));
   #group;
   #loops;
   #checks = new Checks({ emit: (name, value) => this.#emit(name, value), hears: (name) => this.#listeners.get(name).size > 0 });
@@ -136,7 +137,7 @@ export class Room {
   }
 
   on(name, listener) {
-    if (!EVENTS.includes(name)) throw new TypeError(`a room has no event "${name}": use ${EVENTS.join(", ")} or messages()`);
+    if (!this.#listeners.has(name)) throw new TypeError(`a room has no event "${name}": use ${EVENTS.join(", ")} or messages()`);
     this.#listeners.get(name).add(listener);
     if (TOLD_AT_ONCE.includes(name)) listener(this[name]);
     if (name === "end" && this.#ended) listener(this.#ended);
@@ -166,24 +167,57 @@ export class Room {
     if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
     const payload = encode(data, "a message");
-    return await this.#inOrder(payload, () => this.#publish(payload, keep));
+    return await this.#inOrder(() => this.#publish(payload, keep), payload);
   }
 
   async sendPrivate(person, data, options) {
     checkOptions("sendPrivate", options, []);
     if (typeof person !== "string" || !person) throw new TypeError("sendPrivate takes a person's id, as in `room.people`, and then the data");
     const payload = encode(data, "a message");
-    return await this.#inOrder(payload, async () => {
+    return await this.#inOrder(async () => {
       const { message_id: id, state, note, warnings } = await this.#node.inTopic("group.send_private", { person, payload_b64: toBase64(payload) }).catch(explainOlder);
       for (const text of note ? [note, ...warnings] : warnings) warn(text);
       return { id, state, warnings };
+    }, payload);
+  }
+
+  async edit(id, fields) {
+    if (typeof id !== "string" || !isTable(fields)) throw new TypeError("edit takes a message's id, and an object with the fields that change");
+    const params = { message_id: id, fields: decode(encode(fields, "an edit")) };
+    return await this.#inOrder(async () => {
+      const present = this.#checks.checksMessages && (await this.#present(id));
+      if (isTable(present)) await this.#checks.require(encode({ ...present, ...params.fields }));
+      const { message_id, state, note } = await this.#ask("topic.edit", params);
+      if (note) warn(note);
+      return { id: message_id, state };
     });
   }
 
+  /** Returns the content of a message after its edits. If there is none, `topic.edit` says why. */
+  async #present(id) {
+    for (const with_person of [null, true]) {
+      const page = await this.#ask("topic.history", { around: id, limit: 1, folded: true, with_person }).catch((error) => {
+        if (error.kind !== "invalid_params") throw error;
+      });
+      const told = page?.messages.find(({ message_id }) => id.toLowerCase().includes(message_id));
+      if (told) return decode(fromBase64(told.payload_b64));
+    }
+  }
+
+  async react(id, emoji, on = true) {
+    if (typeof id !== "string" || typeof emoji !== "string" || typeof on !== "boolean") throw new TypeError("react takes a message's id, an emoji, and true or false");
+    await this.#inOrder(() => this.#ask("topic.react", { message_id: id, emoji, on }));
+  }
+
+  /** It does not wait behind a `send`, as it would then cover messages that the user has not seen. */
+  async markRead(mark = "", options = {}) {
+    await this.#ask("topic.mark_read", markParamsOf(mark, options));
+  }
+
   /** One at a time keeps the order through a restart, and through Tauri, which runs commands side by side. */
-  #inOrder(payload, send) {
+  #inOrder(send, payload) {
     const sent = this.#sending.then(async () => {
-      await this.#checks.require(payload);
+      if (payload) await this.#checks.require(payload);
       await this.#loops.begun();
       return await send();
     });
@@ -222,7 +256,9 @@ export class Room {
     const { past = false, after = null } = options;
     if (after !== null && typeof after !== "string") throw new TypeError("`after` must be the `position` of a message");
     const fromNow = Boolean(options[FROM_NOW]);
-    return this.#loops.open({ past, after, fromNow, filter: fromNow || Object.keys(params).length > 0 ? params : null });
+    const filter = fromNow || Object.keys(params).length > 0 ? params : null;
+    requireWellFormed(params);
+    return this.#loops.open({ past, after, fromNow, filter, onEarly: options[ON_EARLY], onInvalid: options[ON_INVALID] });
   }
 
   async history(options = {}) {
@@ -238,10 +274,16 @@ export class Room {
   }
 
   async count({ signal, ...options } = {}) {
-    return (await this.#ask("topic.count", paramsOf(countOptionsOf("count", options)), signal)).count;
+    const [params, read] = [paramsOf(countOptionsOf("count", options)), (some) => this.#ask("topic.count", some, signal)];
+    return "by" in params ? await readCounts(read, params) : (await read(params)).count;
+  }
+
+  async unread(mark = "", { signal, ...filters } = {}) {
+    return await this.count({ ...unreadOptionsOf("unread", mark, filters), signal });
   }
 
   async #ask(method, params, signal) {
+    requireWellFormed(params);
     await this.#loops.begun();
     signal?.throwIfAborted();
     return await this.#node.inTopic(method, params, { signal, timeoutMs: SCAN_MS }).catch(explainOlder);
@@ -438,6 +480,9 @@ export class Room {
       case "topic.synced":
         this.#emit("synced", { complete: event.complete, older: event.older });
         break;
+      case "topic.marked":
+        this.#emit("marked");
+        break;
       case "topic.syncing":
         for (const hear of this.#syncing) queueMicrotask(() => hear({ fetched: event.fetched, expected: event.expected }));
         break;
@@ -484,6 +529,8 @@ export class Room {
       via: told.delivered_from ?? null,
       hops: told.round ?? null,
       position,
+      ...(told.reactions && { edited: told.edited, reactions: told.reactions }),
+      ...("changed" in told && { changed: told.changed }),
     };
   }
 

@@ -170,19 +170,54 @@ export interface RoomMessage<Data = any> {
   hops: number | null;
   /** Save it once the message is handled, and `messages({ after })` continues with the next one. Null in a page of `history`. */
   position: string | null;
+  /** Only with `folded`: the id of the edit whose content `data` has, or null. */
+  edited?: string | null;
+  /** Only with `folded`: the 32 most frequent emojis, in that order. */
+  reactions?: RoomReaction[];
+  /** Only from `messages({ folded: true })`: it is no new message, but was edited or its reactions have changed. */
+  changed?: boolean;
+}
+
+export interface RoomReaction {
+  emoji: string;
+  /** How many people have chosen it; outside a group, devices. */
+  count: number;
+  /** This device or its person is one of them. */
+  own: boolean;
+}
+
+/** A message that was read with `folded: true`. */
+export interface FoldedMessage<Data = any> extends RoomMessage<Data> {
+  edited: string | null;
+  reactions: RoomReaction[];
 }
 
 export type WhereValue = string | number | boolean | null;
 
 /** A message must pass all that are given. */
 export interface MessageFilters {
-  /** Values of top-level fields. `null` matches an absent field, a list any of its values. `undefined` is an error. */
-  where?: Record<string, WhereValue | readonly WhereValue[]>;
+  /** Values of top-level fields. `null` matches an absent field, a list any of its values, and `{ contains }` looks inside a list. `undefined` is an error. */
+  where?: Record<string, WhereValue | readonly WhereValue[] | { contains: WhereValue | readonly WhereValue[] }>;
   /** Words that the message's strings must all contain, whatever their case or width. Blank text filters nothing. */
   search?: string;
   /** The top-level fields to search; by default all. */
   searchFields?: readonly string[];
   /** Only private messages: those with this person, or with `true` all. Without it, none. `undefined` is an error. */
+  withPerson?: string | true;
+  /** Only messages that these devices or persons have signed. `undefined` is an error, as in the next three. */
+  from?: string | readonly string[];
+  /** Leaves out the messages of these devices or persons. */
+  notFrom?: string | readonly string[];
+  /** Leaves out edits and reactions, and gives each message with its present content, `edited` and `reactions`. `where` sees the original. */
+  folded?: boolean;
+  /** Only the messages of others that this mark of `markRead` does not cover. `true` is the mark `""`, or with `by` the one named like each value. */
+  unread?: string | boolean;
+}
+
+export interface MarkOptions {
+  /** The id of the last message that counts as read; by default all that is stored does. `undefined` is an error. */
+  upTo?: string;
+  /** Marks the private messages with this person instead, or with `true` all. Such a mark stays on this device. */
   withPerson?: string | true;
 }
 
@@ -213,9 +248,9 @@ export interface MessagesOptions extends MessageFilters {
   after?: string | null;
 }
 
-export interface HistoryPage<Data = any> {
+export interface HistoryPage<Data = any, Message = RoomMessage<Data>> {
   /** Newest first. */
-  messages: RoomMessage<Data>[];
+  messages: Message[];
   /** For the next, older page; null after the oldest message. */
   before: string | null;
   /** For the next, newer page; null after the newest message. */
@@ -363,6 +398,8 @@ export interface RoomEvents<Value = any> {
   synced: Pick<Synced, "complete" | "older">;
   /** An author, or this node, has taken a message back. Reading with `past` or `after` reports earlier ones too. */
   retracted: { id: string; author: string; person?: string };
+  /** A read mark may have moved, here or on another device of this person. */
+  marked: undefined;
   /** This node can no longer serve a file of the room, as it was changed, moved or deleted. */
   unavailable: { hash: string };
   /** Keys were written, in this order; a deleted one has no `value`. Changes may be missing at `gap` and `rejoin`. */
@@ -436,14 +473,27 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   ): Promise<{ id: string; state: "accepted" | "queued" } | { id: null; state: "alone" }>;
   /** Sends a stored message that only this person and yours can read, with `withPerson`. It needs a group. `warnings` are in English. */
   sendPrivate(person: string, data: Written<Data, DataIn>): Promise<{ id: string; state: "accepted" | "queued"; warnings: string[] }>;
+  /** Changes top-level fields of a stored message of yours. Read with `folded` to see the result. `id` is that of the edit. */
+  edit(id: string, fields: Partial<Written<Data, DataIn>>): Promise<{ id: string; state: "accepted" | "queued" }>;
+  /** Reacts to a stored message, or with `false` takes that back. Repeating a call does no harm. */
+  react(id: string, emoji: string, on?: boolean): Promise<void>;
+  /** Notes that the user has read what is stored. `mark` is a name of your choice, such as a channel's. */
+  markRead(mark?: string, options?: MarkOptions): Promise<void>;
+  /** Counts the messages of others that a mark does not cover. Edits and reactions count only with `folded: false`. */
+  unread(mark?: string, filters?: Omit<MessageFilters, "unread"> & { signal?: AbortSignal }): Promise<number>;
   /** Answers the members' requests of this name, also after a restart of the sidecar; null removes the handler. */
   handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
   /** Returns what a member's handler answers. Fails with `no_handler`, `handler_failed`, `member_absent`, `request_timeout` or `cancelled`. */
   request<Answer = any>(memberId: string, name: string, data?: unknown, options?: RequestOptions): Promise<Answer>;
+  /** With `folded`, a message comes again with `changed` when it is edited or its reactions change. */
+  messages(options: MessagesOptions & { folded: true }): AsyncIterableIterator<FoldedMessage<Data> & { changed: boolean }>;
   /** Each message once, including your own. With `past`, the stored ones come first. It ends with the room. */
   messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
+  history(options: HistoryOptions & { folded: true }): Promise<HistoryPage<Data, FoldedMessage<Data>>>;
   /** Returns a page of the stored messages that match, by default the newest. */
   history(options?: HistoryOptions): Promise<HistoryPage<Data>>;
+  /** With `by`, a field whose values `where` lists, it returns the number for each value. */
+  count(options: CountOptions & { by: string; signal?: AbortSignal }): Promise<Record<string, number>>;
   /** Counts the stored messages that match, including any that the `schema` leaves out. */
   count(options?: CountOptions & { signal?: AbortSignal }): Promise<number>;
   /** Waits until this node has caught up with its neighbours. A time-out is no error: see `state`. */

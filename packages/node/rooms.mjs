@@ -20,7 +20,7 @@ const OLDER = "the sidecar is older than this client, so loops may repeat own me
 export async function eventFilter(call, name) {
   const answer = await call("topic.unfollow", { cursor: NO_CURSOR }).catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
   if (!answer) return { types: [...TYPES, "topic.message"] };
-  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES];
+  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", "topic.marked", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES];
   return "was_open" in answer ? { types, cursor_prefix: `${name} ` } : { types }; // A sidecar has both fields or neither.
 }
 

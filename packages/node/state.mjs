@@ -1,6 +1,7 @@
 /** A room's shared state: a map that all members write. Types are in rooms.d.cts. */
 import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
+import { NAMED } from "./inside.mjs";
 import { isNameKey } from "./lasting_names.mjs";
 import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
@@ -165,6 +166,7 @@ export class State {
     if (event.type === "state.synced") return this.#setFull(event.full);
     const named = event.entries.map(({ key }) => key).filter(isNameKey);
     if (named.length > 0) void this.#room.names.refresh(named);
+    for (const key of named) if (key.startsWith("~")) this.#room.emit(NAMED, key.slice(1, key.indexOf("/")));
     if (this.#watches.size === 0 && !this.#room.hears("state")) return;
     const entries = await this.#entries(event.entries);
     for (const watch of this.#watches) watch.hear(run, event.version, entries);

@@ -153,6 +153,11 @@ export function shared(owner, name, make) {
   return store;
 }
 
+/** @param {Room} room */
+export function requireRoom(room) {
+  if (!room.state) throw new TypeError("not a room: pass what `await node.join(…)` or `await node.create(…)` returns");
+}
+
 /**
  * @template {{ data: unknown }} Fields
  * @param {MaybeRoom} room
@@ -162,7 +167,7 @@ export function shared(owner, name, make) {
  */
 export function storeOf(room, name, empty, source) {
   if (!room) return shared(NO_ROOM, name, () => createStore(empty, () => {}));
-  if (!room.state) throw new TypeError("not a room: pass what `await node.join(…)` or `await node.create(…)` returns");
+  requireRoom(room);
   return shared(room, name, () => createStore(empty, (run) => source(run, room), room));
 }
 

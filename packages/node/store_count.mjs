@@ -1,35 +1,160 @@
-/** A number of messages that stays current: a loop says when it may have changed, and the sidecar counts. */
-import { FROM_NOW } from "./queries.mjs";
-import { patiently, pause } from "./store_core.mjs";
+/**
+ * Numbers of messages that stay current. A list may have some in each row, so counts that differ only in the texts of `where`
+ * share one listener and are asked for together. Only the sidecar counts.
+ */
+import { isUnknown } from "./files.mjs";
+import { FROM_NOW, ON_INVALID, onInside, STORED } from "./inside.mjs";
+import { patiently, pause, reuse } from "./store_core.mjs";
 
-/** @import { CountOptions, Room } from "./rooms.d.cts" */
+/** @import { CountOptions, Room, RoomMessage } from "./rooms.d.cts" */
+/** @typedef {CountOptions & { by?: string }} Options */
+/** @typedef {{ run: import("./store_core.mjs").Run<{ data: any }>, options: Options, texts: [string, Set<unknown>][] }} Count */
 
 const REST_MS = 100; // Ours: a badge looks live, and a burst of messages costs few calls.
+const CALLS_AT_ONCE = 16;
 
-/** @param {import("./store_core.mjs").Run<{ data: number }>} run @param {Room} room @param {CountOptions} options */
-export async function followCount({ set, fail, defer, signal }, room, options) {
-  let isStale = false;
-  let isCounting = false;
+/** @param {unknown} value */
+const isText = (value) => typeof value === "string";
+/** @param {Options} options */
+const hasMark = ({ unread }) => unread !== undefined;
+/** The fields for which `where` has only texts. @param {Options} options @returns {[string, Set<unknown>][]} */
+const textsOf = ({ where = {} }) => Object.entries(where).flatMap(([field, value]) => ([value].flat().every(isText) ? [[field, new Set([value].flat())]] : []));
+/** Equal for options that differ only in these fields of `where`. @param {Options} options @param {string[]} fields */
+const keyWithout = (options, fields) => JSON.stringify({ ...options, where: { ...options.where, ...Object.fromEntries(fields.map((field) => [field, []])) } });
+/** @param {Options} options */
+const shapeOf = (options) => keyWithout({ ...options, unread: hasMark(options) }, textsOf(options).map(([field]) => field));
 
-  async function count() {
-    for (isCounting = true; isStale; ) {
-      isStale = false;
-      const began = performance.now();
-      set({ data: await patiently(signal, () => room.count({ ...options, signal })) });
-      await pause(Math.max(REST_MS, performance.now() - began), signal); // A slow scan must not run all the time.
+export class Counts {
+  /** @type {WeakMap<Room, Map<string, Counts>>} */
+  static #all = new WeakMap();
+  #room;
+  /** @type {Set<Count>} */
+  #counts = new Set();
+  /** @type {Set<Count>} */
+  #stale = new Set();
+  #isCounting = false;
+  #hasBy = true; // A sidecar of 0.4.0 lacks it.
+  #running = new AbortController();
+
+  /** @param {Count["run"]} run @param {Room} room @param {Options} options */
+  static follow(run, room, options) {
+    const [shapes, shape] = [Counts.#all.get(room) ?? new Map(), shapeOf(options)];
+    /** @type {Counts} */
+    const known = shapes.get(shape);
+    const counts = known && !known.#running.signal.aborted ? known : new Counts(room, options);
+    Counts.#all.set(room, shapes.set(shape, counts));
+    const count = { run, options, texts: textsOf(options) };
+    counts.#counts.add(count);
+    counts.#refresh([count]);
+    run.defer(() => {
+      counts.#counts.delete(count);
+      counts.#stale.delete(count);
+      if (counts.#counts.size > 0) return;
+      counts.#running.abort();
+      shapes.delete(shape);
+    });
+  }
+
+  /**
+   * What a count with `by` shows while it loads. Its values change with the rows of a list, whose numbers must not blink.
+   * @param {Room | null | undefined} room @param {Options} options @param {string} by
+   */
+  static known(room, options, by) {
+    const [counts, key] = [room && Counts.#all.get(room)?.get(shapeOf(options)), keyWithout(options, [by])];
+    const before = Object.assign(Object.create(null), ...Array.from(counts ? counts.#counts : [], (one) => keyWithout(one.options, [by]) === key && one.run.get().data));
+    return Object.fromEntries([options.where?.[by] ?? []].flat().map(String).map((name) => [name, before[name] ?? 0]));
+  }
+
+  /** @param {Room} room @param {Options} options of any count of this shape */
+  constructor(room, options) {
+    this.#room = room;
+    const { withPerson, folded, search, searchFields } = options;
+    const defer = (/** @type {() => unknown} */ cleanUp) => this.#running.signal.addEventListener("abort", () => cleanUp());
+    const refreshAll = () => this.#refresh(this.#counts);
+    for (const event of /** @type {const} */ (["retracted", "synced", "rejoin", "gap"])) defer(room.on(event, refreshAll));
+    if (hasMark(options)) defer(room.on("marked", refreshAll));
+    // An edit can move a message into a search or out of it, and has neither its fields nor all its words.
+    const hear = folded && search ? refreshAll : (/** @type {RoomMessage} */ message) => this.#hear(message);
+    const filters = { ...(withPerson && { withPerson }), ...(search && !folded && { search, searchFields }) };
+    if (Object.keys(filters).length === 0) {
+      defer(onInside(room, STORED, hear));
+      return;
     }
-    isCounting = false;
+    const live = room.messages(Object.assign(filters, { [FROM_NOW]: true, [ON_INVALID]: hear }));
+    defer(() => live.return?.());
+    const follow = async () => {
+      // A schema may have changed the fields, so they tell nothing here.
+      for await (const message of live) if (message.keep !== false) refreshAll();
+    };
+    follow().catch((error) => this.#counts.forEach(({ run }) => run.fail(error)));
   }
 
-  function refresh() {
-    isStale = true;
-    if (!isCounting) count().catch(fail);
+  /** Spares the counts for which a message plainly has another text. @param {RoomMessage} message */
+  #hear({ data }) {
+    const isObject = typeof data === "object" && !(data instanceof Uint8Array);
+    const touched = [];
+    for (const count of this.#counts) {
+      if (!this.#stale.has(count) && (!isObject || count.texts.every(([field, texts]) => texts.has(data?.[field])))) touched.push(count);
+    }
+    this.#refresh(touched);
   }
 
-  const { read: _read, othersOnly: _othersOnly, ...filters } = { ...options, [FROM_NOW]: true };
-  const live = room.messages(filters);
-  defer(() => live.return?.());
-  for (const event of /** @type {const} */ (["retracted", "synced", "rejoin", "gap"])) defer(room.on(event, refresh));
-  refresh();
-  for await (const message of live) if (message.keep !== false) refresh();
+  /** @param {Iterable<Count>} counts */
+  #refresh(counts) {
+    for (const count of counts) this.#stale.add(count);
+    if (!this.#isCounting && this.#stale.size > 0) void this.#countAll();
+  }
+
+  async #countAll() {
+    this.#isCounting = true;
+    await Promise.resolve(); // The other rows of a list subscribe in the same turn.
+    while (this.#stale.size > 0) {
+      const [began, groups] = [performance.now(), this.#groups([...this.#stale])];
+      this.#stale.clear();
+      await inTurns(groups, (group) => this.#countGroup(group));
+      await pause(Math.max(REST_MS, performance.now() - began), this.#running.signal); // A slow scan must not run all the time.
+    }
+    this.#isCounting = false;
+  }
+
+  /** Groups the counts by the field that needs the fewest calls. @param {Count[]} counts @returns {{ counts: Count[], options?: Options & { by: string } }[]} */
+  #groups(counts) {
+    const ways = (this.#hasBy && counts[0].options.by === undefined ? counts[0].texts : []).map(([by]) => {
+      const groups = new Map();
+      for (const count of counts) {
+        const { where, unread } = count.options;
+        // With `by`, true means the mark that is named like each value.
+        const options = { ...count.options, by, ...(hasMark(count.options) && { unread: unread === true ? "" : unread === where?.[by] || unread }) };
+        const key = isText(where?.[by]) ? keyWithout(options, [by]) : count;
+        if (!groups.has(key)) groups.set(key, { counts: [], options });
+        groups.get(key).counts.push(count);
+      }
+      return [...groups.values()];
+    });
+    return ways.sort((a, b) => a.length - b.length)[0] ?? counts.map((count) => ({ counts: [count] }));
+  }
+
+  /** @param {{ counts: Count[], options?: Options & { by: string } }} group */
+  async #countGroup({ counts, options }) {
+    if (!options || counts.length === 1) return await this.#countOne(counts[0]);
+    const [{ signal }, { by }] = [this.#running, options];
+    const values = counts.map((count) => String(count.options.where?.[by]));
+    try {
+      const numbers = await patiently(signal, () => this.#room.count({ ...options, where: { ...options.where, [by]: values }, signal }));
+      counts.forEach(({ run }, at) => run.set({ data: numbers[values[at]] }));
+    } catch (error) {
+      if (isUnknown(error, "by")) this.#hasBy = false;
+      await inTurns(counts, (count) => this.#countOne(count)); // One wrong value must not fail the others.
+    }
+  }
+
+  /** @param {Count} count */
+  async #countOne({ run: { get, set, fail, signal }, options }) {
+    await patiently(signal, () => this.#room.count({ ...options, signal })).then((data) => set({ data: reuse(get().data, data) }), fail);
+  }
+}
+
+/** @template T @param {T[]} items @param {(item: T) => Promise<void>} work */
+async function inTurns(items, work) {
+  for (let at = 0; at < items.length; at += CALLS_AT_ONCE) await Promise.all(items.slice(at, at + CALLS_AT_ONCE).map(work));
 }

@@ -1,25 +1,31 @@
 /** The newest messages of a room, or those around one, as one list without holes, from pages of the history and a live loop. */
-import { FROM_NOW, UNASKED } from "./queries.mjs";
+import { FROM_NOW, ON_EARLY, ON_INVALID, UNASKED } from "./inside.mjs";
 import { patiently, reuseItems } from "./store_core.mjs";
 
 /** @import { HistoryOptions, HistoryPage, MessageFilters, Room, RoomMessage } from "./rooms.d.cts" */
 /** @typedef {{ data: readonly RoomMessage[] } & import("./stores.d.mts").Paging} Fields */
+/** @typedef {MessageFilters & { pageSize: number, around: string | null }} Options */
 
 export const MAX_APPENDED = 1000; // A window that stays open for weeks must not grow for ever.
 export const MAX_UNSTORED = 1000; // Signals and direct messages each have so many places, so that they push nothing else out.
 const MAX_EARLY_MARKS = 10_000; // more messages than a loop can be behind
 const IDLE = { isLoadingOlder: false, isLoadingNewer: false };
+/** @type {Fields} */
+export const NO_MESSAGES = { data: Object.freeze([]), ...IDLE, hasOlder: false, hasNewer: false, loadOlder: async () => {}, loadNewer: async () => {} };
 
 /** @param {RoomMessage} message */
 const isSignal = (message) => message.keep === false;
 /** @param {RoomMessage} message */
 const isDirect = (message) => message.direct;
 /** @param {RoomMessage} message */
-const isKept = (message) => !isSignal(message) && !isDirect(message);
+export const isKept = (message) => !isSignal(message) && !isDirect(message);
 
 /** The order of the history, which is the same for all members. @param {RoomMessage} a @param {RoomMessage} b */
-const compare = (a, b) =>
+export const compare = (a, b) =>
   a.time - b.time || Number(a.author > b.author) - Number(a.author < b.author) || Number(a.session) - Number(b.session) || Number(a.seq) - Number(b.seq);
+
+/** @param {{ kind?: string }} error */
+const unlessGone = (error) => (error.kind === "unknown_message" ? null : Promise.reject(error));
 
 export class MessageWindow {
   #run;
@@ -31,6 +37,10 @@ export class MessageWindow {
   #messages = new Map();
   #paged = 0; // how many messages were asked for
   #appended = 0; // and how many have come live since
+  /** The latest live messages, which show whatever their date. Each has the number of kept ones that came before it. @type {Map<string, number>} */
+  #live = new Map();
+  #arrived = 0;
+  #fetchedUntil = -Infinity; // the newest credible date of the missed messages that have come since the list was shown
   #hasHistory = true;
   /** Where the list begins, if older messages are stored. A cut has no cursor. @type {{ oldest: RoomMessage, before: string | null } | null} */
   #edge = null;
@@ -39,11 +49,11 @@ export class MessageWindow {
   /** The pages that are on their way, one after the other. @type {Map<string, Promise<void>>} */
   #loading = new Map();
   #acked = new Set(); // A mark can overtake its message.
-  #retracted = new Set(); // while a page is on its way
+  #removed = new Set(); // while a page is on its way
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
 
-  /** @param {import("./store_core.mjs").Run<Fields>} run @param {Room} room @param {MessageFilters & { pageSize: number, around: string | null }} options */
+  /** @param {import("./store_core.mjs").Run<Fields>} run @param {Room} room @param {Options} options */
   constructor(run, room, { pageSize, around, ...filters }) {
     this.#run = run;
     this.#room = room;
@@ -52,13 +62,29 @@ export class MessageWindow {
     this.#filters = filters;
   }
 
+  /** The message before which more are stored, if any are. */
+  get oldest() {
+    return this.#edge?.oldest;
+  }
+
+  /** @param {string} id */
+  isLive(id) {
+    return this.#arrived - (this.#live.get(id) ?? -Infinity) <= MAX_APPENDED;
+  }
+
   async follow() {
     const { defer, set, fail } = this.#run;
-    const options = { ...this.#filters, [FROM_NOW]: Object.keys(this.#filters).length > 0 };
+    const early = new Set();
+    const options = {
+      ...this.#filters,
+      [FROM_NOW]: Object.keys(this.#filters).length > 0,
+      [ON_EARLY]: (/** @type {RoomMessage} */ { id }) => early.add(id),
+      [ON_INVALID]: (/** @type {RoomMessage} */ { id }) => this.#remove(id), // An edit has made it so.
+    };
     const live = this.#room.messages(options); // It begins before the first page, so nothing falls between the two.
     defer(() => live.return?.());
     defer(() => clearTimeout(this.#timer));
-    defer(this.#room.on("retracted", ({ id }) => this.#retract(id)));
+    defer(this.#room.on("retracted", ({ id }) => this.#remove(id)));
     const mark = (/** @type {{ id: string, state: string }} */ { id, state }) => state === "acked" && this.#ack(id);
     defer(this.#room.on("delivery", Object.assign(mark, { [UNASKED]: true })));
     defer(this.#room.on("rejoin", () => this.#readMarks().catch(fail)));
@@ -68,13 +94,48 @@ export class MessageWindow {
       loadNewer: async () => (this.#end ? await this.#load("newer") : undefined),
     });
     void this.#load("first");
-    for await (const message of live) {
-      if (!this.#add(message)) continue;
+    if (this.#filters.folded && this.#filters.search) this.#followEdits().catch(fail);
+    for await (const { changed, ...message } of live) {
+      const isNew = this.#add(message);
+      if (this.#filters.folded) this.#refold(message);
+      if (changed) continue;
+      if (message.late && message.time <= Date.now()) this.#fetchedUntil = Math.max(this.#fetchedUntil, message.time);
+      if (!early.delete(message.id) && !message.late && this.#isAtNewest()) {
+        this.#live.set(message.id, this.#arrived);
+        if (isKept(message)) this.#arrived++;
+      }
+      if (!isNew) continue;
       // A newcomer fetches the whole history, of which it wants to see one page. A jump must keep its target, though.
       const needsPlace = this.#around ? this.#loading.size > 0 || this.#isInside(message) : !message.late;
       if (isKept(message) && needsPlace && this.#appended < MAX_APPENDED) this.#appended++;
       this.#showSoon();
     }
+  }
+
+  /** No cursor tells of a message that an edit has taken out of its search. */
+  async #followEdits() {
+    const { search: _search, searchFields: _searchFields, ...filters } = this.#filters;
+    const check = async (/** @type {RoomMessage} */ { id, edited }) => {
+      await Promise.all(this.#loading.values());
+      const shown = this.#messages.get(id);
+      if (!shown || shown.edited === edited) return;
+      const page = await this.#read({ around: id, limit: 1 }).catch(unlessGone);
+      if (page?.messages[0]?.id !== id && this.#messages.get(id)?.edited === shown.edited) this.#remove(id);
+    };
+    const live = this.#room.messages(Object.assign(filters, { [FROM_NOW]: true, [ON_INVALID]: (/** @type {RoomMessage} */ { id }) => this.#remove(id) }));
+    this.#run.defer(() => live.return?.());
+    for await (const message of live) if (message.changed) await check(message);
+  }
+
+  #isAtNewest() {
+    return !this.#end && !(this.#around && this.#loading.has("first"));
+  }
+
+  /** The loop's version wins over a page's, as the loop also brings every later one. @param {RoomMessage} message */
+  #refold({ id, data, size, edited, reactions }) {
+    const known = this.#messages.get(id);
+    if (known) this.#messages.set(id, { ...known, data, size, edited, reactions });
+    this.#showSoon();
   }
 
   /** Returns whether the message is new. @param {RoomMessage} message */
@@ -86,8 +147,8 @@ export class MessageWindow {
   }
 
   /** @param {string} id */
-  #retract(id) {
-    if (this.#loading.size > 0) this.#retracted.add(id);
+  #remove(id) {
+    if (this.#loading.size > 0) this.#removed.add(id);
     if (this.#messages.delete(id)) this.#showSoon();
   }
 
@@ -106,7 +167,7 @@ export class MessageWindow {
     await Promise.all(this.#loading.values());
     const queued = new Set([...this.#messages.values()].filter(({ delivery }) => delivery === "queued").map(({ id }) => id));
     for (const around of queued) {
-      const page = await this.#read({ around }).catch((error) => (error.kind === "unknown_message" ? null : Promise.reject(error)));
+      const page = await this.#read({ around }).catch(unlessGone);
       for (const { id, delivery } of page?.messages ?? []) if (queued.delete(id) && delivery === "acked") this.#ack(id);
     }
   }
@@ -149,10 +210,10 @@ export class MessageWindow {
     set({ isLoadingOlder: side === "older", isLoadingNewer: side === "newer" });
     [this.#paged, this.#appended] = [get().data.filter(isKept).length + this.#pageSize, 0];
     const { messages, before, after } = await this.#read(this.#nextPage(side));
-    for (const message of messages) if (!this.#retracted.has(message.id)) this.#add(message);
+    for (const message of messages) if (!this.#removed.has(message.id)) this.#add(message);
     if (side !== "newer") this.#edge = before === null ? null : { oldest: messages[messages.length - 1], before };
     if (side !== "older") this.#end = after === null ? null : { newest: messages[0], after };
-    this.#retracted.clear();
+    this.#removed.clear();
     this.#loading.delete(side);
     this.#show();
   }
@@ -171,14 +232,19 @@ export class MessageWindow {
   }
 
   #show() {
-    const all = [...this.#messages.values()].filter((message) => this.#isInside(message)).sort(compare);
-    const kept = all.filter(isKept);
+    // What was live before an absence must not stay behind a hole.
+    for (const { id, time } of this.#run.get().data) if (time <= this.#fetchedUntil) this.#live.delete(id);
+    this.#fetchedUntil = -Infinity;
+    const all = [...this.#messages.values()].filter((message) => this.#isInside(message) || this.isLive(message.id)).sort(compare);
+    const kept = all.filter((message) => isKept(message) && this.#isInside(message));
     const newest = kept.slice(-(this.#paged + this.#appended));
     const isCut = newest.length < kept.length;
     if (isCut && this.#hasHistory) this.#edge = { oldest: newest[0], before: null };
     const fitting = new Set([newest, all.filter(isSignal).slice(-MAX_UNSTORED), all.filter(isDirect).slice(-MAX_UNSTORED)].flat());
-    const shown = all.slice(isCut ? all.indexOf(newest[0]) : 0).filter((message) => fitting.has(message));
+    const first = isCut ? all.indexOf(newest[0]) : 0;
+    const shown = all.filter((message, at) => (this.isLive(message.id) ? isKept(message) || fitting.has(message) : at >= first && fitting.has(message)));
     this.#messages = new Map(shown.map((message) => [message.id, message]));
+    for (const id of this.#live.keys()) if (!this.#messages.has(id) || !this.isLive(id)) this.#live.delete(id);
     this.#run.set({ data: reuseItems(this.#run.get().data, shown, "id"), hasOlder: this.#edge !== null, hasNewer: this.#end !== null, ...IDLE });
   }
 }

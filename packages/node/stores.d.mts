@@ -3,7 +3,7 @@
  * Equal arguments give the same store. A store of a room that is null stays `loading`.
  * @module
  */
-import type { CountOptions, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
+import type { CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
 
 /** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
@@ -30,6 +30,10 @@ export interface WindowOptions extends MessageFilters {
   around?: string | null;
 }
 
+export type UnreadFilters = Omit<MessageFilters, "unread">;
+/** A message in the list of several rooms. */
+export type InRoom<Message, Data = any> = Message & { room: Room<Data> };
+
 export interface Paging {
   hasOlder: boolean;
   isLoadingOlder: boolean;
@@ -54,16 +58,25 @@ export type SyncInfo = Pick<Synced, "state" | "complete" | "older"> & { progress
 export type FileProgress = { progress: { bytes: number; size: number } | null };
 export type OfflineSwitch = { setOffline: (offline: boolean) => Promise<void> };
 
-/** The remembered rooms, in the order of joining. A node has one such store, so pass the same options everywhere. */
+/** The remembered rooms, in the order of joining. A node has one such store, and warns unless you pass the same options everywhere. */
 export declare function roomsStore<Data = any, Value = any, DataIn = any, ValueIn = any>(node: NodeSource, options?: RoomsOptions<Data, Value, DataIn, ValueIn>): Store<Snapshot<readonly Room<Data, Value, DataIn, ValueIn>[], RoomsActions<Data, Value, DataIn, ValueIn>>>;
 /** Whether the node is switched offline. */
 export declare function offlineStore(node: NodeSource): Store<Snapshot<boolean, OfflineSwitch>>;
 /** The room's name, and this device's place in it. */
 export declare function roomStore(room: MaybeRoom): Store<Snapshot<RoomInfo | undefined>>;
+/** The messages of several rooms as one list, each with its `room`. */
+export declare function messagesStore<Data = any>(rooms: readonly MaybeRoom<Data>[], options: Omit<WindowOptions, "around"> & { folded: true }): Store<Snapshot<readonly InRoom<FoldedMessage<Data>, Data>[], Paging>>;
+export declare function messagesStore<Data = any>(rooms: readonly MaybeRoom<Data>[], options?: Omit<WindowOptions, "around">): Store<Snapshot<readonly InRoom<RoomMessage<Data>, Data>[], Paging>>;
+/** With `folded`, a message is replaced when it is edited or its reactions change. */
+export declare function messagesStore<Data = any>(room: MaybeRoom<Data>, options: WindowOptions & { folded: true }): Store<Snapshot<readonly FoldedMessage<Data>[], Paging>>;
 /** The newest `pageSize` messages (50) and those that follow, oldest first. */
 export declare function messagesStore<Data = any>(room: MaybeRoom<Data>, options?: WindowOptions): Store<Snapshot<readonly RoomMessage<Data>[], Paging>>;
-/** How many stored messages match. It follows new and retracted ones. */
+/** With `by`, a field whose values `where` lists: the number for each value. */
+export declare function countStore(room: MaybeRoom, options: CountOptions & { by: string }): Store<Snapshot<Readonly<Record<string, number>>>>;
+/** How many stored messages match. It follows new and retracted ones, and read marks. */
 export declare function countStore(room: MaybeRoom, options?: CountOptions): Store<Snapshot<number>>;
+/** How many messages of others a mark of `room.markRead` does not cover. Edits and reactions do not count. */
+export declare function unreadStore(room: MaybeRoom, mark?: string, filters?: UnreadFilters): Store<Snapshot<number>>;
 /** The entries of the state whose keys begin with `prefix`, in key order. An unchanged entry stays the same object. */
 export declare function entriesStore<Value = any>(room: MaybeRoom<any, Value>, prefix?: string): Store<Snapshot<readonly RoomEntry<Value>[]>>;
 /** One entry of the state, or undefined if the key has no value. */
@@ -72,7 +85,7 @@ export declare function entryStore<Value = any>(room: MaybeRoom<any, Value>, key
 export declare function membersStore(room: MaybeRoom): Store<Snapshot<readonly RoomMember[]>>;
 /** A group's people, online or not. */
 export declare function peopleStore(room: MaybeRoom): Store<Snapshot<readonly RoomPerson[]>>;
-/** The name of a group's person, also after a removal. It needs the option `names`. */
+/** The name of a group's person, also after a removal, or outside a group that of a member. It needs the option `names`. */
 export declare function nameStore(room: MaybeRoom, person: string | null | undefined): Store<Snapshot<string | null>>;
 /** Whether this device has caught up with the members that are online. It needs `history` or `state`. */
 export declare function syncStore(room: MaybeRoom): Store<Snapshot<SyncInfo | undefined>>;

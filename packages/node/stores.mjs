@@ -1,10 +1,13 @@
 /** What a room holds, as values that any UI framework can subscribe to. Types are in stores.d.mts. */
-import { countOptionsOf, filtersOf } from "./queries.mjs";
+import { NAMED, onInside } from "./inside.mjs";
+import { countOptionsOf, filtersOf, isTable, unreadOptionsOf } from "./queries.mjs";
 import { warnIfPublic } from "./room_options.mjs";
-import { createStore, patiently, pause, reuse, reuseItems, shared, storeOf } from "./store_core.mjs";
-import { followCount } from "./store_count.mjs";
+import { createStore, patiently, pause, requireRoom, reuse, reuseItems, shared, storeOf } from "./store_core.mjs";
+import { Counts } from "./store_count.mjs";
 import { Keys } from "./store_keys.mjs";
-import { MessageWindow } from "./store_messages.mjs";
+import { MessageWindow, NO_MESSAGES } from "./store_messages.mjs";
+import { Timeline } from "./store_timeline.mjs";
+import { warnOnce } from "./warnings.mjs";
 
 /** @import { JoinOptions, Room, RoomEntry } from "./rooms.d.cts" */
 /** @import * as Api from "./stores.d.mts" */
@@ -12,10 +15,22 @@ import { MessageWindow } from "./store_messages.mjs";
 const SYNC_POLL_MS = 1000; // No event says that a room has stopped being in sync.
 /** @type {{ data: readonly any[] }} */
 const NO_ITEMS = { data: Object.freeze([]) };
+const OTHER_OPTIONS = "useRooms and roomsStore keep the options of their first call for a node, and ignore these: pass the same everywhere";
+/** The options of each node's store of rooms, as text. @type {WeakMap<object, string>} */
+const roomOptions = new WeakMap();
+/** Tells the objects apart, as two nodes, or two stays in a room, have the same `id`. @type {WeakMap<Room, number>} */
+const roomNumbers = new WeakMap();
+let lastNumber = 0;
+
+/** Schemas count as equal, since a component may make them anew in each render. @param {object} options */
+const textOf = (options) =>
+  JSON.stringify(options, (_, value) => (value?.["~standard"] ? "a schema" : isTable(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value));
 
 /** @type {typeof Api.roomsStore} */
 export function roomsStore(node, { invitationOnly, ...options } = {}) {
-  return shared(node, "rooms", () => {
+  const text = textOf({ invitationOnly, ...options });
+  const store = shared(node, "rooms", () => {
+    roomOptions.set(node, text);
     let add = (/** @type {Room} */ room) => room;
     /** @type {Api.RoomsActions} */
     const actions = {
@@ -45,6 +60,8 @@ export function roomsStore(node, { invitationOnly, ...options } = {}) {
       show();
     });
   });
+  if (roomOptions.get(node) !== text) warnOnce(OTHER_OPTIONS);
+  return store;
 }
 
 /** @type {typeof Api.offlineStore} */
@@ -65,22 +82,36 @@ export function roomStore(given) {
   });
 }
 
-/** @type {typeof Api.messagesStore} */
-export function messagesStore(given, options = {}) {
+/** @param {Api.MaybeRoom | readonly Api.MaybeRoom[]} which @param {Api.WindowOptions} options */
+export function messagesStore(which, options = {}) {
+  const given = /** @type {Api.MaybeRoom | Room[]} */ (Array.isArray(which) && !which.every(Boolean) ? null : which);
   // Without a room, the filters may still lack their values.
   const filters = given ? filtersOf("messagesStore", options, ["pageSize", "around"]) : {};
   const { pageSize = 50, around = null } = options;
   if (!(pageSize >= 1) || Math.floor(pageSize) !== pageSize) throw new TypeError("pageSize is a whole number of messages, at least 1");
-  /** @type {import("./store_messages.mjs").Fields} */
-  const empty = { ...NO_ITEMS, hasOlder: false, isLoadingOlder: false, loadOlder: async () => {}, hasNewer: false, isLoadingNewer: false, loadNewer: async () => {} };
   const wanted = { ...filters, pageSize, around };
-  return storeOf(given, `messages ${JSON.stringify(wanted)}`, empty, (run, room) => new MessageWindow(run, room, wanted).follow());
+  const name = `messages ${JSON.stringify(wanted)}`;
+  if (!Array.isArray(given)) return storeOf(given, name, NO_MESSAGES, (run, room) => new MessageWindow(run, room, wanted).follow());
+  if (around !== null) throw new TypeError("around needs one room, not a list: pass the `room` of that message");
+  const rooms = [...new Set(given)];
+  for (const room of rooms) {
+    requireRoom(room);
+    if (!roomNumbers.has(room)) roomNumbers.set(room, ++lastNumber);
+  }
+  const numbers = rooms.map((room) => roomNumbers.get(room)).sort();
+  return shared(roomNumbers, `${numbers} ${name}`, () => createStore(NO_MESSAGES, (run) => new Timeline(run, rooms, wanted).follow()));
 }
 
-/** @type {typeof Api.countStore} */
+/** @param {Api.MaybeRoom} given @param {import("./store_count.mjs").Options} options */
 export function countStore(given, options = {}) {
-  const wanted = given ? countOptionsOf("countStore", options) : {};
-  return storeOf(given, `count ${JSON.stringify(wanted)}`, { data: 0 }, (run, room) => followCount(run, room, wanted));
+  const wanted = given ? countOptionsOf("countStore", options) : options.by === undefined ? {} : { by: "" };
+  const data = wanted.by === undefined ? 0 : Counts.known(given, wanted, wanted.by);
+  return storeOf(given, `count ${JSON.stringify(wanted)}`, { data }, (run, room) => Counts.follow(run, room, wanted));
+}
+
+/** @param {Api.MaybeRoom} given @param {Api.UnreadFilters} filters */
+export function unreadStore(given, mark = "", filters = {}) {
+  return countStore(given, given ? unreadOptionsOf("unreadStore", mark, filters) : {});
 }
 
 /** @type {typeof Api.entriesStore} */
@@ -122,7 +153,9 @@ export function nameStore(given, person) {
       if (turn === latest) set({ data });
     };
     // A newcomer gets the name of a removed person without any change of `people`.
-    for (const event of /** @type {const} */ (["people", "synced"])) defer(room.on(event, () => read().catch(fail)));
+    for (const event of /** @type {const} */ (["people", "synced", "rejoin"])) defer(room.on(event, () => read().catch(fail)));
+    defer(room.on("gap", ({ author }) => author === null && read().catch(fail)));
+    defer(onInside(room, NAMED, (whose) => whose === person && read().catch(fail)));
   });
 }
 

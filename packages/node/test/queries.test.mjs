@@ -209,7 +209,7 @@ test("hooks keep their stores for equal options, count a burst once, and cancel 
   assert.equal(counts.mock.callCount(), 1);
   release();
   await eventually(() => element.textContent, "20 20");
-  assert.equal(loops.mock.callCount(), 3);
+  assert.equal(loops.mock.callCount(), 2);
 });
 
 test("an older sidecar says what it lacks", { ...LIMIT, skip: !env.KUKURI_TEST_OLDER && "run by test_python_queries.py" }, async (t) => {

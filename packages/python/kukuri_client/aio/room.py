@@ -10,7 +10,16 @@ from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.diagnosis import Diagnosis
 from kukuri_client.rooms.group import Invitation
 from kukuri_client.rooms.node import NodeState
-from kukuri_client.rooms.queries import NOT_PRIVATE, Where, WithPerson, filters_of
+from kukuri_client.rooms.queries import (
+    LEFT_OUT,
+    NOT_PRIVATE,
+    Senders,
+    Where,
+    WithPerson,
+    filters_of,
+    mark_of,
+    mark_params_of,
+)
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
@@ -71,6 +80,14 @@ class AsyncRoom(RoomBase):
         """Send a stored message that only this person of the group and yours can read, by ``with_person``."""
         return await self._node._run(self._state.send_private(person, data))
 
+    async def edit(self, message_id: str, fields: Mapping[str, Any]) -> Sent:
+        """Change top-level fields of a stored message of yours. Read with ``folded`` to see the result."""
+        return await self._node._run(self._state.edit(message_id, fields))
+
+    async def react(self, message_id: str, emoji: str, on: bool = True) -> None:
+        """React to a stored message, or with ``on=False`` take that back. Repeating a call does no harm."""
+        await self._node._run(self._state.react(message_id, emoji, on))
+
     async def handle(self, name: str, handler: Handler | None) -> None:
         """Answer the members' requests of this name with ``handler(data, member_id)``; None removes it.
 
@@ -98,13 +115,18 @@ class AsyncRoom(RoomBase):
         search: str | None = None,
         search_fields: Sequence[str] | None = None,
         with_person: WithPerson = NOT_PRIVATE,
+        from_: Senders = LEFT_OUT,
+        not_from: Senders = LEFT_OUT,
+        folded: bool = False,
+        unread: str | bool = False,
     ) -> AsyncMessages:
         """Iterate each message once, including your own.
 
         With ``past``, the stored ones come first. With ``after``, it continues from that ``position``.
-        The filters are those of ``history``.
+        The filters are those of ``history``. With ``folded``, a message comes again with ``changed`` when it
+        is edited or its reactions change.
         """
-        filters = filters_of(where, search, search_fields, with_person)
+        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
         return AsyncMessages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
     async def history(
@@ -118,33 +140,108 @@ class AsyncRoom(RoomBase):
         search: str | None = None,
         search_fields: Sequence[str] | None = None,
         with_person: WithPerson = NOT_PRIVATE,
+        from_: Senders = LEFT_OUT,
+        not_from: Senders = LEFT_OUT,
+        folded: bool = False,
+        unread: str | bool = False,
     ) -> Page:
         """Return the newest stored messages, those before or after a page, or those around a message's id.
 
         ``where`` has values of top-level fields: None matches an absent one, a list any of its values.
         ``search`` has words that must all occur. ``with_person``, an id or True, gives only private messages.
+        ``from_`` and ``not_from`` list devices or persons, and ``unread`` names a mark of ``mark_read``.
+        ``folded`` leaves out edits and reactions, and applies them to their messages.
         """
-        filters = filters_of(where, search, search_fields, with_person)
+        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
         return await self._node._run(
             self._state.history(limit, filters, before=before, after=after, around=around)
         )
 
+    @overload
     async def count(
         self,
         *,
+        by: None = None,
         read: Mapping[str, int] | None = None,
         others_only: bool = False,
         where: Where | None = None,
         search: str | None = None,
         search_fields: Sequence[str] | None = None,
         with_person: WithPerson = NOT_PRIVATE,
-    ) -> int:
+        from_: Senders = LEFT_OUT,
+        not_from: Senders = LEFT_OUT,
+        folded: bool = False,
+        unread: str | bool = False,
+    ) -> int: ...
+
+    @overload
+    async def count(
+        self,
+        *,
+        by: str,
+        read: Mapping[str, int] | None = None,
+        others_only: bool = False,
+        where: Where | None = None,
+        search: str | None = None,
+        search_fields: Sequence[str] | None = None,
+        with_person: WithPerson = NOT_PRIVATE,
+        from_: Senders = LEFT_OUT,
+        not_from: Senders = LEFT_OUT,
+        folded: bool = False,
+        unread: str | bool = False,
+    ) -> dict[str, int]: ...
+
+    async def count(
+        self,
+        *,
+        by: str | None = None,
+        read: Mapping[str, int] | None = None,
+        others_only: bool = False,
+        where: Where | None = None,
+        search: str | None = None,
+        search_fields: Sequence[str] | None = None,
+        with_person: WithPerson = NOT_PRIVATE,
+        from_: Senders = LEFT_OUT,
+        not_from: Senders = LEFT_OUT,
+        folded: bool = False,
+        unread: str | bool = False,
+    ) -> int | dict[str, int]:
         """Count the stored messages that pass the filters of ``history``.
 
         ``read`` has for each ``author`` the ``time`` up to which its messages do not count.
+        With ``by``, a field whose values ``where`` lists, return the number for each value.
         """
-        filters = filters_of(where, search, search_fields, with_person)
+        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
+        if by is not None:
+            return await self._node._run(self._state.count_by(by, filters, read, others_only))
         return await self._node._run(self._state.count(filters, read, others_only))
+
+    async def unread(
+        self,
+        mark: str = "",
+        *,
+        where: Where | None = None,
+        search: str | None = None,
+        search_fields: Sequence[str] | None = None,
+        with_person: WithPerson = NOT_PRIVATE,
+        from_: Senders = LEFT_OUT,
+        not_from: Senders = LEFT_OUT,
+        folded: bool = True,
+    ) -> int:
+        """Count the messages of others that a mark does not cover, by default without edits and reactions."""
+        filters = filters_of(
+            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark)
+        )
+        return await self._node._run(self._state.count(filters))
+
+    async def mark_read(
+        self, mark: str = "", *, up_to: str = LEFT_OUT, with_person: WithPerson = NOT_PRIVATE
+    ) -> None:
+        """Note that the user has read what is stored, or what is sorted up to the message ``up_to``.
+
+        ``mark`` is a name of your choice, such as a channel's. ``with_person`` marks private messages.
+        """
+        await self._node._run(self._state.mark_read(mark_params_of(mark, up_to, with_person)))
 
     async def synced(self, *, timeout_s: float = 30.0, on_progress: Listener | None = None) -> Synced:
         """Wait until this node has caught up with its neighbours. A time-out is no error: see ``state``."""

@@ -58,6 +58,11 @@ class Checks:
         self._reported: dict[object, None] = {}
         self._has_warned = False
 
+    @property
+    def checks_messages(self) -> bool:
+        """Whether there is a schema for messages."""
+        return self._messages is not None
+
     def use(self, schema: Schema) -> bool:
         """Take the schema of a join, and return whether that of the state has changed."""
         before, state = self._state, schema.get("state", self._state)

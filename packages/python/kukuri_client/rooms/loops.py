@@ -251,15 +251,22 @@ class Loops:
             self._stop(loop)
 
     def _give(self, loop: Loop, message: Message, is_stored: bool) -> None:
-        if message.own and message.seq is not None and message.seq <= loop.sent.get(message.session, 0):
+        is_sent = message.seq is not None and message.seq <= loop.sent.get(message.session, 0)
+        if message.own and is_sent and not message.changed:
             return
+        if loop.last_sent == loop.last_own:  # An edit or a reaction may follow it.
+            loop.last_sent = None
         if message.own and not message.direct:
             loop.last_own = message.id
         if loop.held is not None:
             loop.held.append(message)
             return
-        if loop.seen and (is_stored or self._host.is_older) and not loop.seen.add(message):
-            return
+        may_repeat = (is_stored or self._host.is_older) and not message.changed
+        if loop.seen and may_repeat and not loop.seen.add(message):
+            if "folded" not in loop.filters:
+                return
+            # A sidecar that fetches a message anew may have other edits and reactions for it.
+            message = replace(message, changed=True)
         if loop.is_behind and not is_stored:  # Whoever saved the room's position would skip those between.
             message = replace(message, position=loop.position)
         if reader := loop.reader():

@@ -32,6 +32,7 @@ from kukuri_client.rooms.values import Gap
 from kukuri_client.session import Json
 
 TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"]
+HISTORY_TYPES = ["topic.entry", "topic.synced", "topic.syncing", "topic.marked"]
 STATE_TYPES = ["state.changed", "state.synced", "node.changed"]  # The last tells of a new key of the node.
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
@@ -84,7 +85,7 @@ class NodeState:
         types = TYPES + (
             ["topic.message"]
             if self.is_older
-            else ["topic.entry", "topic.synced", "topic.syncing", *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES]
+            else [*HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES]
         )
         # A sidecar has both fields or neither.
         return {"types": types, "cursor_prefix": PREFIX} if "was_open" in answer else {"types": types}

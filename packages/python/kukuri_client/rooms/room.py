@@ -21,7 +21,7 @@ from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Host, Loops
 from kukuri_client.rooms.options import CreateOptions
-from kukuri_client.rooms.queries import SCAN_S, explaining_older, read_pages
+from kukuri_client.rooms.queries import SCAN_S, explaining_older, read_counts, read_pages, require_well_formed
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, Requests
 from kukuri_client.rooms.settings import Settings
@@ -36,6 +36,7 @@ from kukuri_client.rooms.values import (
     Sent,
     SentPrivate,
     Synced,
+    decode,
     encode,
     message_of,
 )
@@ -48,6 +49,7 @@ EVENTS = (
     "rejoin",
     "synced",
     "retracted",
+    "marked",
     "state",
     "full",
     "unavailable",
@@ -167,6 +169,24 @@ class RoomState:
             LOG.warning("%s", text)
         return SentPrivate(sent["message_id"], sent["state"], tuple(sent["warnings"]))
 
+    def edit(self, message_id: str, fields: Mapping[str, Any]) -> Steps[Sent]:
+        """Change fields of an own message, in order with the other messages."""
+        if not isinstance(message_id, str) or not isinstance(fields, Mapping):
+            raise TypeError("edit takes a message's id, and a mapping with the fields that change")
+        params = {"message_id": message_id, "fields": decode(encode(dict(fields), "an edit"))}
+        return (yield from self.sending.take(self._edit(require_well_formed(params))))
+
+    def react(self, message_id: str, emoji: str, on: bool) -> Steps[None]:
+        """React or take that back, in order with the other messages."""
+        if not (isinstance(message_id, str) and isinstance(emoji, str) and isinstance(on, bool)):
+            raise TypeError("react takes a message's id, an emoji, and True or False")
+        params = require_well_formed({"message_id": message_id, "emoji": emoji, "on": on})
+        yield from self.sending.take(self._ask("topic.react", **params, timeout_s=SCAN_S))
+
+    def mark_read(self, params: Json) -> Steps[None]:
+        """Move a mark at once, as behind a ``send`` it would cover messages that the user has not seen."""
+        yield from self._ask("topic.mark_read", **params, timeout_s=SCAN_S)
+
     def history(self, limit: int, filters: Json, **starts: str | None) -> Steps[Page]:
         """Read stored messages."""
 
@@ -177,10 +197,19 @@ class RoomState:
 
         return read_pages(read, limit, starts)
 
-    def count(self, filters: Json, read: Mapping[str, int] | None, others_only: bool) -> Steps[int]:
+    def count(
+        self, filters: Json, read: Mapping[str, int] | None = None, others_only: bool = False
+    ) -> Steps[int]:
         """Count stored messages."""
-        params = {**filters, "read": dict(read or {}), "others_only": others_only}
-        return int((yield from self._ask("topic.count", **params, timeout_s=SCAN_S))["count"])
+        return int((yield from self._count(filters, read, others_only))["count"])
+
+    def count_by(
+        self, by: str, filters: Json, read: Mapping[str, int] | None, others_only: bool
+    ) -> Steps[dict[str, int]]:
+        """Count stored messages for each value of a field."""
+        return read_counts(
+            lambda **some: self._count(filters | some, read, others_only), filters.get("where", {}), by
+        )
 
     def synced(self, timeout_s: float, on_progress: Listener | None) -> Steps[Synced]:
         """Wait until this node has caught up with its neighbours."""
@@ -328,6 +357,8 @@ class RoomState:
         """Take in an event of this topic."""
         if event["type"] == "topic.synced":
             self.emit("synced", Synced("synced", event["complete"], event["older"]))
+        elif event["type"] == "topic.marked":
+            self.emit("marked", None)
         elif event["type"] == "topic.syncing":
             for listener in self._on_syncing:
                 self._node.tell(listener, Progress(event["fetched"], event["expected"]))
@@ -378,6 +409,34 @@ class RoomState:
     def _ask(self, method: str, **params: Any) -> Steps[Any]:
         yield from self._node.begin_loops(self)
         return (yield from explaining_older(self.call(method, **params)))
+
+    def _count(self, filters: Json, read: Mapping[str, int] | None, others_only: bool) -> Steps[Any]:
+        params = {**filters, "read": dict(read) if read else None, "others_only": others_only}
+        return self._ask("topic.count", **params, timeout_s=SCAN_S)
+
+    def _edit(self, params: Json) -> Steps[Sent]:
+        present = (yield from self._present(params["message_id"])) if self.checks.checks_messages else None
+        if isinstance(present, dict):
+            self.checks.require(encode(present | params["fields"]))
+        sent = yield from self._ask("topic.edit", **params, timeout_s=SCAN_S)
+        if "note" in sent:
+            LOG.warning("%s", sent["note"])
+        return Sent(sent["message_id"], sent["state"])
+
+    def _present(self, message_id: str) -> Steps[object]:
+        """Return the content of a message after its edits. If there is none, ``topic.edit`` says why."""
+        for with_person in (None, True):
+            params = {"around": message_id, "limit": 1, "folded": True, "with_person": with_person}
+            try:
+                page = yield from self._ask("topic.history", **params, timeout_s=SCAN_S)
+            except RpcError as error:
+                if error.kind != "invalid_params":
+                    raise
+                break
+            for told in page["messages"]:
+                if told["message_id"] in message_id.lower():
+                    return decode(b64decode(told["payload_b64"]))
+        return None
 
     def _publish(self, payload: bytes, keep: bool) -> Steps[Sent]:
         yield from self._node.begin_loops(self)

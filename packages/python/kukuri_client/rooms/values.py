@@ -15,6 +15,17 @@ V_co = TypeVar("V_co", covariant=True)
 
 
 @dataclass(frozen=True)
+class Reaction:
+    """The reactions to a message with one emoji."""
+
+    emoji: str
+    count: int
+    """How many people have chosen it; outside a group, devices."""
+    own: bool
+    """This device or its person is one of them."""
+
+
+@dataclass(frozen=True)
 class Message:
     """A message of a room. ``data`` is whatever its author has sent, so check it before you use it."""
 
@@ -44,6 +55,12 @@ class Message:
     """Of a stored message that this device has sent: ``queued``, or ``acked`` once another node has it."""
     other_person: str | None = None
     """Of a private message: the one of its two people who is not us."""
+    edited: str | None = None
+    """With ``folded``: the id of the edit whose content ``data`` has."""
+    reactions: tuple[Reaction, ...] = ()
+    """With ``folded``: the 32 most frequent emojis, in that order."""
+    changed: bool = False
+    """From a folded loop: it is no new message, but was edited or its reactions have changed."""
 
 
 @dataclass(frozen=True)
@@ -167,6 +184,11 @@ def message_of(told: Json, own_id: str, position: str | None) -> Message:
         to_person=told.get("to_person"),
         delivery=told.get("delivery"),
         other_person=told.get("other_person"),
+        edited=told.get("edited"),
+        reactions=tuple(
+            Reaction(one["emoji"], one["count"], one["own"]) for one in told.get("reactions", ())
+        ),
+        changed=told.get("changed", False),
     )
 
 

@@ -1,0 +1,1 @@
+../../../packages/node/inside.mjs

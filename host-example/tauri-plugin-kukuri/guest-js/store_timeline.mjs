@@ -1,0 +1,1 @@
+../../../packages/node/store_timeline.mjs

@@ -1,0 +1,136 @@
+"""Edits, reactions, read marks and senders in both Python clients."""
+
+import json
+import os
+import queue
+import struct
+import subprocess
+import time
+
+import anyio
+import pytest
+from kukuri_client import Kukuri, Reaction, RpcError, TestNetwork, aio
+from kukuri_client.rooms.queries import MAX_VALUES
+
+from peers import released
+from peers.launcher import with_wrong_clock
+from peers.sidecar import DEADLINE_S, ROOT, command
+
+pytestmark = [pytest.mark.e2e, pytest.mark.long]
+
+ENV = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
+
+
+@pytest.fixture(scope="module")
+def options():
+    with TestNetwork(command(), env=ENV) as network:
+        yield {"network": network, "command": command(), "env": ENV, "ephemeral": True}
+
+
+@pytest.fixture(scope="module")
+def node(options):
+    with Kukuri.open("timeline-test", **options) as opened:
+        yield opened
+
+
+def eventually(read, expected):
+    end = time.monotonic() + DEADLINE_S
+    while read() != expected and time.monotonic() < end:
+        time.sleep(0.01)
+    assert read() == expected
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_overlapping_calls_keep_their_order_and_a_loop_gets_changes(options):
+    async with aio.Kukuri.open("timeline-test", **options) as node:
+        room = await node.create("test", schema={"messages": lambda data: isinstance(data["text"], str)})
+        room.messages().close()
+        post = (await room.send({"text": "0", "n": 1})).id
+        loop = room.messages(folded=True)
+        async with anyio.create_task_group() as tasks:
+            for call in [(room.react, post, "x"), (room.react, post, "x", False), (room.react, post, "+")]:
+                tasks.start_soon(*call)
+            tasks.start_soon(room.edit, post, {"text": "1"})
+            tasks.start_soon(room.edit, post, {"text": "2"})
+        while (again := await loop.get(DEADLINE_S)).data["text"] != "2":
+            pass
+        assert (again.id, again.data, again.changed) == (post, {"text": "2", "n": 1}, True)
+        assert again.reactions == (Reaction("+", 1, True),)
+        edit = await room.edit(post, {"n": 2})
+        assert [one.edited for one in (await room.history(folded=True)).messages] == [edit.id]
+        with pytest.raises(ValueError, match="does not fit"):
+            await room.edit(post, {"text": 3})
+
+
+def test_badges_and_edits_survive_a_corrected_clock(options, node, tmp_path):
+    clock = tmp_path / "clock"
+    clock.write_bytes(struct.pack("q", 7200))
+    with Kukuri.open("timeline-test", **options | {"command": with_wrong_clock(clock)}) as other:
+        ada, marks = node.join("clocks", history=True), queue.Queue()
+        ben = other.join("clocks", history=True, peers=[node.call("node.ticket")["ticket"]])
+        ada.on("marked", marks.put)
+        post = ben.send({"text": "first", "channel": "dogs", "tags": ["a"]}).id
+        ben.edit(post, {"text": "older"})
+        eventually(lambda: (ada.unread(), ada.unread(folded=False)), (1, 2))
+        ada.mark_read()
+        ada.mark_read("dogs", up_to=post)
+        marks.get(timeout=DEADLINE_S)
+        with clock.open("r+b") as file:
+            file.write(struct.pack("q", 0))
+        ben.edit(post, {"text": "newer"})
+        for channel in ("dogs", "cats", "cats"):
+            ben.send({"channel": channel})
+        ada.send({"channel": "cats", "author": other.id})
+        eventually(ada.unread, 3)
+        channels = {"channel": ["dogs", "cats"]}
+        assert ada.count(where=channels, by="channel", unread=True) == {"dogs": 1, "cats": 2}
+        tagged = ada.history(where={"tags": {"contains": {"a", "b"}}}, folded=True).messages
+        assert [one.data["text"] for one in tagged] == ["newer"]
+        assert (ada.count(from_=[other.id], folded=True), ada.count(not_from={other.id})) == (4, 1)
+
+
+def test_by_takes_any_number_of_values_and_no_missing_value_widens(node):
+    room = node.join("values", history=True)
+    post, *_ = [room.send({"n": n}).id for n in (1, True, MAX_VALUES - 2, MAX_VALUES - 1)]
+    for size, total in [(MAX_VALUES - 1, 2), (MAX_VALUES, 3), (MAX_VALUES + 1, 4)]:
+        counts = room.count(where={"n": [True, *range(size - 1), 1]}, by="n")
+        assert (len(counts), sum(counts.values()), counts["true"]) == (size, total, 1)
+    for name in ("from_", "not_from", "folded", "unread"):
+        for call in (room.history, room.messages, room.count):
+            with pytest.raises(TypeError, match=name):
+                call(**{name: None})
+    for wrong in (
+        lambda: room.mark_read(up_to=None),
+        lambda: room.mark_read(with_person=None),
+        lambda: room.unread(None),
+        lambda: room.count(by="n"),
+        lambda: room.count(where={"n": {}}),
+        lambda: room.edit(post, "text"),
+    ):
+        with pytest.raises(TypeError):
+            wrong()
+    with pytest.raises(ValueError, match="half of a character"):
+        room.edit(post, {"text": "\ud83d"})
+
+
+def test_an_older_sidecar_says_to_update_it(options):
+    older = released.command(commit=released.SIXTH)
+    with Kukuri.open("timeline-test", **options | {"command": older}) as node:
+        room = node.join("older", history=True)
+        post = room.send({"n": 1}).id
+        for call in (
+            lambda: room.edit(post, {}),
+            lambda: room.react(post, "+"),
+            room.mark_read,
+            room.unread,
+            lambda: room.count(where={"n": 1}, by="n"),
+            lambda: room.history(from_=[]),
+            lambda: room.history(where={"n": {"contains": 1}}),
+            lambda: room.messages(folded=True).get(DEADLINE_S),
+        ):
+            with pytest.raises(RpcError, match="update it"):
+                call()
+        assert room.count() == 1
+    line = ["node", "--test-name-pattern=older sidecar", f"{ROOT}/packages/node/test/timeline.test.mjs"]
+    subprocess.run(line, env=os.environ | {"KUKURI_TEST_OLDER": json.dumps(older)}, check=True)
