@@ -8,7 +8,10 @@ import { patiently, pause, reuse } from "./store_core.mjs";
 
 /** @import { CountOptions, Room, RoomMessage } from "./rooms.d.cts" */
 /** @typedef {CountOptions & { by?: string }} Options */
-/** @typedef {{ run: import("./store_core.mjs").Run<{ data: any }>, options: Options, texts: [string, Set<unknown>][] }} Count */
+/**
+ * With `by`, `fresh` has the numbers that nothing has touched since they were counted, so that a new row costs only its own.
+ * @typedef {{ run: import("./store_core.mjs").Run<{ data: any }>, options: Options, texts: [string, Set<unknown>][], fresh: Map<unknown, number> }} Count
+ */
 
 const REST_MS = 100; // Ours: a badge looks live, and a burst of messages costs few calls.
 const CALLS_AT_ONCE = 16;
@@ -23,6 +26,8 @@ const textsOf = ({ where = {} }) => Object.entries(where).flatMap(([field, value
 const keyWithout = (options, fields) => JSON.stringify({ ...options, where: { ...options.where, ...Object.fromEntries(fields.map((field) => [field, []])) } });
 /** @param {Options} options */
 const shapeOf = (options) => keyWithout({ ...options, unread: hasMark(options) }, textsOf(options).map(([field]) => field));
+/** The values of `by`, if they are all texts. @param {Count} count */
+const listedTexts = ({ options, texts }) => texts.find(([field]) => field === options.by)?.[1];
 
 export class Counts {
   /** @type {WeakMap<Room, Map<string, Counts>>} */
@@ -32,6 +37,8 @@ export class Counts {
   #counts = new Set();
   /** @type {Set<Count>} */
   #stale = new Set();
+  /** The counts with `by` that differ only in its values. @type {Map<string, Set<Count>>} */
+  #families = new Map();
   #isCounting = false;
   #hasBy = true; // A sidecar of 0.4.0 lacks it.
   #running = new AbortController();
@@ -43,7 +50,8 @@ export class Counts {
     const known = shapes.get(shape);
     const counts = known && !known.#running.signal.aborted ? known : new Counts(room, options);
     Counts.#all.set(room, shapes.set(shape, counts));
-    const count = { run, options, texts: textsOf(options) };
+    const count = { run, options, texts: textsOf(options), fresh: new Map() };
+    if (options.by !== undefined) counts.#relate(count, keyWithout(options, [options.by]));
     counts.#counts.add(count);
     counts.#refresh([count]);
     run.defer(() => {
@@ -60,8 +68,8 @@ export class Counts {
    * @param {Room | null | undefined} room @param {Options} options @param {string} by
    */
   static known(room, options, by) {
-    const [counts, key] = [room && Counts.#all.get(room)?.get(shapeOf(options)), keyWithout(options, [by])];
-    const before = Object.assign(Object.create(null), ...Array.from(counts ? counts.#counts : [], (one) => keyWithout(one.options, [by]) === key && one.run.get().data));
+    const counts = room && Counts.#all.get(room)?.get(shapeOf(options));
+    const before = Object.assign(Object.create(null), ...Array.from((counts && counts.#families.get(keyWithout(options, [by]))) ?? [], ({ run }) => run.get().data));
     return Object.fromEntries([options.where?.[by] ?? []].flat().map(String).map((name) => [name, before[name] ?? 0]));
   }
 
@@ -70,7 +78,10 @@ export class Counts {
     this.#room = room;
     const { withPerson, folded, search, searchFields } = options;
     const defer = (/** @type {() => unknown} */ cleanUp) => this.#running.signal.addEventListener("abort", () => cleanUp());
-    const refreshAll = () => this.#refresh(this.#counts);
+    const refreshAll = () => {
+      for (const count of this.#counts) count.fresh = new Map();
+      this.#refresh(this.#counts);
+    };
     for (const event of /** @type {const} */ (["retracted", "synced", "rejoin", "gap"])) defer(room.on(event, refreshAll));
     if (hasMark(options)) defer(room.on("marked", refreshAll));
     // An edit can move a message into a search or out of it, and has neither its fields nor all its words.
@@ -89,12 +100,24 @@ export class Counts {
     follow().catch((error) => this.#counts.forEach(({ run }) => run.fail(error)));
   }
 
+  /** Adds a count to its family, and gives it what the others know. @param {Count} count @param {string} key */
+  #relate(count, key) {
+    const [family, values] = [this.#families.get(key) ?? new Set(), listedTexts(count)];
+    for (const { fresh } of family) for (const value of values ?? []) if (fresh.has(value)) count.fresh.set(value, fresh.get(value));
+    this.#families.set(key, family.add(count));
+    count.run.defer(() => family.delete(count) && family.size === 0 && this.#families.delete(key));
+  }
+
   /** Spares the counts for which a message plainly has another text. @param {RoomMessage} message */
   #hear({ data }) {
     const isObject = typeof data === "object" && !(data instanceof Uint8Array);
     const touched = [];
     for (const count of this.#counts) {
-      if (!this.#stale.has(count) && (!isObject || count.texts.every(([field, texts]) => texts.has(data?.[field])))) touched.push(count);
+      if (isObject && !count.texts.every(([field, texts]) => texts.has(data?.[field]))) continue;
+      touched.push(count);
+      if (count.options.by === undefined) continue;
+      count.fresh = new Map(isObject ? count.fresh : []); // An answer that is on its way goes into the old one.
+      count.fresh.delete(data?.[count.options.by]);
     }
     this.#refresh(touched);
   }
@@ -149,8 +172,19 @@ export class Counts {
   }
 
   /** @param {Count} count */
-  async #countOne({ run: { get, set, fail, signal }, options }) {
-    await patiently(signal, () => this.#room.count({ ...options, signal })).then((data) => set({ data: reuse(get().data, data) }), fail);
+  async #countOne(count) {
+    const { run, options, fresh } = count;
+    const read = (/** @type {Options} */ some) => patiently(run.signal, () => this.#room.count({ ...some, signal: run.signal }));
+    const [values, by] = [listedTexts(count), String(options.by)];
+    try {
+      if (!values) return run.set({ data: reuse(run.get().data, await read(options)) });
+      const missing = [...values].filter((value) => !fresh.has(value)).map(String);
+      const numbers = missing.length > 0 ? await read({ ...options, where: { ...options.where, [by]: missing } }) : {};
+      for (const [value, number] of Object.entries(numbers)) fresh.set(value, number);
+      run.set({ data: reuse(run.get().data, Object.fromEntries(Array.from(values, (value) => [value, fresh.get(value)]))) });
+    } catch (error) {
+      run.fail(error);
+    }
   }
 }
 

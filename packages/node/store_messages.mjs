@@ -9,6 +9,8 @@ import { patiently, reuseItems } from "./store_core.mjs";
 export const MAX_APPENDED = 1000; // A window that stays open for weeks must not grow for ever.
 export const MAX_UNSTORED = 1000; // Signals and direct messages each have so many places, so that they push nothing else out.
 const MAX_EARLY_MARKS = 10_000; // more messages than a loop can be behind
+// Ours. A page that renders a long list has no time to read a burst, so the list rests until the changes pause.
+const [REST_MS_PER_ROW, LONGEST_REST_MS, QUIET_MS] = [1, 500, 30];
 const IDLE = { isLoadingOlder: false, isLoadingNewer: false };
 /** @type {Fields} */
 export const NO_MESSAGES = { data: Object.freeze([]), ...IDLE, hasOlder: false, hasNewer: false, loadOlder: async () => {}, loadNewer: async () => {} };
@@ -52,6 +54,8 @@ export class MessageWindow {
   #removed = new Set(); // while a page is on its way
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
+  #restUntil = 0;
+  #changedAt = 0;
 
   /** @param {import("./store_core.mjs").Run<Fields>} run @param {Room} room @param {Options} options */
   constructor(run, room, { pageSize, around, ...filters }) {
@@ -225,10 +229,14 @@ export class MessageWindow {
 
   /** A burst of messages is sorted and rendered once. */
   #showSoon() {
-    this.#timer ??= setTimeout(() => {
-      this.#timer = undefined;
-      if (this.#loading.size === 0) this.#show();
-    });
+    this.#changedAt = performance.now();
+    this.#timer ??= setTimeout(() => this.#showIfDue());
+  }
+
+  #showIfDue() {
+    const waitMs = Math.min(this.#restUntil, this.#changedAt + QUIET_MS) - performance.now();
+    this.#timer = waitMs > 0 ? setTimeout(() => this.#showIfDue(), waitMs) : undefined;
+    if (waitMs <= 0 && this.#loading.size === 0) this.#show();
   }
 
   #show() {
@@ -245,6 +253,7 @@ export class MessageWindow {
     const shown = all.filter((message, at) => (this.isLive(message.id) ? isKept(message) || fitting.has(message) : at >= first && fitting.has(message)));
     this.#messages = new Map(shown.map((message) => [message.id, message]));
     for (const id of this.#live.keys()) if (!this.#messages.has(id) || !this.isLive(id)) this.#live.delete(id);
+    this.#restUntil = performance.now() + Math.min(LONGEST_REST_MS, REST_MS_PER_ROW * shown.length);
     this.#run.set({ data: reuseItems(this.#run.get().data, shown, "id"), hasOlder: this.#edge !== null, hasNewer: this.#end !== null, ...IDLE });
   }
 }

@@ -91,7 +91,9 @@ test("a list and a loop get edits and reactions, also through a restart without 
   assert.deepEqual([again.id, again.data, again.edited, again.changed], [id, { text: "six", channel: "dogs" }, edit.id, true]);
   const { value: raw } = await plain.next();
   assert.deepEqual([raw.data.kind, ["edited", "reactions", "changed"].filter((name) => name in raw)], ["edit", []]);
-  await Promise.all([ada.react(id, "+"), ben.react(id, "+"), ben.react(id, "+"), ben.react(id, "x"), ben.react(id, "x", false)]);
+  await Promise.all([ada.react(id, "+"), ben.react(id, "+"), ben.react(id, "+"), ben.react(id, "x")]);
+  await eventually(() => rows(hers().data), ["six +2! x1", "other"]);
+  await ben.react(id, "x", false);
   for (const list of [hers, his]) await eventually(() => rows(list().data), ["six +2!", "other"]);
   assert.equal(his().data[1], other);
   await assert.rejects(ben.edit(id, { text: "mine" }), { kind: "not_permitted" });
@@ -295,6 +297,14 @@ test("counts in every row share their calls and take no cursor, and by takes any
   const replies = mount(t, useCount, room, page(1));
   await eventually(() => replies().data, { "post 0": 1 });
   assert.deepEqual(countStore(room, page(2)).getSnapshot().data, { "post 0": 1, "post 1": 0 });
+  calls.mock.resetCalls();
+  const longer = mount(t, useCount, room, page(3));
+  await eventually(() => longer().data, { "post 0": 1, "post 1": 1, "post 2": 0 });
+  const { id } = await room.send({ target: targets[2] });
+  await eventually(() => longer().data["post 2"], 1);
+  assert.deepEqual(calls.mock.calls.map(({ arguments: [{ where }] }) => where.target), [targets.slice(1, 3), [targets[2]]]);
+  await room.retract(id);
+  await eventually(() => longer().data["post 2"], 0);
 });
 
 test("a name in a public room stays current, and other options for the list of rooms warn", LIMIT, async (t) => {

@@ -2,7 +2,7 @@
 /* oxlint-disable react-hooks/rules-of-hooks */
 import { z } from "zod";
 
-import { useEntries, useMessages, useRooms } from "../react.mjs";
+import { useCount, useEntries, useMessages, useRooms, useUnread } from "../react.mjs";
 import type { JoinOptions, Room, Rooms, SharedFile, SharedState, StandardSchema } from "../rooms.d.cts";
 import { roomsStore } from "../stores.mjs";
 
@@ -37,6 +37,16 @@ useEntries(room).data[0].value.getTime();
 // @ts-expect-error There is no such field.
 void useMessages(room).data[0].data.txet;
 await room.retract((await room.share("a", { withId: true })).id);
+await room.edit("id", { at: "2021" });
+// @ts-expect-error An edit takes the input.
+await room.edit("id", { at: new Date() });
+useMessages(room, { folded: true }).data[0].reactions[0].count.toFixed();
+// @ts-expect-error Only a folded message is sure to have reactions.
+void useMessages(room).data[0].reactions[0];
+const [post] = useMessages([room, null], { folded: true, where: { tags: { contains: "dogs" } } }).data;
+await post.room.react(post.id, post.reactions[0].emoji, post.data.at.getTime() > 0);
+const byChannel = { where: { channel: ["dogs"] }, by: "channel" };
+export const numbers: number[] = [useCount(room, byChannel).data.dogs, (await room.count(byChannel)).dogs, await room.count(), useUnread(room).data];
 
 // What programs for 0.3.0 have written.
 export const named: Room<{ at: Date }, Date> = room;
