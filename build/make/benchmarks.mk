@@ -13,6 +13,10 @@ bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can
 bench-windows: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: 20,000 stored messages into a page in Chromium, beside a frozen window, a Node host and 0.3.0
 	PYTHONPATH=sidecar:tests $(PY) -m bench.frozen_window $(ARGS)
 
+bench-burst: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS="2000 5"]: how late the post after a burst shows in Chromium with reactions and reply counts, beside a plain list
+	@build/need.sh node chromium
+	@node tests/bench/burst.mjs $(ARGS)
+
 # `make bench NAME=rpc` is another spelling of `make bench-rpc`.
 bench: $(if $(NAME),bench-$(NAME),$(CAN_TEST) $(BINARY)) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed
 	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
