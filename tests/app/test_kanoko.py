@@ -190,7 +190,7 @@ def test_a_private_topic_opens_by_invitation_and_stays_private(
         ada.wait_for("Private", "header.topic .padlock")
         assert sorted(topic["access"] for topic in topics_of(ada)) == ["private", "public"]
         stored = ada.run("return JSON.stringify(localStorage) + location.href").lower()
-        assert "unread" in stored
+        assert "positions" in stored
         assert not any(secret in stored for secret in ("under the mat", "behind the shed", "kukuritopic"))
 
 

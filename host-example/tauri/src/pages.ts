@@ -1,7 +1,7 @@
 /** The part of a topic's history that is on the screen: a few pages, which move as the reader scrolls. */
 import type { Room } from "tauri-plugin-kukuri-api";
 
-import { indexFor, type Message, messageOf } from "./world.ts";
+import { amend, indexFor, type Message, messageOf } from "./world.ts";
 
 export const PAGE_MESSAGES = 50;
 export const MAX_PAGES = 10;
@@ -26,6 +26,7 @@ export class Pages {
   isJumping = false;
   #pages: Page[] = []; // newest first
   #retracted = new Set<string>(); // while a page is on its way
+  #changed = new Map<string, Message>(); // likewise
   #turn = Promise.resolve();
   #waiting = 0;
 
@@ -101,6 +102,11 @@ export class Pages {
     if (this.isBusy) this.#retracted.add(id);
   }
 
+  change(message: Message) {
+    amend(this.messages, message);
+    if (this.isBusy) this.#changed.set(message.id, message);
+  }
+
   /** Returns the oldest page whose first message is still in the history. */
   async #readOldest(): Promise<Page | null> {
     for (const { id } of this.#pages.toReversed().flatMap(({ messages }) => messages[0] ?? [])) {
@@ -126,6 +132,8 @@ export class Pages {
     const done = this.#turn.then(work).finally(() => {
       for (const id of this.#retracted) this.remove(id);
       this.#retracted.clear();
+      for (const message of this.#changed.values()) amend(this.messages, message);
+      this.#changed.clear();
       this.#waiting--;
     });
     this.#turn = done.catch(() => {});

@@ -31,6 +31,9 @@ export class Shell {
   refusal = "";
   /** What waits for a second click, because it cannot be undone. */
   asked: string | null = null;
+  /** The message that is being edited, and the one for which a reaction is being chosen. */
+  editing: string | null = null;
+  picking: string | null = null;
   /** Names that people use, by key; found anew for each drawing. */
   names = new Map<string, string>();
 
@@ -108,6 +111,7 @@ export class Shell {
     else this.page = { at: at === "network" || at === "settings" ? at : "welcome" };
     this.asked = null;
     this.chosen = null;
+    this.editing = this.picking = null;
     this.read();
     if (at === "settings") this.live.lookAtSettings().catch((error) => this.say(reasonOf(error)));
     this.draw();
@@ -117,9 +121,7 @@ export class Shell {
 
   /** Whoever looks at a conversation has read it. */
   read = () => {
-    if (!this.openConversation || document.hidden) return;
-    delete this.world.unread[this.openConversation];
-    this.draw();
+    if (this.openTopic) this.talks.recount(this.openTopic, this.openPerson);
   };
 
   choose(choices: Partial<Choices>) {

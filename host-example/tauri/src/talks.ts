@@ -1,12 +1,13 @@
 /** Kanoko's topics are rooms: this joins them, and writes what happens in them into the world. */
 import { call, Kukuri } from "tauri-plugin-kukuri-api";
-import type { HistoryParams, JoinOptions, Room, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
+import type { HistoryParams, JoinOptions, Room, RoomMessage, SharedFile, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { ignoreEnd } from "./live.ts";
 import { type History, PAGE_MESSAGES, Pages } from "./pages.ts";
 import { obtain, shrink } from "./photos.ts";
 import { Search } from "./search.ts";
-import { conversation, FATES, forget, hear, hearNames, hearPrivate, type Message, type World } from "./world.ts";
+import { Unread } from "./unread.ts";
+import { amend, conversation, FATES, filtersOf, forget, hear, hearNames, hearPrivate, type Message, messageOf, mute, type World } from "./world.ts";
 
 const KEY_BYTES = 32;
 /** `history: true` leaves a topic's limits as they are. `chat` and earlier versions of Kanoko use the default size of a message. */
@@ -16,8 +17,9 @@ const ONE_DAY = { hours: 24, max_messages: 1000 };
 /** While a history grows, the pages on the screen are read again this often. */
 const REFRESH_MS = 250;
 
-const historyOf = (room: Room, person: string | null): History =>
-  person ? { history: (options) => room.history({ ...options, withPerson: person }) } : room;
+const historyOf = (world: World, room: Room, person: string | null): History => ({
+  history: (options) => room.history({ ...options, ...filtersOf(world, room.id, person) }),
+});
 
 export class Talks {
   /** Of the conversation on the screen. */
@@ -27,14 +29,17 @@ export class Talks {
   #person: string | null = null;
   #refresh: ReturnType<typeof setTimeout> | undefined;
   #rooms = new Map<string, Room>();
+  #unread: Unread;
 
   /** `changed` draws, `open` names the conversation that is being read, and `name` is ours. */
   constructor(
     private readonly world: World,
     private readonly changed: () => void,
-    private readonly open: () => string | null,
+    open: () => string | null,
     private readonly name: () => string,
-  ) {}
+  ) {
+    this.#unread = new Unread(world, changed, open);
+  }
 
   async resume() {
     const node = await Kukuri.open();
@@ -65,8 +70,8 @@ export class Talks {
     await (this.#rooms.get(id)?.leave({ removeFiles: true }) ?? call("topic.leave", { topic_id: id, remove_blobs: true }));
     this.#rooms.delete(id);
     if (this.#displayed?.id === id) this.display(null);
-    const { messages, drafts, partners, privatePositions, members, unread, gaps, positions, limits, catchUp, groups, personNames } = world;
-    for (const table of [messages, drafts, partners, privatePositions, members, unread, gaps, positions, limits, catchUp, groups, personNames]) {
+    const { messages, drafts, partners, privatePositions, members, unread, muted, gaps, positions, limits, catchUp, groups, personNames } = world;
+    for (const table of [messages, drafts, partners, privatePositions, members, unread, muted, gaps, positions, limits, catchUp, groups, personNames]) {
       for (const key of Object.keys(table)) if (key.startsWith(id)) delete table[key];
     }
     this.#releasePhotos();
@@ -85,12 +90,27 @@ export class Talks {
     await this.#removePhotos(retracted);
   }
 
+  /** Hides or shows what somebody writes in a topic. Returns false if too many are muted already. */
+  mute(id: string, writer: string, isOn: boolean): boolean {
+    if (!mute(this.world, id, writer, isOn)) return false;
+    this.#recountAll(id);
+    void this.search?.find(this.search.text);
+    void this.turn("refresh");
+    return true;
+  }
+
+  /** Renews a conversation's badge. That marks the open one as read. */
+  recount(id: string, person: string | null) {
+    const room = this.#rooms.get(id);
+    if (room && room.access !== "keeper") void this.#unread.renew(room, person);
+  }
+
   /** Names the conversation on the screen, which begins with its newest page. */
   display(id: string | null, person: string | null = null) {
     const room = id === null ? undefined : this.#rooms.get(id);
     if (room === this.#displayed && person === this.#person) return;
     [this.#displayed, this.#person] = [room, person];
-    const history = room && room.access !== "keeper" ? historyOf(room, person) : null;
+    const history = room && room.access !== "keeper" ? historyOf(this.world, room, person) : null;
     this.search?.close();
     this.search = history && new Search(history, this.changed);
     this.pages = history && new Pages(history);
@@ -119,7 +139,7 @@ export class Talks {
     this.pages.isFollowing = true;
     this.pages.hit = null;
     if (this.pages.hasNewer) {
-      this.pages = new Pages(historyOf(this.#displayed!, this.#person));
+      this.pages = new Pages(historyOf(this.world, this.#displayed!, this.#person));
       void this.turn("refresh");
     }
     this.changed();
@@ -206,9 +226,24 @@ export class Talks {
     return [...(stored ?? []), ...(this.world.messages[id] ?? [])];
   }
 
+  #recountAll(id: string) {
+    for (const person of [null, ...(this.world.partners[id] ?? [])]) this.recount(id, person);
+  }
+
+  /** Brings the screen and the badge up to date with a message that the world has taken in. */
+  #heard(id: string, person: string | null, heard: RoomMessage) {
+    if (!heard.changed) this.recount(id, person);
+    else if (id === this.#displayed?.id) {
+      this.pages?.change(messageOf(heard));
+      amend(this.search?.hits ?? [], messageOf(heard));
+    }
+    this.changed();
+  }
+
   #forget(id: string, message: string) {
     for (const person of [null, ...(this.world.partners[id] ?? [])]) forget(this.world, conversation(id, person), message);
     if (id === this.#displayed?.id) for (const shown of [this.pages, this.search]) shown?.remove(message);
+    this.#recountAll(id);
     this.#releasePhotos();
     this.changed();
   }
@@ -246,6 +281,7 @@ export class Talks {
     const { state, older } = await room.synced({ timeoutMs: 0 });
     if (state !== "syncing") this.world.catchUp[room.id] = { older };
     this.refreshSoon(room.id);
+    this.#recountAll(room.id);
     this.changed();
   }
 
@@ -266,6 +302,7 @@ export class Talks {
       changed();
     });
     room.on("retracted", ({ id }) => this.#forget(room.id, id));
+    room.on("marked", () => this.recount(room.id, null));
     if (room.standing) this.#followGroup(room);
     void this.#read(room).catch(ignoreEnd);
   }
@@ -286,6 +323,7 @@ export class Talks {
     let reading: Promise<void> | undefined;
     room.on("standing", () => {
       if (room.person) reading ??= this.#readPrivate(room, room.person).catch(ignoreEnd);
+      this.#recountAll(room.id);
       naming?.abort();
       naming = new AbortController();
       // Without these names, those in messages and presence are shown.
@@ -306,10 +344,10 @@ export class Talks {
   async #readPrivate(room: Room, me: string) {
     const after = this.world.privatePositions[room.id];
     let count = 0;
-    for await (const message of room.messages({ withPerson: true, ...(after ? { after } : { past: true }) })) {
-      hearPrivate(this.world, room.id, room.person ?? me, message, this.open());
-      if (message.late || ++count % PAGE_MESSAGES === 0) this.refreshSoon(room.id);
-      this.changed();
+    for await (const message of room.messages({ withPerson: true, folded: true, ...(after ? { after } : { past: true }) })) {
+      hearPrivate(this.world, room.id, room.person ?? me, message);
+      if (!message.changed && (message.late || ++count % PAGE_MESSAGES === 0)) this.refreshSoon(room.id);
+      this.#heard(room.id, message.otherPerson!, message);
     }
   }
 
@@ -318,13 +356,14 @@ export class Talks {
     let count = 0;
     try {
       // From a position the loop also brings what was taken back meanwhile, which the saved messages may still hold.
-      const messages = room.messages({ after: world.positions[room.id] ?? null });
+      // It also hears those who are muted, so that the saved messages are up to date when they are shown again.
+      const messages = room.messages({ after: world.positions[room.id] ?? null, folded: room.access !== "keeper" });
       if (room.access !== "keeper") void this.#notePosition(room).catch(ignoreEnd);
       for await (const message of messages) {
-        hear(world, room.id, message, this.open());
+        hear(world, room.id, message);
         // The world keeps the newest messages only, so the pages have to take the others over.
-        if (message.late || ++count % PAGE_MESSAGES === 0) this.refreshSoon(room.id);
-        this.changed();
+        if (!message.changed && (message.late || ++count % PAGE_MESSAGES === 0)) this.refreshSoon(room.id);
+        this.#heard(room.id, null, message);
       }
     } finally {
       if (this.#rooms.get(room.id) === room) this.#rooms.delete(room.id);

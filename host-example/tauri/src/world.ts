@@ -21,6 +21,8 @@ import { PHOTO_BYTES } from "./photos.ts";
 
 /** How many of the messages that it has heard the window keeps per topic. Others are read in pages from the sidecar. */
 export const KEPT_MESSAGES = 500;
+/** The most that the filter `notFrom` takes. */
+export const MAX_MUTED = 1024;
 
 export interface Message {
   id: string;
@@ -30,6 +32,8 @@ export interface Message {
   name: string | null;
   text: string;
   photo?: SharedFile;
+  isEdited?: boolean;
+  reactions?: RoomMessage["reactions"];
   /** When it was written, by the author's clock. */
   ts_ms: number;
   /** Authors number their messages (`seq`), anew with each start of their sidecar (`session`). */
@@ -78,6 +82,8 @@ export interface World {
   /** By ticket. */
   photos: Record<string, "loading" | "waiting" | { url: string } | { reason: string }>;
   unread: Record<string, number>;
+  /** By topic: the people of a group, and elsewhere the devices, whose messages are hidden. */
+  muted: Record<string, string[]>;
   /** Topics in which somebody writes without a signature: their messages are refused. */
   unsigned: Record<string, number>;
   /** Topics in which the sidecar has reported messages that it could not fetch. */
@@ -111,6 +117,7 @@ export const emptyWorld = (): World => ({
   personNames: {},
   photos: {},
   unread: {},
+  muted: {},
   unsigned: {},
   gaps: {},
   fates: {},
@@ -126,9 +133,34 @@ export const emptyWorld = (): World => ({
 /** The key of what is said to all in a topic, or privately between us and one person of it. */
 export const conversation = (topic: string, person?: string | null) => (person ? `${topic}/${person}` : topic);
 
-export function messageOf({ id, author, person, toPerson, delivery, data, time, session, seq }: RoomMessage): Message {
-  const content = read(data, Boolean(toPerson));
+/** What the sidecar is to give of a conversation. */
+export const filtersOf = ({ muted }: World, topic: string, person: string | null) => ({
+  folded: true,
+  ...(muted[topic]?.length ? { notFrom: muted[topic] } : {}),
+  ...(person ? { withPerson: person } : {}),
+});
+
+export const writerOf = ({ person, author }: Message): string => person ?? author;
+
+export const isMuted = ({ muted }: World, topic: string, message: Message): boolean => muted[topic]?.includes(writerOf(message)) ?? false;
+
+/** Returns false if too many are muted already. */
+export function mute({ muted }: World, topic: string, writer: string, isOn: boolean): boolean {
+  const others = (muted[topic] ?? []).filter((one) => one !== writer);
+  if (isOn && others.length >= MAX_MUTED) return false;
+  muted[topic] = isOn ? [...others, writer] : others;
+  return true;
+}
+
+export function messageOf({ id, author, person, toPerson, delivery, data, edited, reactions, time, session, seq }: RoomMessage): Message {
+  const content = { ...read(data, Boolean(toPerson)), isEdited: Boolean(edited), reactions };
   return { id, author, ...(person && { person }), ...(delivery && { delivery }), ...content, ts_ms: time, ...(seq !== null && { session: session!, seq }) };
+}
+
+/** Gives a message its present content and reactions, if it is among these. */
+export function amend(messages: Message[], { id, name, text, photo, isEdited, reactions }: Message) {
+  const known = messages.find((message) => message.id === id);
+  if (known) Object.assign(known, { name, text, photo, isEdited, reactions });
 }
 
 /** What became of our message. Events tell more than its stored mark, but only while the window is open. */
@@ -136,24 +168,24 @@ export function fateOf({ fates }: World, { id, delivery }: Message): World["fate
   return delivery === "acked" ? "sent" : (fates[id] ?? (delivery && "waiting"));
 }
 
-/** Take a private message in. `me` is our person, and `open` the conversation that is being read. */
-export function hearPrivate(world: World, topic: string, me: string, heard: RoomMessage, open: string | null) {
+/** Take a private message in. `me` is our person. */
+export function hearPrivate(world: World, topic: string, me: string, heard: RoomMessage) {
   const partner = heard.otherPerson!;
   const own = heard.person !== partner || partner === me;
   const partners = (world.partners[topic] ??= []);
   if (!partners.includes(partner)) partners.push(partner);
   if (heard.position) world.privatePositions[topic] = heard.position;
-  hear(world, conversation(topic, partner), { ...heard, own, position: null }, open);
+  hear(world, conversation(topic, partner), { ...heard, own, position: null });
 }
 
-/** Take a message in. `open` is the topic that is being read. */
-export function hear(world: World, topic: string, heard: RoomMessage, open: string | null) {
+/** Take a message in, or a change of one. */
+export function hear(world: World, topic: string, heard: RoomMessage) {
   const { id, author, via, hops, position } = heard;
   if (position) world.positions[topic] = position;
+  if (heard.changed) return amend(world.messages[topic] ?? [], messageOf(heard));
   const isKnown = world.messages[topic]?.some((message) => message.id === id);
   const message = remember(world, topic, messageOf(heard));
   if (!message || isKnown || heard.own) return;
-  if (topic !== open) world.unread[topic] = (world.unread[topic] ?? 0) + 1;
   if (heard.late) {
     // The author may have left long ago, so the picture of the neighbourhood stays as it is.
     message.late = true;
@@ -169,8 +201,6 @@ export function forget(world: World, topic: string, id: string) {
   const messages = world.messages[topic] ?? [];
   const at = messages.findIndex((message) => message.id === id);
   if (at < 0) return;
-  const unread = world.unread[topic] ?? 0;
-  if (at >= messages.length - unread) world.unread[topic] = unread - 1;
   messages.splice(at, 1);
   delete world.fates[id];
 }
@@ -263,12 +293,12 @@ export function titleOf({ topics }: World, { topic_id, name, access }: TopicInfo
   return hasTwin ? `${name} · ${topic_id.slice(0, 4)}` : name;
 }
 
-const SAVED = ["messages", "unread", "positions", "partners", "privatePositions"] as const;
+const SAVED = ["messages", "muted", "positions", "partners", "privatePositions"] as const;
 
 /** Only messages of topics that are known to be public are saved: the sidecar keeps the others encrypted. */
-export function save({ topics, messages, unread, positions, partners, privatePositions }: World): string {
+export function save({ topics, messages, muted, positions, partners, privatePositions }: World): string {
   const ids = topics.filter(({ access }) => access === "public").map(({ topic_id }) => topic_id);
-  const saved = { messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread, positions, partners, privatePositions };
+  const saved = { messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), muted, positions, partners, privatePositions };
   // A saved mark would go stale, and the sidecar has the true one.
   return JSON.stringify(saved, (field, value) => (field === "delivery" ? undefined : value));
 }

@@ -14,8 +14,8 @@ const kept = (author: string, seq: number, time: number, session = 1): RoomMessa
 });
 type Kept = RoomMessage;
 
-const arrive = (world: World, message: Kept, late = true) => hear(world, TOPIC, { ...message, late, via: "cy" }, null);
-const recall = (world: World, topic: string, stored: Kept[]) => stored.forEach((one) => hear(world, topic, one, null));
+const arrive = (world: World, message: Kept, late = true) => hear(world, TOPIC, { ...message, late, via: "cy" });
+const recall = (world: World, topic: string, stored: Kept[]) => stored.forEach((one) => hear(world, topic, one));
 
 const shown = (world: World) => world.messages[TOPIC]?.map(({ id, ts_ms }) => [id, ts_ms]);
 const expected = (said: Kept[]) => said.map(({ id, time }) => [id, time]);
@@ -43,32 +43,29 @@ test("after a restart the sidecar's history fills the gaps, and nothing stands t
   const before = emptyWorld();
   before.topics = [{ topic_id: TOPIC, access: "public" } as TopicInfo];
   arrive(before, said[0]!);
-  hear(before, TOPIC, { ...said[1]!, time: 21, session: null, seq: null }, null);
+  hear(before, TOPIC, { ...said[1]!, time: 21, session: null, seq: null });
   const world = emptyWorld();
   restore(world, save(before));
   recall(world, TOPIC, said.toReversed());
   assert.deepEqual(shown(world), expected(said));
   assert.deepEqual(world.messages[TOPIC]?.map(({ late }) => late), [true, undefined, undefined]);
-  assert.equal(world.unread[TOPIC], 2, "what came while the page was away is unread too");
 });
 
-test("a message that was taken back is neither saved nor unread, and the position is saved", () => {
+test("a message that was taken back is not saved, and the position is", () => {
   const [before, after] = [emptyWorld(), emptyWorld()];
   before.topics = [{ topic_id: TOPIC, access: "public" } as TopicInfo];
-  const [read, unread, left] = [1, 2, 3].map((seq) => ({ ...kept("ada", seq, seq), position: `${seq}.0` }));
-  hear(before, TOPIC, read!, TOPIC);
-  recall(before, TOPIC, [unread!, left!]);
-  for (const id of [read!.id, unread!.id, "unknown"]) forget(before, TOPIC, id);
+  const [first, second, left] = [1, 2, 3].map((seq) => ({ ...kept("ada", seq, seq), position: `${seq}.0` }));
+  recall(before, TOPIC, [first!, second!, left!]);
+  for (const id of [first!.id, second!.id, "unknown"]) forget(before, TOPIC, id);
   restore(after, save(before));
-  assert.deepEqual([shown(after), after.unread[TOPIC], after.positions[TOPIC]], [expected([left!]), 1, "3.0"]);
+  assert.deepEqual([shown(after), after.positions[TOPIC]], [expected([left!]), "3.0"]);
 });
 
-test("a late message is unread once", () => {
+test("a late message stands once", () => {
   const [world, message] = [emptyWorld(), kept("ada", 1, 10)];
   arrive(world, message);
   arrive(world, message);
   assert.deepEqual(shown(world), expected([message]));
-  assert.equal(world.unread[TOPIC], 1);
 });
 
 test("only live messages put their authors into the picture", () => {
@@ -84,6 +81,5 @@ test("of a history that is too long the newest messages stay", () => {
     const [world, said] = [emptyWorld(), Array.from({ length }, (_, seq) => kept("ada", seq, seq))];
     for (const message of said.toReversed()) arrive(world, message);
     assert.deepEqual(shown(world), expected(said.slice(-KEPT_MESSAGES)));
-    assert.equal(world.unread[TOPIC], Math.min(length, KEPT_MESSAGES));
   }
 });

@@ -18,7 +18,7 @@ test("an acknowledgement counts, whether the event or the history tells of it", 
 test("after a restart a saved message has the sidecar's mark", async () => {
   const [before, after] = [emptyWorld(), emptyWorld()];
   before.topics = [{ topic_id: "t", access: "public" } as TopicInfo];
-  hear(before, "t", own("queued"), null);
+  hear(before, "t", own("queued"));
   restore(after, save(before));
   for (const [messages, fate] of [[[], undefined], [[own("queued")], "waiting"], [[own("acked")], "sent"]] as const) {
     const pages = new Pages({ history: async () => ({ messages: [...messages], before: null, after: null }) });

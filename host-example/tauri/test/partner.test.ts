@@ -3,27 +3,27 @@ import { test } from "node:test";
 
 import type { RoomMessage, TopicInfo } from "tauri-plugin-kukuri-api";
 
-import { conversation, emptyWorld, hearPrivate, messageOf, restore, save } from "../src/world.ts";
+import { emptyWorld, hearPrivate, messageOf, restore, save } from "../src/world.ts";
 
 const between = (person: string, toPerson: string, time: number) =>
   ({ id: `${time}`, author: `${person}'s phone`, person, toPerson, otherPerson: person === "ada" ? toPerson : person, data: { text: "secret" }, time, seq: null, position: `${time}.0` }) as RoomMessage;
 
-test("private messages stand under the other person, and are unread while only the group is open", () => {
+test("private messages stand under the other person", () => {
   const world = emptyWorld();
-  for (const one of [between("ben", "ada", 1), between("ada", "ben", 2)]) hearPrivate(world, "g", "ada", one, "g");
-  hearPrivate(world, "g", "ada", between("cem", "ada", 3), conversation("g", "cem"));
+  for (const one of [between("ben", "ada", 1), between("ada", "ben", 2)]) hearPrivate(world, "g", "ada", one);
+  hearPrivate(world, "g", "ada", between("cem", "ada", 3));
   assert.deepEqual(Object.entries(world.messages).map(([key, { length }]) => [key, length]), [["g/ben", 2], ["g/cem", 1]]);
-  assert.deepEqual([world.unread, world.partners, world.positions], [{ "g/ben": 1 }, { g: ["ben", "cem"] }, {}]);
+  assert.deepEqual([world.partners, world.positions], [{ g: ["ben", "cem"] }, {}]);
 });
 
-test("an unread private message is remembered, but neither its text nor a draft", () => {
+test("a private conversation is remembered, but neither its text nor a draft", () => {
   const [before, after] = [emptyWorld(), emptyWorld()];
   before.topics = [{ topic_id: "g", access: "private" } as TopicInfo];
   before.drafts["g/ben"] = "secret";
-  hearPrivate(before, "g", "ada", between("ben", "ada", 1), null);
+  hearPrivate(before, "g", "ada", between("ben", "ada", 1));
   assert.doesNotMatch(save(before), /secret/);
   restore(after, save(before));
-  assert.deepEqual([after.unread, after.partners, after.privatePositions], [{ "g/ben": 1 }, { g: ["ben"] }, { g: "1.0" }]);
+  assert.deepEqual([after.partners, after.privatePositions], [{ g: ["ben"] }, { g: "1.0" }]);
 });
 
 test("a private message shows a private picture, and none that the other members could fetch", () => {

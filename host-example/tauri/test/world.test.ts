@@ -13,7 +13,7 @@ const message = (id: string, time = 1000, data: unknown = { name: "Aoi", text: i
 
 function shown(data: unknown) {
   const world = emptyWorld();
-  hear(world, TOPIC, message("1", 1, data), null);
+  hear(world, TOPIC, message("1", 1, data));
   return world.messages[TOPIC]![0]!;
 }
 
@@ -34,28 +34,26 @@ test("only a file that fits into a page is a picture", () => {
 
 test("what is told again after a reload is no news", () => {
   const world = emptyWorld();
-  hear(world, TOPIC, message("1"), null);
-  hear(world, TOPIC, message("1"), null);
+  hear(world, TOPIC, message("1"));
+  hear(world, TOPIC, message("1"));
   assert.equal(world.messages[TOPIC]?.length, 1);
-  assert.equal(world.unread[TOPIC], 1);
-  hear(world, TOPIC, message("2"), TOPIC);
-  assert.equal(world.unread[TOPIC], 1, "nobody has to be told of what they read");
+  hear(world, TOPIC, message("2"));
 
   const again = emptyWorld();
   restore(again, save({ ...world, topics: [{ topic_id: TOPIC, access: "public" } as TopicInfo] }));
-  hear(again, TOPIC, message("2"), null);
+  hear(again, TOPIC, message("2"));
   assert.equal(again.messages[TOPIC]?.length, 2);
   restore(again, "{ broken");
 });
 
 test("messages stand by time, the oldest go", () => {
   const world = emptyWorld();
-  for (const ts_ms of [30, 10, 20]) hear(world, TOPIC, message(`${ts_ms}`, ts_ms), null);
+  for (const ts_ms of [30, 10, 20]) hear(world, TOPIC, message(`${ts_ms}`, ts_ms));
   assert.deepEqual(world.messages[TOPIC]?.map(({ id }) => id), ["10", "20", "30"]);
-  for (let ts_ms = 31; ts_ms <= 27 + KEPT_MESSAGES; ts_ms++) hear(world, TOPIC, message(`${ts_ms}`, ts_ms), null);
+  for (let ts_ms = 31; ts_ms <= 27 + KEPT_MESSAGES; ts_ms++) hear(world, TOPIC, message(`${ts_ms}`, ts_ms));
   assert.equal(world.messages[TOPIC]?.length, KEPT_MESSAGES);
   assert.equal(world.messages[TOPIC]?.[0]?.id, "10");
-  hear(world, TOPIC, message("last", 10_000), null);
+  hear(world, TOPIC, message("last", 10_000));
   assert.equal(world.messages[TOPIC]?.length, KEPT_MESSAGES);
   assert.equal(world.messages[TOPIC]?.[0]?.id, "20");
 });

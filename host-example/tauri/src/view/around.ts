@@ -6,6 +6,7 @@ import { arrange, FAR, FARTHEST, NEAR, type Place } from "../picture.ts";
 import type { Shell } from "../shell.ts";
 import { isOutside, othersIn } from "../world.ts";
 import { dot, dotParts } from "./dot.ts";
+import { muteButton } from "./mute.ts";
 import { writeButton } from "./partner.ts";
 import { choose } from "./talk.ts";
 
@@ -108,6 +109,7 @@ function details(shell: Shell, key: string, peer: PeerInfo | undefined) {
           <dd><code>${peer.address}</code></dd>`
       : nothing}
     ${owner ? html`<dd>${writeButton(shell, shell.openTopic!, owner.person)}</dd>` : nothing}
+    <dd>${muteButton(shell, shell.openTopic!, owner?.person ?? key)}</dd>
     <dd><button class="quiet" @click=${() => live.block(key, true)}>${words.around.block}</button></dd>
   </dl>`;
 }

@@ -9,6 +9,7 @@ import { conversation } from "../world.ts";
 import { lock } from "./lock.ts";
 import { photoButton } from "./photo.ts";
 
+export const MAX_TEXT_CHARS = 2000;
 /** Safari ends a composition before it reports the key, and then only this code tells. */
 const INPUT_METHOD_KEY = 229;
 
@@ -50,7 +51,7 @@ export function composer(shell: Shell, id: string, person: string | null) {
       <textarea
         name="text"
         rows="1"
-        maxlength="2000"
+        maxlength=${MAX_TEXT_CHARS}
         data-for=${key}
         aria-label=${hint}
         placeholder=${hint}

@@ -3,13 +3,15 @@ import { repeat } from "lit-html/directives/repeat.js";
 import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
 import type { Shell } from "../shell.ts";
-import { conversation, fateOf, isAdmin, isOutside, keepersIn, type Message, othersIn, titleOf } from "../world.ts";
+import { conversation, fateOf, isMuted, isOutside, keepersIn, type Message, othersIn, titleOf } from "../world.ts";
+import { actions, editor, reactions } from "./actions.ts";
 import { alone } from "./alone.ts";
 import { composer } from "./composer.ts";
 import { dot } from "./dot.ts";
 import { standing } from "./group.ts";
-import { kept, newestButton, retractButton } from "./history.ts";
+import { kept, newestButton } from "./history.ts";
 import { accessOf, lock } from "./lock.ts";
+import { mutedList } from "./mute.ts";
 import { backLink, partnerHeader } from "./partner.ts";
 import { photo } from "./photo.ts";
 import { hits, searchField } from "./search.ts";
@@ -22,7 +24,7 @@ export function talk(shell: Shell, id: string) {
   const topic = world.topics.find((one) => one.topic_id === id);
   const { pages } = shell.talks;
   const heard = world.messages[conversation(id, person)] ?? [];
-  const messages = pages?.shown(heard) ?? heard;
+  const messages = (pages?.shown(heard) ?? heard).filter((message) => !isMuted(world, id, message));
   const isQuiet = messages.length === 0 && !pages?.isBusy && !world.catchUp[id]?.progress;
   const others = topic ? othersIn(world, topic).length : 0;
   const keepers = topic ? keepersIn(topic).length : 0;
@@ -55,7 +57,7 @@ export function talk(shell: Shell, id: string) {
   return html`
     ${topic && person ? partnerHeader(shell, topic, person) : header}
     <div class="tools">${topic && person ? backLink(shell, topic) : topic && !isOut ? kept(shell, topic) : nothing} ${searchField(shell)}</div>
-    ${hits(shell)}
+    ${mutedList(shell, id)} ${hits(shell)}
     <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0">
       ${isAlone && topic && !person && !pages?.hasOlder ? alone(shell, topic) : nothing}
       ${isQuiet && (person || others > 0) && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
@@ -83,7 +85,7 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
   const { words, choices } = shell;
   const { author, ts_ms, text, late } = message;
   const isOwn = author === shell.me || (message.person !== undefined && message.person === shell.group?.person);
-  const mayRetract = isOwn ? (shell.group?.standing ?? "active") === "active" : isAdmin(shell.group);
+  const isEditing = shell.editing === message.id;
   const fate = fateOf(shell.world, message);
   const isLastPassed = fate === "sent" && !(after && fateOf(shell.world, after) === "sent");
   const opens = before?.author !== author || before.late !== late || ts_ms - before.ts_ms > BREATH_MS;
@@ -101,8 +103,9 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
             ${isOwn ? html`<small class="you">${words.you}</small>` : nothing}
             <time datetime=${at.toISOString()}>${time}</time>`
         : nothing}
-      ${mayRetract ? retractButton(shell, id, message.id, isOwn) : nothing}
-      ${message.photo ? photo(shell, id, message, message.photo) : html`<p>${text}</p>`}
+      ${isEditing ? editor(shell, id, message) : message.photo ? photo(shell, id, message, message.photo) : html`<p>${text}</p>`}
+      ${isEditing ? nothing : actions(shell, id, message, isOwn)} ${reactions(shell, id, message)}
+      ${message.isEdited ? html`<small class="edited">${words.actions.edited}</small>` : nothing}
       ${fate && words.topic.fate[fate] ? html`<small class="fate ${fate}">${words.topic.fate[fate]}</small>` : nothing}
       ${isLastPassed ? html`<small class="passed" title=${words.topic.passed[1]}>${words.topic.passed[0]}</small>` : nothing}
     </li>

@@ -168,6 +168,27 @@ export const en = {
     tooOld: "This message has left the history, so it can no longer be taken back.",
   },
 
+  actions: {
+    react: "React",
+    choose: "Choose a reaction",
+    reactions: "Reactions",
+    edit: "Edit",
+    editLabel: "Edit your message",
+    save: "Save",
+    cancel: "Cancel",
+    edited: "edited",
+    empty: "A message needs some text. To remove it, cancel and choose “Take back”.",
+  },
+
+  mute: {
+    mute: "Mute",
+    unmute: "Unmute",
+    muted: (name: string) => `You no longer see what ${name} writes here. They are not told.`,
+    unmuted: (name: string) => `You see what ${name} writes again.`,
+    count: (count: number) => `${people(count)} muted`,
+    full: "Too many are muted here. Unmute somebody first.",
+  },
+
   search: {
     label: "Search this conversation",
     hint: "Search",

@@ -210,6 +210,27 @@ export const ja: Words = {
     tooOld: "このメッセージはもう履歴にないため、取り消せません。",
   },
 
+  actions: {
+    react: "リアクション",
+    choose: "リアクションを選ぶ",
+    reactions: "リアクション",
+    edit: "編集",
+    editLabel: "メッセージを編集",
+    save: "保存",
+    cancel: "キャンセル",
+    edited: "編集済み",
+    empty: "空のメッセージは保存できません。消すには、キャンセルして「取り消す」を選んでください。",
+  },
+
+  mute: {
+    mute: "ミュート",
+    unmute: "ミュートを解除",
+    muted: (name) => `ここでは${name}さんのメッセージを表示しません。相手には知らされません。`,
+    unmuted: (name) => `${name}さんのメッセージをまた表示します。`,
+    count: (count) => `${people(count)}をミュート中`,
+    full: "ミュートできる人数の上限です。先に誰かのミュートを解除してください。",
+  },
+
   search: {
     label: "この会話を検索",
     hint: "検索",
