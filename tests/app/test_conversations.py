@@ -1,4 +1,4 @@
-"""`make app-test`: search, private messages and delivery marks in the example app."""
+"""`make app-test`: search, private messages, delivery marks, edits, reactions and muting in the example app."""
 
 import os
 from pathlib import Path
@@ -86,3 +86,37 @@ def test_a_hit_is_jumped_to_and_a_private_message_waits_for_its_reader(
             ada.wait_for("passed on", ".passed")
             assert not ada.text(".private-news")
             photograph(ada, "private")
+
+
+def test_messages_are_edited_reacted_to_and_muted(display: str, network: dict[str, str], tmp_path: Path) -> None:
+    def press(selector: str) -> None:
+        """The buttons of a message take a real click only while the pointer is on it."""
+        ada.wait(selector, lambda: ada.run("return document.querySelector(arguments[0]) !== null", selector))
+        ada.run("document.querySelector(arguments[0]).click()", selector)
+
+    with (
+        window(display, tmp_path / "ada", network) as ada,
+        Kukuri.open("ben", ephemeral=True, command=SIDECAR, env=os.environ | network) as ben,
+    ):
+        create(ada, "Ada")
+        room = ben.join(invitation_of(ada), me={"name": "Ben"})
+        room.admitted()
+        say(ada, "Back at six")
+        press("[data-own] .edit")
+        ada.wait_for("Save", ".editor")
+        ada.run("document.querySelector('.editor textarea').value = 'Back at seven'")
+        press(".editor .strong")
+        ada.wait_for("edited", ".edited")
+        ada.wait("edit", lambda: room.count(search="seven", folded=True))
+        room.react(room.history(folded=True).messages[0].id, "👍")
+        press(".reactions button")
+        ada.wait_for("2", ".reactions [aria-pressed=true]")
+
+        room.send({"name": "Ben", "text": "Buy now"})
+        press(".message .mute")
+        ada.wait_for("1 person muted", ".muted")
+        ada.reload()
+        ada.wait_for("Back at seven", ".messages")
+        assert "Buy now" not in ada.text(".messages")
+        press(".muted .mute")
+        ada.wait_for("Buy now", ".messages")

@@ -22,6 +22,7 @@ from kukuri_client import TestNetwork
 
 from install.guides import blocks
 from install.projects import PATIENCE_S, EmptyProject
+from peers import released
 from peers.launcher import from_source
 from peers.sidecar import ROOT
 
@@ -38,7 +39,7 @@ CASES = [
     for page in PAGES
     if (SCRIPTS / f"{page.stem}.{language}.in").exists()
 ]
-Run = Callable[[Path, str], str | None]
+Run = Callable[[Path, str, str], str | None]
 
 
 def program(page: Path, language: str) -> str:
@@ -57,7 +58,7 @@ def program(page: Path, language: str) -> str:
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
-    """Give a function that runs a page and returns its error. Pages share a host and its two nodes."""
+    """Give a function that runs a page's code and returns its error. Pages share a host and its two nodes."""
     project = EmptyProject(tmp_path_factory.mktemp("guides") / "app")
     (project.folder / "node_modules").mkdir()
     (project.folder / "node_modules/kukuri-sidecar").symlink_to(ROOT / "packages/node")
@@ -72,11 +73,11 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
     }
     hosts: dict[str, subprocess.Popen[str]] = {}
 
-    def run_page(page: Path, language: str) -> str | None:
+    def run_page(page: Path, language: str, code: str) -> str | None:
         folder = project.folder / f"{page.stem}-{language}"
         folder.mkdir()
         path = folder / {"js": "guide.mjs", "py": "guide.py"}[language]
-        path.write_text(program(page, language), "utf-8")
+        path.write_text(code, "utf-8")
         if language not in hosts:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
             command = [*HOSTS[language], json.dumps(network.config)]
@@ -111,5 +112,17 @@ def test_no_code_is_left_without_a_test(page: Path) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize(("page", "language"), CASES)
 def test_the_code_does_what_the_page_says(run: Run, page: Path, language: str) -> None:
-    if error := run(page, language):
+    if error := run(page, language, program(page, language)):
+        pytest.fail(error, pytrace=False)
+
+
+@pytest.mark.long
+def test_the_released_recipes_and_the_built_in_calls_see_each_other(run: Run) -> None:
+    folder, script = released.folder_of(released.SIXTH), SCRIPTS / "released-recipes.js.in"
+    guides = "".join((folder / "docs/guides" / name).read_text("utf-8") for name in ("messages.md", "likes.md"))
+    recipes = re.findall(r"^const EMOJIS .*?$|^async function .*?^}$", guides, re.MULTILINE | re.DOTALL)
+    client = (folder / "packages/node/client.mjs").as_uri()
+    release = json.dumps({"client": client, "command": released.command(commit=released.SIXTH)})
+    code = "\n".join([f"const release = {release};", *recipes, script.read_text("utf-8")])
+    if error := run(script, "js", code):
         pytest.fail(error, pytrace=False)
