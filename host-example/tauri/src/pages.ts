@@ -1,12 +1,14 @@
 /** The part of a topic's history that is on the screen: a few pages, which move as the reader scrolls. */
-import type { Room } from "tauri-plugin-kukuri-api";
+import type { HistoryOptions, HistoryPage } from "tauri-plugin-kukuri-api";
 
 import { amend, indexFor, type Message, messageOf } from "./world.ts";
 
 export const PAGE_MESSAGES = 50;
 export const MAX_PAGES = 10;
 
-export type History = Pick<Room, "history">;
+export interface History {
+  history(options?: HistoryOptions): Promise<HistoryPage>;
+}
 
 /** `messages` are oldest first. */
 interface Page {
@@ -122,7 +124,7 @@ export class Pages {
     return null;
   }
 
-  async #read(where: Parameters<Room["history"]>[0]): Promise<Page> {
+  async #read(where: HistoryOptions): Promise<Page> {
     const { messages, before, after } = await this.room.history({ limit: PAGE_MESSAGES, ...where });
     return { before, after, messages: messages.map(messageOf).reverse() };
   }

@@ -104,8 +104,8 @@ function line(shell: Shell, id: string, message: Message, before: Message | unde
             <time datetime=${at.toISOString()}>${time}</time>`
         : nothing}
       ${isEditing ? editor(shell, id, message) : message.photo ? photo(shell, id, message, message.photo) : html`<p>${text}</p>`}
-      ${isEditing ? nothing : actions(shell, id, message, isOwn)} ${reactions(shell, id, message)}
       ${message.isEdited ? html`<small class="edited">${words.actions.edited}</small>` : nothing}
+      ${isEditing ? nothing : actions(shell, id, message, isOwn)} ${reactions(shell, id, message)}
       ${fate && words.topic.fate[fate] ? html`<small class="fate ${fate}">${words.topic.fate[fate]}</small>` : nothing}
       ${isLastPassed ? html`<small class="passed" title=${words.topic.passed[1]}>${words.topic.passed[0]}</small>` : nothing}
     </li>
