@@ -1,4 +1,4 @@
-"""`make app-test`: search, private messages, delivery marks, edits, reactions and muting in the example app."""
+"""`make app-test`: search, private messages, delivery marks, edits, reactions and muting in Kanoko."""
 
 import os
 from pathlib import Path
@@ -88,7 +88,9 @@ def test_a_hit_is_jumped_to_and_a_private_message_waits_for_its_reader(
             photograph(ada, "private")
 
 
-def test_messages_are_edited_reacted_to_and_muted(display: str, network: dict[str, str], tmp_path: Path) -> None:
+def test_messages_are_edited_reacted_to_and_muted(
+    display: str, network: dict[str, str], tmp_path: Path
+) -> None:
     def press(selector: str) -> None:
         """The buttons of a message take a real click only while the pointer is on it."""
         ada.wait(selector, lambda: ada.run("return document.querySelector(arguments[0]) !== null", selector))

@@ -119,7 +119,8 @@ def test_the_code_does_what_the_page_says(run: Run, page: Path, language: str) -
 @pytest.mark.long
 def test_the_released_recipes_and_the_built_in_calls_see_each_other(run: Run) -> None:
     folder, script = released.folder_of(released.SIXTH), SCRIPTS / "released-recipes.js.in"
-    guides = "".join((folder / "docs/guides" / name).read_text("utf-8") for name in ("messages.md", "likes.md"))
+    pages = [folder / f"docs/guides/{name}.md" for name in ("messages", "likes")]
+    guides = "".join(page.read_text("utf-8") for page in pages)
     recipes = re.findall(r"^const EMOJIS .*?$|^async function .*?^}$", guides, re.MULTILINE | re.DOTALL)
     client = (folder / "packages/node/client.mjs").as_uri()
     release = json.dumps({"client": client, "command": released.command(commit=released.SIXTH)})
