@@ -1,12 +1,14 @@
 /** The part of a topic's history that is on the screen: a few pages, which move as the reader scrolls. */
-import type { Room } from "tauri-plugin-kukuri-api";
+import type { HistoryOptions, HistoryPage } from "tauri-plugin-kukuri-api";
 
-import { indexFor, type Message, messageOf } from "./world.ts";
+import { amend, indexFor, type Message, messageOf } from "./world.ts";
 
 export const PAGE_MESSAGES = 50;
 export const MAX_PAGES = 10;
 
-export type History = Pick<Room, "history">;
+export interface History {
+  history(options?: HistoryOptions): Promise<HistoryPage>;
+}
 
 /** `messages` are oldest first. */
 interface Page {
@@ -26,6 +28,7 @@ export class Pages {
   isJumping = false;
   #pages: Page[] = []; // newest first
   #retracted = new Set<string>(); // while a page is on its way
+  #changed = new Map<string, Message>(); // likewise
   #turn = Promise.resolve();
   #waiting = 0;
 
@@ -101,6 +104,11 @@ export class Pages {
     if (this.isBusy) this.#retracted.add(id);
   }
 
+  change(message: Message) {
+    amend(this.messages, message);
+    if (this.isBusy) this.#changed.set(message.id, message);
+  }
+
   /** Returns the oldest page whose first message is still in the history. */
   async #readOldest(): Promise<Page | null> {
     for (const { id } of this.#pages.toReversed().flatMap(({ messages }) => messages[0] ?? [])) {
@@ -116,7 +124,7 @@ export class Pages {
     return null;
   }
 
-  async #read(where: Parameters<Room["history"]>[0]): Promise<Page> {
+  async #read(where: HistoryOptions): Promise<Page> {
     const { messages, before, after } = await this.room.history({ limit: PAGE_MESSAGES, ...where });
     return { before, after, messages: messages.map(messageOf).reverse() };
   }
@@ -126,6 +134,8 @@ export class Pages {
     const done = this.#turn.then(work).finally(() => {
       for (const id of this.#retracted) this.remove(id);
       this.#retracted.clear();
+      for (const message of this.#changed.values()) amend(this.messages, message);
+      this.#changed.clear();
       this.#waiting--;
     });
     this.#turn = done.catch(() => {});
