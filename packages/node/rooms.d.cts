@@ -200,7 +200,7 @@ export interface MessageFilters {
   where?: Record<string, WhereValue | readonly WhereValue[] | { contains: WhereValue | readonly WhereValue[] }>;
   /** Words that the message's strings must all contain, whatever their case or width. Blank text filters nothing. */
   search?: string;
-  /** The top-level fields to search; by default all. */
+  /** The fields to search, such as `text` or `file.name`; by default all. */
   searchFields?: readonly string[];
   /** Only private messages: those with this person, or with `true` all. Without it, none. `undefined` is an error. */
   withPerson?: string | true;
@@ -485,11 +485,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
   /** Returns what a member's handler answers. Fails with `no_handler`, `handler_failed`, `member_absent`, `request_timeout` or `cancelled`. */
   request<Answer = any>(memberId: string, name: string, data?: unknown, options?: RequestOptions): Promise<Answer>;
-  /** With `folded`, a message comes again with `changed` when it is edited or its reactions change. */
-  messages(options: MessagesOptions & { folded: true }): AsyncIterableIterator<FoldedMessage<Data> & { changed: boolean }>;
-  /** Each message once, including your own. With `past`, the stored ones come first. It ends with the room. */
+  /** Each message once, including your own. With `past`, the stored ones come first. It ends with the room. With `folded`, a message comes again when it changes. */
   messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
-  history(options: HistoryOptions & { folded: true }): Promise<HistoryPage<Data, FoldedMessage<Data>>>;
   /** Returns a page of the stored messages that match, by default the newest. */
   history(options?: HistoryOptions): Promise<HistoryPage<Data>>;
   /** With `by`, a field whose values `where` lists, it returns the number for each value. */

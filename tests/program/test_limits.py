@@ -28,7 +28,7 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
-    node.history.lookout.MAX_ASKED node.history.matching.MAX_DEPTH node.history.matching.MAX_DIGITS
+    node.history.lookout.MAX_ASKED node.history.content.MAX_DEPTH node.history.content.MAX_DIGITS
     node.topics.private_sessions.MAX_TRIED rpc.methods.filters.MAX_INDEXED_FIELDS
     rpc.methods.history.MAX_READ_AUTHORS rpc.methods.filters.MAX_SENDERS
     node.history.folding.MAX_EMOJIS node.history.folds.MAX_SCANNED node.history.folds.MAX_KNOWN_EMOJIS
