@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -2048,6 +2048,117 @@ class StateWrite(TypedDict, total=False):
     value_b64: Required[str | None]
     """The value in standard base64; null deletes the key."""
 
+class StreamCloseParams(TypedDict, total=False):
+    """Params of `stream.close`."""
+    stream: Required[int]
+    """Its number in `stream.list`, `stream.close` and `stream.failed`."""
+
+class StreamCloseResult(TypedDict, total=False):
+    """Result of `stream.close`."""
+    was_open: Required[bool]
+    """false: it was unknown, or had already ended."""
+
+class StreamConnection(TypedDict, total=False):
+    """One open stream and its local connection."""
+    endpoint_id: Required[str]
+    """The peer."""
+    person: Required[str | None]
+    """The person whose device that is; null outside groups."""
+    source_port: Required[int | None]
+    """The port from which the local connection comes, as a service sees it; null: none."""
+    bytes_in: Required[int]
+    """Bytes from the peer."""
+    bytes_out: Required[int]
+    """Bytes to the peer."""
+
+class StreamEnd(TypedDict, total=False):
+    """A listener or a forward."""
+    stream: Required[int]
+    """Its number in `stream.list`, `stream.close` and `stream.failed`."""
+    kind: Required[Literal["forward", "listen"]]
+    """The method that has opened it."""
+    alpn: Required[str]
+    """The name of its protocol."""
+    topic_id: Required[str | None]
+    """Its room, if it has one."""
+    port: Required[int | None]
+    """The port on loopback; null: it has a `path`."""
+    path: Required[str | None]
+    """The path of the Unix socket; null: it has a `port`."""
+    connections: Required[list[StreamConnection]]
+    """Its open streams."""
+
+class StreamFailedEvent(EventHeader, total=False):
+    """A stream was refused or cut, so its local connection was reset. At most 10 come in a second."""
+    type: Required[Literal["stream.failed"]]
+    stream: Required[int]
+    """The result of the `stream.listen` or `stream.forward`."""
+    endpoint_id: Required[str]
+    """The peer."""
+    reason: Required[Literal["busy", "cut", "lost", "no_service", "not_admitted", "not_listening", "unreachable"]]
+    """`unreachable`: the peer cannot be dialled. `not_admitted`: one side keeps the other out. `not_listening`: the peer has no such listener. `no_service`: nothing answers behind the listener. `busy`: a limit. `cut`: by a removal, a block, leaving, going offline or `stream.close`. `lost`: the connection has ended."""
+    message: Required[str]
+    """The same in English, with what to do."""
+
+class StreamForwardParams(TypedDict, total=False):
+    """Params of `stream.forward`."""
+    alpn: Required[str]
+    """The name of the protocol, of 1 to 255 bytes. Without `topic_id` it is the connection's ALPN, and must be ASCII. The sidecar's own are refused."""
+    topic_id: str | None
+    """A private room or a group, of which both ends must prove to be members."""
+    path: str | None
+    """In place of `port`: the absolute path of a Unix socket. Windows has none."""
+    preamble: str
+    """Text that each stream begins with, for other iroh programs. A forward sends it, and a listener expects and removes it."""
+    peer: Required[str]
+    """An endpoint id, `id@host:port` or a ticket."""
+    port: int
+    """The port to open on 127.0.0.1; 0: any."""
+    connection_per_stream: bool
+    """true: dial anew for each stream, as some iroh programs take only one."""
+
+class StreamForwardResult(TypedDict, total=False):
+    """Result of `stream.forward`."""
+    stream: Required[int]
+    """Its number in `stream.list`, `stream.close` and `stream.failed`."""
+    port: Required[int | None]
+    """The port on loopback; null: it has a `path`."""
+    path: Required[str | None]
+    """The path of the Unix socket; null: it has a `port`."""
+
+class StreamListParams(TypedDict, total=False):
+    """Params of `stream.list`."""
+    pass
+
+class StreamListResult(TypedDict, total=False):
+    """Result of `stream.list`."""
+    streams: Required[list[StreamEnd]]
+    """The listeners and forwards."""
+
+class StreamListenParams(TypedDict, total=False):
+    """Params of `stream.listen`. Give exactly one of `topic_id`, `peers` and `public`."""
+    alpn: Required[str]
+    """The name of the protocol, of 1 to 255 bytes. Without `topic_id` it is the connection's ALPN, and must be ASCII. The sidecar's own are refused."""
+    topic_id: str | None
+    """A private room or a group, of which both ends must prove to be members."""
+    path: str | None
+    """In place of `port`: the absolute path of a Unix socket. Windows has none."""
+    preamble: str
+    """Text that each stream begins with, for other iroh programs. A forward sends it, and a listener expects and removes it."""
+    port: int | None
+    """The port of the service, on loopback."""
+    peers: list[str] | None
+    """The endpoint ids of those who get in."""
+    public: bool
+    """true: anybody who knows this node's id gets in."""
+    name_peer: bool
+    """true: the service first gets a line with the peer's endpoint id."""
+
+class StreamListenResult(TypedDict, total=False):
+    """Result of `stream.listen`."""
+    stream: Required[int]
+    """Its number in `stream.list`, `stream.close` and `stream.failed`."""
+
 class TopicCancelParams(TypedDict, total=False):
     """Params of `topic.cancel`."""
     topic_id: Required[str]
@@ -2886,7 +2997,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -3204,6 +3315,26 @@ class Call(Protocol):
         self, method: Literal["topic.cancel"], /, *, timeout_s: float = ..., **params: Unpack[TopicCancelParams]
     ) -> TopicCancelResult:
         """Fail a waiting `topic.request` with `cancelled`, for hosts that cannot send `$/cancelRequest`."""
+    @overload
+    def __call__(
+        self, method: Literal["stream.listen"], /, *, timeout_s: float = ..., **params: Unpack[StreamListenParams]
+    ) -> StreamListenResult:
+        """Pass the incoming streams of a protocol to a local service, each as one connection."""
+    @overload
+    def __call__(
+        self, method: Literal["stream.forward"], /, *, timeout_s: float = ..., **params: Unpack[StreamForwardParams]
+    ) -> StreamForwardResult:
+        """Open a local port, each of whose connections becomes a stream to a peer's listener."""
+    @overload
+    def __call__(
+        self, method: Literal["stream.list"], /, *, timeout_s: float = ..., **params: Unpack[StreamListParams]
+    ) -> StreamListResult:
+        """List the listeners and forwards, with their open streams."""
+    @overload
+    def __call__(
+        self, method: Literal["stream.close"], /, *, timeout_s: float = ..., **params: Unpack[StreamCloseParams]
+    ) -> StreamCloseResult:
+        """End a listener or a forward. Its open streams are reset."""
     @overload
     def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]
@@ -3596,6 +3727,26 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.cancel"], /, *, timeout_s: float = ..., **params: Unpack[TopicCancelParams]
     ) -> TopicCancelResult:
         """Fail a waiting `topic.request` with `cancelled`, for hosts that cannot send `$/cancelRequest`."""
+    @overload
+    async def __call__(
+        self, method: Literal["stream.listen"], /, *, timeout_s: float = ..., **params: Unpack[StreamListenParams]
+    ) -> StreamListenResult:
+        """Pass the incoming streams of a protocol to a local service, each as one connection."""
+    @overload
+    async def __call__(
+        self, method: Literal["stream.forward"], /, *, timeout_s: float = ..., **params: Unpack[StreamForwardParams]
+    ) -> StreamForwardResult:
+        """Open a local port, each of whose connections becomes a stream to a peer's listener."""
+    @overload
+    async def __call__(
+        self, method: Literal["stream.list"], /, *, timeout_s: float = ..., **params: Unpack[StreamListParams]
+    ) -> StreamListResult:
+        """List the listeners and forwards, with their open streams."""
+    @overload
+    async def __call__(
+        self, method: Literal["stream.close"], /, *, timeout_s: float = ..., **params: Unpack[StreamCloseParams]
+    ) -> StreamCloseResult:
+        """End a listener or a forward. Its open streams are reset."""
     @overload
     async def __call__(
         self, method: Literal["blob.add"], /, *, timeout_s: float = ..., **params: Unpack[BlobAddParams]

@@ -296,6 +296,12 @@ class RelayUnavailable(TransportError):
     kind, code, retryable = "relay_unavailable", 1206, True
 
 
+class AddressInUse(TransportError):
+    """The local port or path cannot be bound, or the protocol has a listener already. Choose another."""
+
+    kind, code = "address_in_use", 1208
+
+
 class DnsFailure(TransportError):
     """The DNS `server` gave no usable answer, or a host name does not resolve; `reason` says why."""
 

@@ -587,6 +587,26 @@ class TopicEntryEvent(Event, tag="topic.entry"):
     ) = UNSET
 
 
+StreamFault = Literal["unreachable", "not_admitted", "not_listening", "no_service", "busy", "cut", "lost"]
+
+
+class StreamFailedEvent(Event, tag="stream.failed"):
+    """A stream was refused or cut, so its local connection was reset. At most 10 come in a second."""
+
+    stream: Annotated[int, Meta(description="The result of the `stream.listen` or `stream.forward`.")]
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The peer.")]
+    reason: Annotated[
+        StreamFault,
+        Meta(
+            description="`unreachable`: the peer cannot be dialled. `not_admitted`: one side keeps the "
+            "other out. `not_listening`: the peer has no such listener. `no_service`: nothing answers behind "
+            "the listener. `busy`: a limit. `cut`: by a removal, a block, leaving, going offline or "
+            "`stream.close`. `lost`: the connection has ended."
+        ),
+    ]
+    message: Annotated[str, Meta(description="The same in English, with what to do.")]
+
+
 class TopicMarkedEvent(Event, tag="topic.marked"):
     """A read mark may have moved, on this device or on another one of its person. Count the unread again."""
 
@@ -970,6 +990,7 @@ EVENTS: tuple[type[Event], ...] = (
     TopicEntryEvent,
     TopicRetractedEvent,
     TopicMarkedEvent,
+    StreamFailedEvent,
     TopicSyncingEvent,
     TopicSyncedEvent,
     TopicMismatchEvent,

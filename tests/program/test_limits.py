@@ -28,6 +28,9 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
+    node.streams.limits.MAX_STREAMS_PER_CONNECTION node.streams.limits.MAX_PUBLIC_STREAMS_PER_PEER
+    node.streams.limits.MAX_CONNECTIONS_PER_PEER rpc.methods.streams.MAX_ALPN_BYTES
+    rpc.methods.streams.MAX_LISTED_PEERS
     node.history.lookout.MAX_ASKED node.history.content.MAX_DEPTH node.history.content.MAX_DIGITS
     node.topics.private_sessions.MAX_TRIED rpc.methods.filters.MAX_INDEXED_FIELDS
     rpc.methods.history.MAX_READ_AUTHORS rpc.methods.filters.MAX_SENDERS

@@ -69,6 +69,10 @@ SCENARIO: list[tuple[str, Json]] = [
     ("state.get", {"topic_id": "68" * 32, "key": "a"}),
     ("state.list", {"topic_id": "68" * 32}),
     ("state.delete", {"topic_id": "68" * 32, "key": "a"}),
+    ("stream.listen", {"alpn": "demo/1", "port": 1, "peers": [PEER]}),
+    ("stream.forward", {"alpn": "demo/1", "peer": PEER}),
+    ("stream.list", {}),
+    ("stream.close", {"stream": 1}),
     ("topic.handle", {"topic_id": TOPIC}),
     (
         "topic.request",

@@ -147,9 +147,24 @@ class Connection:
         """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
         return self._core.open_uni()
 
-    def open_bi(self) -> int:
-        """Open a bidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
-        return self._core.open_bi()
+    def open_bi(self, *, announces: bool = False) -> int:
+        """Open a bidirectional stream and return its id. Raises LimitReached at the peer's stream limit.
+
+        The peer learns of it with its first data, or at once if it ``announces``.
+        """
+        stream_id = self._core.open_bi(announces=announces)
+        self._endpoint.wake()
+        return stream_id
+
+    def allow_bi(self, count: int) -> None:
+        """Let the peer have more bidirectional streams at a time than usual."""
+        self._core.allow_bi(count)
+        self._endpoint.wake()
+
+    def set_aside(self, count: int) -> None:
+        """Keep this many unread bytes from holding up the other streams. The caller must bound the sum."""
+        self._core.set_aside(count)
+        self._endpoint.wake()
 
     def widen(self, stream_id: int, extra_bytes: int) -> None:
         """Make the stream's window ``extra_bytes`` larger than usual. The caller must bound the sum."""

@@ -238,6 +238,10 @@ class QuicEndpoint:
         """Accept inbound connections with this protocol too."""
         self._core.accept_alpn(alpn)
 
+    def refuse_alpn(self, alpn: str) -> None:
+        """Undo ``accept_alpn``."""
+        self._core.refuse_alpn(alpn)
+
     def refund_handshake(self, address: SocketAddr) -> None:
         """Give the network of ``address`` one handshake back."""
         self._core.refund_handshake(address, anyio.current_time())

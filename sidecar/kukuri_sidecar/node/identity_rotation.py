@@ -66,6 +66,7 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
     successor.history.adopt(node.history)
     successor.shared_states.adopt(node.shared_states)
     successor.requests.adopt(node.requests, handlers)
+    successor.streams.adopt(node.streams)
     return successor
 
 

@@ -41,6 +41,7 @@ from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.startup import NodeOptions, begin, wait_for_profile
+from kukuri_sidecar.node.streams.service import Streams
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.node.transport import Transport
 
@@ -111,6 +112,7 @@ class Node:
         self.direct = add(DirectMessages(context, peers))
         self.direct.roles_of = topics.roles_of
         self.requests = add(Requests(context, peers, topics))
+        self.streams = add(Streams(context, peers, topics))
         self.blobs = add(Blobs(context, peers, topics, state.profile))
         stores = self.history, self.shared_states, self.blobs
         self.room_files = add(RoomFiles(context, peers, topics, stores, self.groups, state.profile))

@@ -161,10 +161,18 @@ class PeerPool(Service):
         self._handlers[alpn] = handler, per_peer
         self._endpoint.accept_alpn(alpn)
 
-    async def open(self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler) -> Connection:
+    def stop_serving(self, alpn: str) -> None:
+        """Undo ``serve``. The connections stay."""
+        del self._handlers[alpn]
+        self._endpoint.refuse_alpn(alpn)
+
+    async def open(
+        self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler, *, is_own: bool = False
+    ) -> Connection:
         """Return our outbound connection with this ALPN, dialling if there is none. Hold a lease to keep it.
 
-        ``handler`` gets a new connection. Raises the errors of ``dial``.
+        ``handler`` gets a new connection. One that ``is_own`` is always new, and shared with no later call.
+        Raises the errors of ``dial``.
         """
 
         def established(connection: Connection) -> ConnectionUser:
@@ -175,7 +183,7 @@ class PeerPool(Service):
 
         self._require_dialable(endpoint_id)
         try:
-            connection = await self._side_dials.open(endpoint_id, alpn, established)
+            connection = await self._side_dials.open(endpoint_id, alpn, established, is_own=is_own)
         except SidecarError as exc:
             raise self._dials.explain(exc) from None
         self._require_dialable(endpoint_id)  # The host may have blocked the peer meanwhile.
@@ -650,8 +658,8 @@ class PeerPool(Service):
         peer, alpn = connection.peer, connection.alpn
         same = [one for one in self._endpoint.connections if one.peer == peer and one.alpn == alpn]
         others = [one for one in same if one is not connection and not one.is_closed]
-        handler, per_peer = self._handlers[alpn]
-        if len(others) >= per_peer or self.reputation.refuses(peer):
+        handler, per_peer = self._handlers.get(alpn, (None, 0))
+        if handler is None or len(others) >= per_peer or self.reputation.refuses(peer):
             connection.close(0, "not wanted")
             return NOBODY
         self.leases.watch(peer, alpn)

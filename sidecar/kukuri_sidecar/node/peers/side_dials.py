@@ -43,6 +43,7 @@ class SideDials:
         self._searches = searches
         self._absences = absences
         self._eviction = eviction
+        self._own: set[Connection] = set()  # Those that are not for sharing.
 
     def configure(self, config: Config) -> None:
         """Store the new configuration for future dials."""
@@ -51,16 +52,20 @@ class SideDials:
     def find(self, endpoint_id: EndpointId, alpn: str) -> Connection | None:
         """Return the connection, if there is one."""
         for one in self._endpoint.connections:
-            if (one.peer, one.alpn) == (endpoint_id, alpn) and not (one.inbound or one.is_closed):
+            if (one.peer, one.alpn) == (endpoint_id, alpn) and not (
+                one.inbound or one.is_closed or one in self._own
+            ):
                 return one
         return None
 
-    async def open(self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler) -> Connection:
+    async def open(
+        self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler, *, is_own: bool
+    ) -> Connection:
         """Return the connection, dialling if there is none. Raises the errors of ``Dial.run``."""
         peer = record_of(self._records, endpoint_id)
         while running := peer.side_dials.get(alpn):
             await running.done.wait()
-        if existing := self.find(endpoint_id, alpn):
+        if not is_own and (existing := self.find(endpoint_id, alpn)):
             return existing
         book, mode = self._book, self._config.relay.mode
         # The path of a gossip connection is known to work, even through a router that drops other packets.
@@ -75,6 +80,8 @@ class SideDials:
 
         def established(connection: Connection) -> ConnectionUser:
             if self._eviction.seat(connection, for_host=True):
+                if is_own:
+                    self._own = {connection, *(one for one in self._own if not one.is_closed)}
                 return handler(connection)
             dial.has_no_place = True
             connection.close(0, "making room")

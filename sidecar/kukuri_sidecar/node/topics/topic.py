@@ -72,6 +72,7 @@ class Place(IntEnum):
     HISTORY = auto()
     STATE = auto()
     REQUESTS = auto()
+    STREAMS = auto()
     FILES = auto()
     SAVING_HINTS = auto()
     WATCHING = auto()

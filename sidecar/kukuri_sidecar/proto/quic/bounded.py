@@ -27,7 +27,7 @@ from aioquic.quic.connection import (
     QuicReceiveContext,
 )
 from aioquic.quic.crypto import CryptoPair, NoCallback
-from aioquic.quic.events import StopSendingReceived
+from aioquic.quic.events import StopSendingReceived, StreamDataReceived
 from aioquic.quic.packet import QuicErrorCode
 from aioquic.quic.recovery import QuicPacketSpace
 from aioquic.quic.stream import QuicStream
@@ -102,6 +102,8 @@ class BoundedConnection(QuicConnection):
         self._ended: dict[int, int] = {}
         self._sizes: dict[int, int] = {}
         self._extra: dict[int, int] = {}  # By how many bytes the windows of some streams are wider.
+        self._aside = 0  # Unread bytes for which the connection's window has made room.
+        self._allowed_bidi = limits.streams_bidi
         self._freed: set[int] = set()  # Ids of the streams whose send buffer was freed after a reset.
         self._ack_delay = limits.ack_delay_s
         # A window of 0 stops aioquic from raising MAX_DATA by itself; only ``_credit`` raises it.
@@ -371,6 +373,21 @@ class BoundedConnection(QuicConnection):
             self._readings.setdefault(stream_id, _Reading())
             self.consume(stream_id, 0)
 
+    def set_aside(self, count: int) -> None:
+        """Let so many unread bytes take nothing of the connection's window, but only of their streams'."""
+        self._aside = count
+        self._credit(0)
+
+    def allow_bi(self, count: int) -> None:
+        """Let the peer have this many bidirectional streams at a time."""
+        if count > self._allowed_bidi:
+            self._local_max_streams_bidi.value += count - self._allowed_bidi
+            self._allowed_bidi = count
+
+    def announce(self, stream_id: int) -> None:
+        """Show the peer a stream that has no data yet. Any frame does that, here one byte more of credit."""
+        self._streams[stream_id].max_stream_data_local += 1
+
     def stop_receiving(self, stream_id: int, code: int) -> None:
         """Send STOP_SENDING, and discard the stream's unread data and any data that still arrives.
 
@@ -392,7 +409,7 @@ class BoundedConnection(QuicConnection):
     def _credit(self, count: int) -> None:
         self._consumed += count
         window = self._limits.connection_window_bytes + sum(self._extra.values())
-        target = self._consumed + window
+        target = self._consumed + self._aside + window
         if target >= self._local_max_data.value + window // 4:
             self._local_max_data.value = target
 
@@ -544,6 +561,18 @@ class BoundedConnection(QuicConnection):
         super()._handle_stop_sending_frame(context, frame_type, buf)
         if self._streams[stream_id].sender._buffer_fin is not None:
             self._events.append(StopSendingReceived(error_code=code, stream_id=stream_id))
+
+    # aioquic reports a new stream only with its data, but the peer may be waiting for ours.
+    def _handle_max_stream_data_frame(
+        self, context: QuicReceiveContext, frame_type: int, buf: Buffer
+    ) -> None:
+        start = buf.tell()
+        stream_id = buf.pull_uint_var()
+        buf.seek(start)
+        is_new = stream_id not in self._streams
+        super()._handle_max_stream_data_frame(context, frame_type, buf)
+        if is_new:
+            self._events.append(StreamDataReceived(data=b"", end_stream=False, stream_id=stream_id))
 
     def _handle_stream_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()

@@ -433,9 +433,25 @@ class ConnectionCore:
         """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
         return self._quic.open_uni()
 
-    def open_bi(self) -> int:
+    def open_bi(self, *, announces: bool = False) -> int:
         """Open a bidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
-        return self._quic.open_bi()
+        stream_id = self._quic.open_bi()
+        if announces:
+            self._quic.announce(stream_id)
+            self._touch()
+        return stream_id
+
+    def allow_bi(self, count: int) -> None:
+        """Let the peer have this many bidirectional streams at a time."""
+        if not self.is_closed:
+            self._quic.allow_bi(count)
+            self._touch()
+
+    def set_aside(self, count: int) -> None:
+        """Let so many unread bytes take nothing of the connection's window."""
+        if not self.is_closed:
+            self._quic.set_aside(count)
+            self._touch()
 
     def widen(self, stream_id: int, extra_bytes: int) -> None:
         """Make the stream's flow control window ``extra_bytes`` larger than usual."""

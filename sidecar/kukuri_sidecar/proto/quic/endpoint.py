@@ -154,6 +154,11 @@ class EndpointCore:
         self._alpns.append(alpn)
         self.configure(self._limits)
 
+    def refuse_alpn(self, alpn: str) -> None:
+        """Undo ``accept_alpn``."""
+        self._alpns.remove(alpn)
+        self.configure(self._limits)
+
     def refund_handshake(self, address: Address, now: float) -> None:
         """Give the network of ``address`` one handshake back."""
         self._admission.refund(address, now)
