@@ -126,9 +126,11 @@ def _private_message(data: bytes) -> None:
     """Any member can put these bytes under the outer layer. No change may yield another text."""
     owner, member, *_ = _cast()
     with suppress(DecodeError):
-        assert encode_boxed(decode_boxed(data)) == data
-    opened = private.open_from(member, owner.own.person.key, data, b"")
-    assert opened is None or opened.payload == b"psst"
+        layer = private.Layer(decode_boxed(data), owner.own.person.key, b"")
+        assert encode_boxed(layer.boxed) == data
+        opened = layer.read(layer.secret_for(member.device), private.own_persons(member))
+        assert opened is None or opened.payload == b"psst"
+        assert not layer.handed_over(member.device)
 
 
 def _invitation(data: bytes) -> None:

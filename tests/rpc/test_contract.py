@@ -245,3 +245,13 @@ def test_initialize_and_shutdown_at_every_edge() -> None:
             ((_, answer),) = ask(host, method, [params])
             assert "result" in answer
         assert host.wait() == 0
+
+
+def test_a_host_hears_that_its_read_mark_has_moved(host: Host) -> None:
+    topic_id = host.result("topic.join", topic="marks", mode="signed", history={})["topic_id"]
+    number = host.result("events.subscribe", types=["topic.marked"])["subscription"]
+    host.result("topic.publish", topic_id=topic_id, payload_b64="aGk=", if_isolated="queue")
+    host.result("topic.mark_read", topic_id=topic_id)
+    event = host.event()
+    assert (event["type"], event["topic_id"]) == ("topic.marked", topic_id)
+    host.result("events.unsubscribe", subscription=number)
