@@ -21,6 +21,8 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",
     # We override ``_handle_crypto_frame`` to limit CRYPTO data to 64 KiB per encryption level.
     "QuicConnection._handle_crypto_frame": "e02dd285fd6c6446",
+    # Our override reports a stream that the peer has opened without data.
+    "QuicConnection._handle_max_stream_data_frame": "c94e4873026aaa68",
     # Our override acknowledges a PING without the usual ACK delay.
     "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",
     # Our override emits an event for STOP_SENDING even if we have already sent a FIN.

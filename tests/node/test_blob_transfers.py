@@ -153,8 +153,8 @@ async def test_a_close_that_overtakes_the_end_of_the_dial_is_a_refusal(world, mo
     """The close of a Rust provider with an allow-list can be read in the same pass as the handshake's end."""
     dial = SideDials.open
 
-    async def dial_and_close(*arguments):
-        connection = await dial(*arguments)
+    async def dial_and_close(*arguments, **options):
+        connection = await dial(*arguments, **options)
         connection.close(1, "not allowed")
         while isinstance(connection.user, Channel):  # noqa: ASYNC110 - nothing signals it
             await anyio.sleep(0.01)
