@@ -269,6 +269,10 @@ class BoundedConnection(QuicConnection):
         capacity = self.get_datagram_frame_capacity()
         return capacity is not None and size_bytes <= capacity
 
+    def send_trial(self) -> None:
+        """Queue a PING that also passes a full congestion window, as a busy or dead path leaves one."""
+        self._send_probe()
+
     def path_changed(self) -> None:
         """Hook that is called after a path migration; a subclass overrides it to reset the path MTU."""
 

@@ -261,7 +261,7 @@ class ConnectionCore:
                 probes = migration.transmit(now)
             flight = quic.datagrams_to_send(now)
             for address in self._paths.take_pings() if quic.close_event is None else ():
-                quic.send_ping(0)
+                quic.send_trial()
                 trials += [(data, address) for data, _ in quic.datagrams_to_send(now)]
             timer = quic.get_timer()
             if timer is not None and timer <= now:  # The timer has already expired, so handle it right away.
