@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 NUMBER_BYTES = 2  # Packet numbers are always encoded in two bytes, as aioquic does.
 TAG_BYTES = 16
+UNIDIRECTIONAL = 2  # RFC 9000 section 2.1: this bit of a stream's id
+# Bidirectional streams carry bulk, and send this many packets in turn, which the receiver takes as one piece.
+TURN = 16
 FRAME_OVERHEAD_BYTES = 24  # Space needed for the largest STREAM frame header plus at least one byte of data.
 # Size limit of an ACK frame, usually enough for 64 ranges. The oldest ranges are omitted if they do not fit.
 ACK_ROOM_BYTES = 512
@@ -253,9 +256,9 @@ class FastConnection(FastReceive):
             if paced < packets and window >= capacity + overhead:
                 while serve and room > FRAME_OVERHEAD_BYTES:
                     stream = serve[0]
-                    # If only one stream has data, take frames for several packets from it in one call.
-                    is_alone = len(serve) == 1 and not frames
-                    most = min(packets - paced, window // (capacity + overhead)) if is_alone else 1
+                    # Take frames for several packets in one call, if the stream is alone or has a long turn.
+                    turn = packets if len(serve) == 1 else 1 if stream.stream_id & UNIDIRECTIONAL else TURN
+                    most = 1 if frames else min(turn, packets - paced, window // (capacity + overhead))
                     cut = self._cut(stream, room, capacity, most)
                     if not cut:  # Flow control blocks this stream, so skip it.
                         serve.popleft()
