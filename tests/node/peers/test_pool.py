@@ -10,6 +10,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import DialTimeout, LimitReached, NoAddresses, Refused
+from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider
 from kukuri_sidecar.node.discovery.race import Race
 from kukuri_sidecar.node.peers import dial
@@ -325,6 +326,16 @@ async def test_strangers_cannot_aim_us_at_an_address(world: World) -> None:
         await a.peers.connect(PeerHint(ids[-1]), 10)
     with pytest.raises(DialTimeout):
         await a.peers.connect(PeerHint(ids[-1], (HostPort(victim, 1029),)), 10)
+
+
+async def test_an_address_that_has_answered_another_protocol_may_be_dialled_often(world: World) -> None:
+    a, b = await world.node(), await world.node()
+    world.net.at[public := SocketAddr("45.1.2.3", 1)] = b.endpoint
+    b.peers.serve("own", lambda _: NOBODY)
+    a.peers.learn(PeerHint(b.id, (HostPort(*public),)), "gossip")
+    for _ in range(HANDSHAKES_PER_MINUTE + 1):
+        (await a.peers.open(b.id, "own", lambda _: NOBODY, is_own=True)).close()
+    assert len(a.endpoint.dials) == HANDSHAKES_PER_MINUTE + 1
 
 
 async def test_gossip_about_private_networks_that_are_not_ours_is_dropped(world: World) -> None:

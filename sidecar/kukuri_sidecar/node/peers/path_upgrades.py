@@ -87,6 +87,14 @@ class PathUpgrades:
                 self._has_relayed = anyio.Event()
             await anyio.sleep(LOOK_S)
 
+    async def tend(self, connection: Connection) -> None:
+        """Do the same for a connection that we have dialled for another protocol, until it closes."""
+        alone = PeerRecord([connection])  # It has a backoff of its own.
+        await anyio.sleep(LOOK_S)
+        while not connection.is_closed:
+            self.look(connection.peer, alone)
+            await anyio.sleep(LOOK_S)
+
     def look(self, endpoint_id: EndpointId, peer: PeerRecord, *, at_once: bool = False) -> None:
         """Try to move the peer's connection from a relay to a direct path, or the reverse.
 

@@ -189,6 +189,10 @@ class PeerPool(Service):
         self._require_dialable(endpoint_id)  # The host may have blocked the peer meanwhile.
         return connection
 
+    async def tend_path(self, connection: Connection) -> None:
+        """Keep a long-lived connection of ``open`` on the best path, until it closes."""
+        await self._upgrades.tend(connection)
+
     def has_open(self, endpoint_id: EndpointId, alpn: str) -> bool:
         """Return whether ``open`` needs no dial."""
         return self._side_dials.find(endpoint_id, alpn) is not None

@@ -36,6 +36,7 @@ class PeerRecord(Struct):
     doubted_for: tuple[HostPort, ...] = ()
     dial: Dial | None = None  # This is None unless a dial is in progress.
     side_dials: dict[str, Dial] = field(default_factory=dict)  # The running dials of other ALPNs.
+    side_address: HostPort | None = None  # Where the last of those has reached the peer.
     backoff: DialBackoff = field(default_factory=DialBackoff)
     vanished_at: float = -inf  # When its last connection timed out; -inf if that was closed.
     is_iroh: bool | None = None  # Whether it is a Rust node; None until it has been connected.

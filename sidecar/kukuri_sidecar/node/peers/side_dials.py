@@ -70,6 +70,8 @@ class SideDials:
         book, mode = self._book, self._config.relay.mode
         # The path of a gossip connection is known to work, even through a router that drops other packets.
         places = [(HostPort(*one.address), True) for one in peer.connections if one.address]
+        # Without this, a protocol that dials for each stream would run into the limit for unproven addresses.
+        places += [(peer.side_address, True)] if peer.side_address else []
         places += [(host, book.is_vouched_for(endpoint_id, host)) for host in book.hosts(endpoint_id)]
         relays = [*filter(None, (one.relay_url for one in peer.connections)), *book.relays(endpoint_id)]
         is_paused = self._absences.is_paused(endpoint_id)
@@ -107,5 +109,6 @@ class SideDials:
         assert connection is not None  # noqa: S101 - only ``is_here`` ends a dial without one
         if dial.has_no_place:
             raise self._eviction.no_place()
+        peer.side_address = HostPort(*connection.address) if connection.address else None
         self._absences.has_news(endpoint_id)
         return connection
