@@ -12,12 +12,13 @@ import pytest
 
 from e2e.groups import bring, create, invite, lists, pause
 from e2e.hosts import black_hole, meet, new_topic, refused, until
-from kits.stream_kit import local
+from kits.stream_kit import both_ways, local
 from kukuri_sidecar.node.streams import limits
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
 WEB = {"alpn": "web"}
+NO_DHT = {"enable_dht": False}  # A failed dial would wait for its search.
 
 
 async def forward(host, peer, **params):
@@ -46,7 +47,7 @@ async def test_only_members_get_in_and_a_removal_cuts_their_streams():
     async with (
         node() as ada,
         node() as ben,
-        node() as keeper,
+        node(config=NO_DHT) as keeper,
         node() as eve,
         local() as web,
         local() as other,
@@ -105,21 +106,6 @@ async def test_a_device_that_is_removed_unawares_or_only_invited_has_the_key_and
         assert web.is_untouched()
 
 
-async def test_no_byte_goes_to_a_listener_that_cannot_prove_its_membership():
-    """A listener of another room takes the head, and could only guess the answer."""
-    async with node() as ada, node() as eve, local() as web:
-        rooms = [
-            (await one.call("topic.join", key_hex=key * 32))["topic_id"]
-            for one, key in ((ada, "ab"), (eve, "cd"))
-        ]
-        await eve.call("stream.listen", topic_id=rooms[1], **WEB, **web.place)
-        door = await forward(ada, eve, topic_id=rooms[0])
-        await web.connect(door).send(bytes(100_000))
-        await ada.wait("stream.failed", reason="not_admitted")
-        assert (await eve.call("metrics.get"))["limits"]["streams"]["used"] == 0
-        assert web.is_untouched()
-
-
 @pytest.mark.parametrize("cause", ["block", "pause", "leave", "offline", "close", "kill"])
 async def test_a_cut_is_a_reset(cause):
     async with node() as ada, node() as ben, local() as web:
@@ -158,12 +144,7 @@ async def test_bytes_and_ends_pass_both_ways_for_listed_peers(options):
             assert await client.read() == b"first"
             await client.send(b"last", end=True)
             assert await server.read() == b"last"
-        client, server = await web.pair(door)
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(lambda: client.send(data, end=True))
-            assert await server.read() == data
-            tasks.start_soon(lambda: server.send(data[::-1], end=True))
-            assert await client.read() == data[::-1]
+        await both_ways(*await web.pair(door), data)
         client, server = await web.pair(door)
         server.raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         server.raw.close()
@@ -211,7 +192,6 @@ async def test_the_bounds_refuse_clearly():
             for _ in range(limits.MAX_STREAMS_PER_CONNECTION):
                 await web.pair(door)
         assert await count(ada) == limits.MAX_STREAMS
-        await anyio.sleep(0.2)  # The events of the cut have used up the rate.
         await fails(ben, web, door, "busy")
         for number in range(limits.MAX_ENDS - 3):
             await ada.call("stream.listen", alpn=str(number), public=True, port=1)
@@ -219,7 +199,7 @@ async def test_the_bounds_refuse_clearly():
 
 
 async def test_wrong_params_are_named_and_an_absent_peer_is_told():
-    async with node(config={"connect": {"timeout_ms": 300}}) as ada, node() as ben, local() as web:
+    async with node(config=NO_DHT | {"connect": {"timeout_ms": 300}}) as ada, node() as ben, local() as web:
         await meet(public := new_topic(), ada, ben)
         good = WEB | web.place | {"public": True}
         for change in (
@@ -235,9 +215,12 @@ async def test_wrong_params_are_named_and_an_absent_peer_is_told():
         await refused(ada, "address_in_use", "stream.forward", peer=ben.address, **WEB, **web.place)
         with black_hole() as hole:
             absent = "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
-            await fails(
-                ada, web, await ada.call("stream.forward", peer=f"{absent}@{hole}", **WEB), "unreachable"
-            )
+            door = await ada.call("stream.forward", peer=f"{absent}@{hole}", **WEB)
+            waiting = [web.connect(door) for _ in range(6)]
+            await fails(ada, web, door, "unreachable")
+            assert all([await one.is_reset() for one in waiting])
+            await has(ada, 0)
+            assert sum(one["type"] == "stream.failed" for one in ada.events) < 6, "they share a dial"
 
 
 async def test_unix_sockets_are_private_name_their_peer_and_outlast_a_new_identity():

@@ -69,9 +69,15 @@ class Node:
     """A running endpoint whose inbound connections get a Recorder each."""
 
     def __init__(
-        self, *, alpns: Sequence[str] = (ALPN,), v4: bool = True, v6: bool = False, **limits: object
+        self,
+        *,
+        alpns: Sequence[str] = (ALPN,),
+        v4: bool = True,
+        v6: bool = False,
+        seed: bytes | None = None,
+        **limits: object,
     ) -> None:
-        self.secret = SecretKey(random.SystemRandom().randbytes(32))
+        self.secret = SecretKey(seed or random.SystemRandom().randbytes(32))
         self.inbound: list[tuple[Connection, Recorder]] = []
         self.wants = True
         self.others: list = []

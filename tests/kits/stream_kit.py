@@ -2,10 +2,11 @@
 
 import asyncio
 import socket
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 
 import anyio
 
+from lab.wire import inside
 from peers.sidecar import DEADLINE_S
 
 
@@ -40,15 +41,20 @@ class Line:
 
 
 class Local:
-    """A service, and the clients that a test opens. All are closed with it."""
+    """A service, and the clients that a test opens. All are closed with it. ``host`` is one of the lab."""
 
-    def __init__(self, path=None):
-        self.listener = socket.socket(socket.AF_UNIX) if path else socket.socket()
+    def __init__(self, path=None, host=None):
+        self.sockets, self._host = [], host
+        self.listener = self._socket(path)
         self.listener.bind(path or ("127.0.0.1", 0))
         self.listener.listen(512)
         self.listener.setblocking(False)
         self.place = {"path": path} if path else {"port": self.listener.getsockname()[1]}
-        self.sockets = [self.listener]
+
+    def _socket(self, path):
+        with inside(self._host.name) if self._host else nullcontext():
+            self.sockets.append(socket.socket(socket.AF_UNIX) if path else socket.socket())
+        return self.sockets[-1]
 
     async def accept(self):
         with anyio.fail_after(DEADLINE_S):
@@ -63,8 +69,7 @@ class Local:
         return True
 
     def connect(self, forward):
-        raw = socket.socket(socket.AF_UNIX) if forward["path"] else socket.socket()
-        self.sockets.append(raw)
+        raw = self._socket(forward["path"])
         raw.connect(forward["path"] or ("127.0.0.1", forward["port"]))
         return Line(raw)
 
@@ -75,10 +80,19 @@ class Local:
 
 
 @asynccontextmanager
-async def local(path=None):
-    service = Local(path)
+async def local(path=None, host=None):
+    service = Local(path, host)
     try:
         yield service
     finally:
         for one in service.sockets:
             one.close()
+
+
+async def both_ways(one, other, data):
+    """Send ``data`` and an end one way, and then its reverse back over the half-closed connection."""
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(lambda: one.send(data, end=True))
+        assert await other.read() == data
+        tasks.start_soon(lambda: other.send(data[::-1], end=True))
+        assert await one.read() == data[::-1]

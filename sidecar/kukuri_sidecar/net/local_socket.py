@@ -32,7 +32,7 @@ class LocalSocket:
 
     def __init__(self, raw: socket.socket) -> None:
         self._raw, self._loop = raw, asyncio.get_running_loop()
-        self._is_reading = self._is_writing = False
+        self._is_reading = self._is_writing = self._is_reset = False
         raw.setblocking(False)
         with suppress(OSError):  # macOS refuses options once the other end has gone.
             raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER.pack(1, 0))
@@ -74,25 +74,28 @@ class LocalSocket:
     def on_readable(self, callback: Callable[[], None] | None) -> None:
         """Start or stop reporting data."""
         if callback and not self._is_reading:
-            self._loop.add_reader(self._raw, callback)
+            self._loop.add_reader(self._raw.fileno(), callback)
         elif self._is_reading and not callback:
-            self._loop.remove_reader(self._raw)
+            self._loop.remove_reader(self._raw.fileno())
         self._is_reading = callback is not None
 
     def on_writable(self, callback: Callable[[], None] | None) -> None:
         """Start or stop reporting room."""
         if callback and not self._is_writing:
-            self._loop.add_writer(self._raw, callback)
+            self._loop.add_writer(self._raw.fileno(), callback)
         elif self._is_writing and not callback:
-            self._loop.remove_writer(self._raw)
+            self._loop.remove_writer(self._raw.fileno())
         self._is_writing = callback is not None
 
     def read(self, most: int) -> bytes | None:
         """Return data, no bytes at the end, or None if there is none yet. Raises OSError."""
         try:
-            return self._raw.recv(most)
+            data = self._raw.recv(most)
         except (BlockingIOError, InterruptedError):
             return None
+        if self._is_reset and not data:
+            raise ConnectionResetError
+        return data
 
     def write(self, data: bytes | bytearray) -> int:
         """Return how much the system has taken. Raises OSError."""
@@ -100,6 +103,9 @@ class LocalSocket:
             return self._raw.send(data)
         except (BlockingIOError, InterruptedError):
             return 0
+        except ConnectionResetError:
+            self._is_reset = True  # Linux reports it only once, and then shows the reader a clean end.
+            raise
 
     def end_writing(self) -> None:
         """Let the other program read the end of the data. Raises OSError."""

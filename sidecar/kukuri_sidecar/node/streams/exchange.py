@@ -22,15 +22,15 @@ from kukuri_sidecar.node.streams.ends import End, Forward, Listener
 from kukuri_sidecar.node.streams.hub import Hub, Judge
 from kukuri_sidecar.node.streams.pipe import Budget, Pipe
 from kukuri_sidecar.node.topics.topics import Topics
-from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.wire import streams as wire
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 from kukuri_sidecar.wire.streams import HEAD_BYTES, ROOM_ALPN, TAG_BYTES, Code
 
 CREDIT_POLL_S = 0.005  # Nothing tells when the peer allows another stream.
-OPEN_S = 10.0  # A stream waits this long for that, and as long for its service.
-EVENTS_PER_S = 10.0  # Strangers can cause failures at will.
+OPEN_S = 10.0  # A stream waits this long for that, and as long for its service or the listener's proof.
+EVENTS_PER_S = 10.0  # For each listener and forward, as strangers can cause failures at will.
 NO_ALPN = 0x178  # RFC 9001 section 4.8: 0x100 and the TLS alert no_application_protocol
 
 _FAULTS: dict[Code, tuple[StreamFault, str]] = {
@@ -54,8 +54,9 @@ class Exchange:
         self.budget = Budget()
         self._context, self._peers, self._topics, self._tasks = context, peers, topics, tasks
         self._doors: dict[int, LocalListener] = {}
+        self._dials: dict[Pipe, anyio.CancelScope] = {}
         self._last_number = 0
-        self._events = TokenBucket(EVENTS_PER_S, EVENTS_PER_S)
+        self._events = BucketPerKey(EVENTS_PER_S, EVENTS_PER_S, limits.MAX_ENDS)
 
     # --- for the host --------------------------------------------------------------------------------------
 
@@ -200,29 +201,39 @@ class Exchange:
         elif forward.topic_id and not self.keys_for(forward.topic_id, forward.peer):
             pipe.abort(Code.NOT_ADMITTED)
         else:
+            self._dials[pipe] = anyio.CancelScope()
             self._tasks.start_soon(self._dial, pipe, forward)
 
     async def _dial(self, pipe: Pipe, forward: Forward) -> None:
-        try:
-            connection = await self._peers.open(
-                forward.peer,
-                _alpn_of(forward),
-                partial(self._hub, judge=None),
-                is_own=forward.dials_each_time,
-            )
-        except SidecarError as exc:
-            if isinstance(exc, HandshakeFailed) and exc.details.get("code") == NO_ALPN:
-                pipe.abort(Code.NOT_LISTENING)
-            elif not pipe.is_over:
-                # The error's text may have addresses, which pages must not learn from an event.
-                self._tell(
-                    forward,
-                    forward.peer,
-                    "unreachable",
-                    f"the dial has failed with `{exc.kind}`: see peer.connect",
-                )
-                pipe.abort(Code.ABORTED)
+        def established(connection: Connection) -> Hub:
+            self._tasks.start_soon(self._peers.tend_path, connection)
+            return self._hub(connection, None)
+
+        if pipe.is_over:
             return
+        with self._dials[pipe]:
+            try:
+                connection = await self._peers.open(
+                    forward.peer, _alpn_of(forward), established, is_own=forward.dials_each_time
+                )
+            except SidecarError as exc:
+                if not pipe.is_over:
+                    self._dial_failed(forward, exc)
+            else:
+                self._dials.pop(pipe, None)
+                await self._await_stream(connection, pipe, forward)
+
+    def _dial_failed(self, forward: Forward, error: SidecarError) -> None:
+        """End all that wait for this dial, as each would otherwise wait out the others' timeouts."""
+        is_unknown = isinstance(error, HandshakeFailed) and error.details.get("code") == NO_ALPN
+        if not is_unknown:
+            # The error's text may have addresses, which pages must not learn from an event.
+            text = f"the dial has failed with `{error.kind}`: see peer.connect"
+            self._tell(forward, forward.peer, "unreachable", text)
+        for pipe in [one for one in self._dials if one.end is forward]:
+            pipe.abort(Code.NOT_LISTENING if is_unknown else Code.ABORTED)
+
+    async def _await_stream(self, connection: Connection, pipe: Pipe, forward: Forward) -> None:
         hub = cast("Hub", connection.user)
         hub.is_single = forward.dials_each_time
         with anyio.move_on_after(OPEN_S):
@@ -231,6 +242,8 @@ class Exchange:
         if pipe.stream_id < 0:
             pipe.is_lost = connection.is_closed
             pipe.abort(Code.BUSY)
+            if hub.is_single:
+                connection.close(0, "done")
 
     def _open_stream(self, hub: Hub, pipe: Pipe, forward: Forward) -> bool:
         """Return False if the peer allows no further stream yet."""
@@ -254,6 +267,7 @@ class Exchange:
                 hub.refuse(stream_id, Code.NOT_ADMITTED)
             elif not may_start:
                 hub.proven.add(topic_id)
+                self._context.timer_queue.cancel(pipe)
                 pipe.start()
             return TAG_BYTES
 
@@ -261,6 +275,9 @@ class Exchange:
         hub.connection.send(stream_id, head)
         if may_start:
             pipe.start()
+        else:
+            due = anyio.current_time() + OPEN_S
+            self._context.timer_queue.set(pipe, due, lambda _: pipe.abort(Code.NOT_ADMITTED))
         return True
 
     # --- both ----------------------------------------------------------------------------------------------
@@ -274,13 +291,16 @@ class Exchange:
 
     def _ended(self, pipe: Pipe, code: Code | None) -> None:
         del self.pipes[pipe]
+        self._context.timer_queue.cancel(pipe)
+        if dial := self._dials.pop(pipe, None):
+            dial.cancel()
         if pipe.is_lost:
             self._tell(pipe.end, pipe.peer, "lost", _LOST)
         elif code in _FAULTS:
             self._tell(pipe.end, pipe.peer, *_FAULTS[code])
 
     def _tell(self, end: End, peer: EndpointId, reason: StreamFault, message: str) -> None:
-        if self._events.take(anyio.current_time()):
+        if self._events.of(end.number).take(anyio.current_time()):
             self._context.emit(StreamFailedEvent(end.number, peer.hex(), reason, message))
 
 

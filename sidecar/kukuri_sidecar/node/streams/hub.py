@@ -45,7 +45,7 @@ class Hub:
         self._pipes: dict[int, Pipe] = {}
         self._heads: dict[int, tuple[bytes, Judge]] = {}
         self._waiting: dict[Pipe, None] = {}
-        self._unread_bytes = self._aside_bytes = 0
+        self._unread_bytes = self._aside_bytes = self._next_id = 0
 
     def add(self, pipe: Pipe, stream_id: int, judge: Judge | None = None) -> None:
         """Give a stream its pipe. With ``judge``, the peer's data has a head."""
@@ -101,25 +101,34 @@ class Hub:
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
         """Read a head, or pass data on."""
-        if stream_id in self._heads or stream_id not in self._pipes:
-            before, judge = self._heads.pop(
-                stream_id, (b"", None if stream_id & _NOT_A_CALLERS else self._judge)
-            )
-            data = before + data
-            size = judge(self, stream_id, data) if judge else None
-            if size is None and judge and not end:
+        self._notice(stream_id)
+        if head := self._heads.pop(stream_id, None):
+            data, judge = head[0] + data, head[1]
+            if (size := judge(self, stream_id, data)) is not None:
+                connection.consume(stream_id, size)
+                data = data[size:]
+            elif end:
+                self.refuse(stream_id, Code.NOT_ADMITTED)
+            else:
                 self._heads[stream_id] = data, judge
                 return
-            if size is None:
-                self.refuse(stream_id, Code.NOT_ADMITTED)
-            size = (size or 0) if stream_id in self._pipes else len(data)
-            connection.consume(stream_id, size)
-            data = data[size:]
         if pipe := self._pipes.get(stream_id):
             pipe.received(data, end)
+        else:
+            self.refuse(stream_id, Code.NOT_ADMITTED)  # An earlier refusal keeps its code.
+            connection.consume(stream_id, len(data))
+
+    def _notice(self, stream_id: int) -> None:
+        """Have each of the peer's streams judged once. One opens all lower ones, which may stay silent."""
+        if self._judge and stream_id >= self._next_id and not stream_id & _NOT_A_CALLERS:
+            overtaken, self._next_id = range(self._next_id, stream_id, 4), stream_id + 4
+            self._heads |= dict.fromkeys((*overtaken, stream_id), (b"", self._judge))
+            for one in overtaken:
+                self.stream_data(self.connection, one, b"", False)
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
         """Pass a reset on. Other programs have codes of their own."""
+        self._notice(stream_id)
         self._heads.pop(stream_id, None)
         is_known = not connection.is_iroh and code in list(Code)
         self.refuse(stream_id, Code(code) if is_known else Code.ABORTED)

@@ -15,7 +15,7 @@ READ_BYTES = 256 << 10
 WINDOW_BYTES = 256 << 10  # A stream that has moved this much asks for a wider window.
 WIDER_BYTES = 704 << 10  # Both together stay below the limit of a stream's backlog.
 WIDE_STREAMS = 8  # So many have it at a time, which bounds the memory.
-UNSENT_BYTES = 16 << 20  # All streams share this for what their peers have not acknowledged.
+UNSENT_BYTES = 8 << 20  # All streams share this for what their peers have not acknowledged.
 
 
 class Budget:
