@@ -29,6 +29,9 @@ bench-signed: $(CAN_TEST) $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,
 bench-sendme: $(CAN_TEST) $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
 
+bench-streams: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) $(DUMBPIPE) ## [ARGS=--source]: streams beside blob.get and dumbpipe, and 100 at once (root; under a minute)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/streams.py $(ARGS)
+
 bench-files: $(CAN_TEST) $(BINARY) ## [ARGS="--only picture large"]: files beside iroh-blobs, over distance, and beside messages (root; 4 minutes)
 	@build/need.sh cargo
 	@tests/peers/build_rust_peers.sh --release

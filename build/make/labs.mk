@@ -9,6 +9,15 @@ $(SENDME):
 sendme: $(CAN_TEST) $(SENDME) ## a file and a folder to and from the real sendme, in network namespaces (root; cargo builds it outside the clone)
 	$(PY) -m pytest -m slow tests/interop/test_sendme.py $(ARGS)
 
+DUMBPIPE_ROOT := $(call escaped,$(HOME))/.cache/kukuri-sidecar/dumbpipe
+DUMBPIPE := $(DUMBPIPE_ROOT)/bin/dumbpipe
+$(DUMBPIPE):
+	@build/need.sh cargo
+	cargo install dumbpipe --version 0.40.1 --locked --root $(DUMBPIPE_ROOT)
+
+dumbpipe: $(CAN_TEST) $(DUMBPIPE) ## streams to and from the real dumbpipe, in network namespaces (root; cargo builds it outside the clone)
+	$(PY) -m pytest -m slow tests/interop/test_dumbpipe.py $(ARGS)
+
 loss: $(CAN_TEST) ## [ARGS="--seeds 3"]: delivery times over lossy paths and shares of a full queue, beside Reno and Cubic
 	PYTHONPATH=sidecar:tests $(PY) -m sim.loss_report $(ARGS)
 

@@ -50,7 +50,10 @@ NEEDS = {
         "the right to a mount namespace",
         lambda: _works("unshare", "-rm", "mount", "-t", "tmpfs", "none", "/mnt"),
     ),
-    "debian": ("the router and the proxies that make fetches on Debian", (DEBIAN / ".ready").exists),
+    "debian": (
+        "the router, the proxies and the sshd that make fetches on Debian",
+        (DEBIAN / ".ready").exists,
+    ),
     "proc": ("the /proc of Linux", Path("/proc/self/statm").exists),
     "ipv6": ("IPv6 on loopback", lambda: _can_bind(socket.AF_INET6, "::1")),
     "locales": ("the sources of glibc's locales", Path("/usr/share/i18n/charmaps").exists),

@@ -11,6 +11,7 @@ import pytest
 from lab.router import DEBIAN, START_S
 
 TINYPROXY, MICROSOCKS = (DEBIAN / "usr" / "bin" / name for name in ("tinyproxy", "microsocks"))
+SSHD = DEBIAN / "usr" / "sbin" / "sshd"
 needs_proxies = pytest.mark.needs("lab", "debian")
 BRIDGES = ("docker0", *(f"br-{number:012x}" for number in range(4)), "virbr0", "vmnet8", "lab-bridge")
 VPN_MTU = 1420
@@ -104,3 +105,33 @@ def private_tls(host, folder):
     front = Path(__file__).parents[1] / "peers" / "tls_front.py"
     with _listening(host, 443, [sys.executable, front, host.address, server]):
         yield authority
+
+
+@contextmanager
+def ssh_server(host, folder):
+    """Run Debian's sshd at port 22 with new keys; yields the command of a client for the user `friend`."""
+    for name in ("host_key", "user_key"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / name], check=True)
+    (folder / "known_hosts").write_text(f"home {(folder / 'host_key.pub').read_text()}")
+    (folder / "passwd").write_text(f"friend:*:0:0::{folder}:/bin/sh\nsshd:*:65534:65534::/:/bin/false\n")
+    (folder / "sshd.conf").write_text(
+        f'HostKey "{folder}/host_key"\nAuthorizedKeysFile "{folder}/user_key.pub"\n'
+        "AuthenticationMethods publickey\nStrictModes no\nPidFile none\nLogLevel ERROR\n"
+    )
+    # sshd needs a user and a folder of its own. A host's mounts are private, so the machine gets neither.
+    script = 'mount --bind "$0" /etc/passwd && mount -t tmpfs -o mode=755 none /run && mkdir /run/sshd'
+    libraries = ":".join(map(str, DEBIAN.glob("**/lib/*-linux-gnu*")))
+    server = ["env", f"LD_LIBRARY_PATH={libraries}", SSHD, "-4De", "-f", folder / "sshd.conf"]
+    (folder / "ssh.conf").write_text(
+        f'User friend\nIdentityFile "{folder}/user_key"\nUserKnownHostsFile "{folder}/known_hosts"\n'
+        "HostKeyAlias home\nIdentitiesOnly yes\nIdentityAgent none\nBatchMode yes\n"
+    )
+    with _listening(host, 22, ["sh", "-c", f'{script} && exec "$@"', folder / "passwd", *server]):
+        yield ["ssh", "-F", str(folder / "ssh.conf")]
+
+
+@contextmanager
+def web_server(host, folder):
+    """Serve a folder at port 80."""
+    with _listening(host, 80, [sys.executable, "-m", "http.server", "-b", "0.0.0.0", "-d", folder, 80]):
+        yield
