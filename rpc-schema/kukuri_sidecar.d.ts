@@ -2266,7 +2266,7 @@ export interface StreamEnd {
   connections: Array<StreamConnection>;
 }
 
-/** A stream was refused or cut, so its local connection was reset. At most 10 come in a second. */
+/** A stream was refused or cut, so its local connection was reset. Each end causes up to 10 a second. */
 export interface StreamFailedEvent {
   type: "stream.failed";
   /** The result of the `stream.listen` or `stream.forward`. */

@@ -2089,7 +2089,7 @@ class StreamEnd(TypedDict, total=False):
     """Its open streams."""
 
 class StreamFailedEvent(EventHeader, total=False):
-    """A stream was refused or cut, so its local connection was reset. At most 10 come in a second."""
+    """A stream was refused or cut, so its local connection was reset. Each end causes up to 10 a second."""
     type: Required[Literal["stream.failed"]]
     stream: Required[int]
     """The result of the `stream.listen` or `stream.forward`."""

@@ -591,7 +591,7 @@ StreamFault = Literal["unreachable", "not_admitted", "not_listening", "no_servic
 
 
 class StreamFailedEvent(Event, tag="stream.failed"):
-    """A stream was refused or cut, so its local connection was reset. At most 10 come in a second."""
+    """A stream was refused or cut, so its local connection was reset. Each end causes up to 10 a second."""
 
     stream: Annotated[int, Meta(description="The result of the `stream.listen` or `stream.forward`.")]
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The peer.")]
