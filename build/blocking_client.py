@@ -27,6 +27,7 @@ DIFFERENCES = {
         "name, data, timeout_s, None)": "name, data, timeout_s, signal)",
         " Cancelling a read loses no message.": "",
     },
+    "streams.py": {},
     "state.py": {
         " Cancelling a read loses nothing.": "",
         "from another task": "from another thread",

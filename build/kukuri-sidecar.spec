@@ -23,7 +23,7 @@ analysis = Analysis(
     hiddenimports=[
         "_cffi_backend",
         *(f"kukuri_sidecar.rpc.methods.{file.stem}" for file in sorted(Path(SPECPATH, "../sidecar/kukuri_sidecar/rpc/methods").glob("[a-z]*.py"))),
-        *(f"kukuri_sidecar.terminal.{name}" for name in "backup chat completion doctor receive resolve restore rooms send watch".split()),
+        *(f"kukuri_sidecar.terminal.{name}" for name in "backup chat completion doctor expose forward receive resolve restore rooms send watch".split()),
     ],
     # tests/e2e/test_frozen_imports.py fails when a newer standard library needs one of these.
     excludes=[
