@@ -91,6 +91,10 @@ pub(crate) async fn restore<R: Runtime>(
 }
 
 fn require(scope: &Scope, method: &str) -> Result<()> {
+    // Streams reach any local port, so not even `allow-call` can grant them.
+    if method.starts_with("stream.") {
+        return Err(Error::new("not_allowed", format!("no page may call {method}: call it from Rust")));
+    }
     if scope.denied.has_method(method) {
         return Err(Error::new(
             "not_allowed",

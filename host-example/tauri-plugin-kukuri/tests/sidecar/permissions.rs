@@ -93,3 +93,13 @@ fn a_denied_invitation_is_not_made() {
         assert_eq!(page.invitations(), 0);
     }
 }
+
+#[test]
+fn no_capability_grants_streams() {
+    let methods = ["stream.listen", "stream.forward", "stream.list", "stream.close"];
+    let rules = Rules { allow: vec![json!({ "methods": methods })], ..Rules::default() };
+    let page = page::Page::open(Options { ephemeral: true, ..Options::default() }, rules);
+    for method in methods {
+        assert_eq!(page.call(method, &json!({})), "not_allowed");
+    }
+}
