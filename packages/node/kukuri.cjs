@@ -15,7 +15,7 @@ const Kukuri = {
     const known = knownOptions("Kukuri.open", given, OPTIONS);
     const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
-    const { eventFilter, Rooms } = await import("./rooms.mjs");
+    const [{ eventFilter, Rooms }, { Streams }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs")]);
     const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
@@ -37,6 +37,7 @@ const Kukuri = {
       events: kept.subscribe(filter, { highWaterMark: EVENTS_AHEAD }),
       types: filter.types,
       tidyName,
+      Streams,
       call,
       name: NAME,
       hasProfile: !ephemeral,

@@ -12,8 +12,9 @@ import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "end"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "streamFailed", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
+const NO_STREAMS = { kind: "not_allowed", message: "no page may expose or forward a port, under any permission: do it in the page's host" };
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` and `blob.kept` take
 const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 
@@ -83,6 +84,10 @@ export class Room {
       use: ({ schemas, names }) => {
         if (this.#checks.use(schemas)) this.#state.reload();
         this.#names.isOn ||= Boolean(names) && access !== "keeper";
+      },
+      streamFailed: (failure) => {
+        this.#emit("streamFailed", failure);
+        return this.#listeners.get("streamFailed").size > 0;
       },
       hear: (event) => this.#hear(event),
       list: (members) => this.#list(members),
@@ -249,6 +254,20 @@ export class Room {
 
   request(memberId, name, data, options) {
     return this.#requests.request(memberId, name, data, options);
+  }
+
+  async expose(name, place) {
+    return await this.#streams("expose").expose(name, place);
+  }
+
+  async forward(member, name, options) {
+    return await this.#streams("forward").forward(member, name, options);
+  }
+
+  #streams(what) {
+    const streams = this.#node.streams();
+    if (!streams) throw this.#node.errorOf(what, NO_STREAMS);
+    return streams;
   }
 
   messages(options = {}) {

@@ -1,4 +1,4 @@
-import type { BlobProgressEvent, HistoryParams, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { BlobProgressEvent, ErrorKind, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -323,6 +323,41 @@ export interface RequestOptions {
 /** `data` is whatever the member `from` has sent: check it. `signal` aborts once nobody waits for the answer. `person` is that of `from`, in a group. */
 export type RequestHandler<Asked = any, Answer = unknown> = (data: Asked, from: string, signal: AbortSignal, person?: string) => Answer | PromiseLike<Answer>;
 
+/** What `expose` and `forward` return. It comes back after a restart of the sidecar, and ends with the room. */
+export interface RoomStream {
+  /** The name of the service in the room. */
+  readonly name: string;
+  /** The port on 127.0.0.1; null if it has a `path`. */
+  readonly port: number | null;
+  /** The path of the Unix socket; null if it has a `port`. */
+  readonly path: string | null;
+  /** It has ended: by `close`, with the room, or as it could not come back after a restart. */
+  readonly closed: boolean;
+  /** Ends it, and resets its open connections. */
+  close(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** A local service that the members of a room can reach. */
+export interface Exposed extends RoomStream {
+  /** Returns the member whose open connection comes from this port, such as `socket.remotePort`; null if it is nobody's. */
+  whose(sourcePort: number | undefined): Promise<{ id: string; person?: string } | null>;
+}
+
+/** A local port or path that leads to a member's service. */
+export interface Forward extends RoomStream {
+  /** The id of the device that it leads to. */
+  readonly member: string;
+}
+
+export interface StreamFailure {
+  stream: Exposed | Forward;
+  member: string | null;
+  /** The kind of an error, such as `address_in_use`, if `stream` could not come back after a restart. */
+  reason: StreamFailedEvent["reason"] | ErrorKind;
+  message: string;
+}
+
 export interface RoomEntry<Value = any> {
   key: string;
   /** Whatever the author has written: check it before you use it. */
@@ -408,6 +443,8 @@ export interface RoomEvents<Value = any> {
   invalid: { id?: string; key?: string; author: string; person?: string; value: unknown; reason: string };
   /** Called at once, and whenever the group is renamed. */
   name: string | null;
+  /** A connection was refused or cut, or `stream` is closed as it could not come back after a restart. */
+  streamFailed: StreamFailure;
   /** The room was left, disposed of or closed, or has failed with `error`. Called at once if that has happened. */
   end: { error?: Error };
   /** `state.full` has changed. */
@@ -485,6 +522,10 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   handle<Asked = any, Answer = unknown>(name: string, handler: RequestHandler<Asked, Answer> | null): Promise<void>;
   /** Returns what a member's handler answers. Fails with `no_handler`, `handler_failed`, `member_absent`, `request_timeout` or `cancelled`. */
   request<Answer = any>(memberId: string, name: string, data?: unknown, options?: RequestOptions): Promise<Answer>;
+  /** Lets the members of a private room or a group reach a local port or Unix socket. The service sees them all as localhost. Not in pages. */
+  expose(name: string, portOrPath: number | string): Promise<Exposed>;
+  /** Opens a local port, by default any, or a Unix socket that leads to what a member exposes. A person stands for its only device. Not in pages. */
+  forward(member: string | RoomMember | RoomPerson, name: string, options?: { port?: number; path?: string }): Promise<Forward>;
   /** Each message once, including your own. With `past`, the stored ones come first. It ends with the room. With `folded`, a message comes again when it changes. */
   messages(options?: MessagesOptions): AsyncIterableIterator<RoomMessage<Data>>;
   /** Returns a page of the stored messages that match, by default the newest. */

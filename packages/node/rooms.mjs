@@ -20,7 +20,7 @@ const OLDER = "the sidecar is older than this client, so loops may repeat own me
 export async function eventFilter(call, name) {
   const answer = await call("topic.unfollow", { cursor: NO_CURSOR }).catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
   if (!answer) return { types: [...TYPES, "topic.message"] };
-  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", "topic.marked", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES];
+  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", "topic.marked", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES, "stream.*"];
   return "was_open" in answer ? { types, cursor_prefix: `${name} ` } : { types }; // A sidecar has both fields or neither.
 }
 
@@ -30,7 +30,7 @@ export class Rooms {
   #switching = Promise.resolve();
   #host;
   #isOlder;
-  #joined = new Map(); // topic id → { room, joins, notes, inside, rejoin, isLost }
+  #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost }
   #progress = new Set();
   #turn = Promise.resolve();
   #isClosed = false;
@@ -40,6 +40,7 @@ export class Rooms {
    * `host` has `call`, `close`, `events`, `types`, `tidyName`, `absolute`, `isDeath`, `closedError`, `errorOf`, `hasProfile`,
    * `name`, `run` and `runOf`, each in the way of its platform. `run` waits for a process, and returns what tells it from the
    * others; `runOf` returns that for an event. `name` tells this host's cursors from those of others at the same sidecar.
+   * Only a host that is no page has `Streams`, and its `runOf` without an event returns the latest process.
    */
   constructor(host, id) {
     this.#host = host;
@@ -163,6 +164,7 @@ export class Rooms {
       else if (event.type === "blob.unavailable") for (const id of event.topic_ids) await this.#joined.get(id)?.inside.hear(event);
       else if (event.type === "topic.entry") await inside?.loops.hear(event, this.#host.runOf(event));
       else if (event.type.startsWith("state.")) await inside?.state.hear(event, this.#host.runOf(event));
+      else if (event.type === "stream.failed") for (const { streams } of this.#joined.values()) streams?.hear(event, this.#host.runOf(event));
       else if (event.type === "node.changed") await this.#checkId(event.endpoint_id);
       else await inside?.hear(event);
     }
@@ -250,6 +252,7 @@ export class Rooms {
     entry.isLost = false;
     entry.joins.add(last.params, last.joined);
     await this.#update(entry, last.joined);
+    await entry.streams?.restore();
   }
 
   async #follow({ room, inside: { loops } }, run) {
@@ -348,6 +351,7 @@ export class Rooms {
         },
         attach: (inside) => (entry.inside = inside),
         update: rejoin,
+        streams: () => entry.streams,
         inTopic: async (method, params, options) => {
           requireJoined(); // By now the id may name another room, even a public one.
           if (entry.isLost) await rejoin(); // A new process may know the topic, but has no cursor for what we send.
@@ -374,7 +378,9 @@ export class Rooms {
             entry.error = new Error("this room was left");
             entry.inside.loops.end();
             entry.inside.requests.abortAll("left");
+            entry.streams?.end();
             entry.inside.end();
+            await entry.streams?.free();
             // `remembered` leaves out a paused topic.
             const stays = !forget && (await this.call("topic.list", { topic_ids: [topic_id] })).topics[0]?.remember;
             if (stays) return entry.inside.requests.close(topic_id);
@@ -388,8 +394,19 @@ export class Rooms {
       },
       joined,
     );
+    if (this.#host.Streams) entry.streams = this.#streamsOf(entry, requireJoined);
     this.#joined.set(topic_id, entry);
     return entry;
+  }
+
+  #streamsOf(entry, requireJoined) {
+    const { absolute, isDeath, runOf, Streams } = this.#host;
+    const ready = async () => {
+      requireJoined();
+      const run = await this.#host.run();
+      if (entry.isLost || !entry.inside.loops.follows(run)) await this.#enterAgain(entry, run);
+    };
+    return new Streams({ room: entry.room, call: this.call, absolute, isDeath, run: runOf, inTurn: (work) => this.#inTurn(work), ready, tell: entry.inside.streamFailed });
   }
 
   /** Pauses the topic unless another window has it open, which an older sidecar cannot tell. */
@@ -413,7 +430,9 @@ export class Rooms {
         this.#joined.delete(topic_id);
         entry.error = error;
         entry.inside.loops.end(error);
+        entry.streams?.end();
         entry.inside.end(error);
+        await this.#inTurn(() => entry.streams?.free());
       }
     };
     return Promise.all(Array.from(this.#joined, recover));
@@ -434,6 +453,8 @@ export class Rooms {
     for (const entry of this.#joined.values()) entry.error = error;
     for (const { inside } of this.#joined.values()) inside.loops.end(error);
     for (const [topic_id, { inside }] of this.#joined) inside.requests.close(topic_id);
+    for (const { streams } of this.#joined.values()) streams?.end();
+    for (const { streams } of error ? this.#joined.values() : []) void this.#inTurn(() => streams?.free());
     for (const { inside } of this.#joined.values()) inside.end(error);
     this.#joined.clear();
   }

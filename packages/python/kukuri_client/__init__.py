@@ -23,6 +23,7 @@ from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.diagnosis import Diagnosis, Finding
 from kukuri_client.rooms.group import Doubt, Invitation, Late, Person
 from kukuri_client.rooms.settings import Settings
+from kukuri_client.rooms.streams import Caller, StreamFailure
 from kukuri_client.rooms.values import (
     Entry,
     Fetched,
@@ -40,15 +41,19 @@ from kukuri_client.rooms.values import (
 from kukuri_client.session import TIMEOUT_S as TIMEOUT_S
 from kukuri_client.session import Json as Json
 from kukuri_client.state import State, Watch
+from kukuri_client.streams import Exposed, Forward
 from kukuri_client.subscription import Subscription
 
 __all__ = [
     "MAX_WAITING_EVENTS",
+    "Caller",
     "Diagnosis",
     "Doubt",
     "Entry",
+    "Exposed",
     "Fetched",
     "Finding",
+    "Forward",
     "Gap",
     "Invalid",
     "Invitation",
@@ -72,6 +77,7 @@ __all__ = [
     "SidecarClosed",
     "SidecarExit",
     "State",
+    "StreamFailure",
     "Subscription",
     "Synced",
     "TestNetwork",

@@ -8,7 +8,7 @@ from typing import Any, Literal, Protocol, TypeVar, overload
 
 from kukuri_client.rooms.base import RoomBase
 from kukuri_client.rooms.diagnosis import Diagnosis
-from kukuri_client.rooms.group import Invitation
+from kukuri_client.rooms.group import Invitation, Person
 from kukuri_client.rooms.node import NodeState
 from kukuri_client.rooms.queries import (
     LEFT_OUT,
@@ -24,9 +24,11 @@ from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, REQUEST_S, Handler, Signal
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Steps
-from kukuri_client.rooms.values import Fetched, Message, Page, Sent, SentPrivate, Synced
+from kukuri_client.rooms.streams import Place, device_of, forward_params, listen_params
+from kukuri_client.rooms.values import Fetched, Member, Message, Page, Sent, SentPrivate, Synced
 from kukuri_client.session import Json
 from kukuri_client.state import State
+from kukuri_client.streams import Exposed, Forward
 
 T = TypeVar("T")
 
@@ -113,6 +115,33 @@ class Room(RoomBase):
         ``request_timeout``.
         """
         return self._node._run(self._state.requests.request(member_id, name, data, timeout_s, signal))
+
+    def expose(self, name: str, port_or_path: Place) -> Exposed:
+        """Let the members of a private room or a group reach a local port or Unix socket under this name.
+
+        The service sees them all as localhost. This lasts through restarts, until ``close`` or the room ends.
+        """
+        streams = self._state.streams
+        exposed = Exposed("stream.listen", listen_params(name, port_or_path), streams, self._node)
+        self._node._run(streams.add(exposed))
+        return exposed
+
+    def forward(
+        self,
+        member: str | Member | Person,
+        name: str,
+        *,
+        port: int | None = None,
+        path: FilePath | None = None,
+    ) -> Forward:
+        """Open a local port, by default any, or a Unix socket that leads to what a member exposes.
+
+        A person stands for its only device. The event ``stream_failed`` says why a connection was reset.
+        """
+        params = forward_params(device_of(member, self.people, self._node._state.id), name, port, path)
+        forward = Forward("stream.forward", params, self._state.streams, self._node)
+        self._node._run(self._state.streams.add(forward))
+        return forward
 
     def messages(
         self,

@@ -46,9 +46,12 @@ from kukuri_client.aio.kukuri import AsyncMessages as Messages
 from kukuri_client.aio.kukuri import AsyncRoom as Room
 from kukuri_client.aio.state import AsyncState as State
 from kukuri_client.aio.state import AsyncWatch as Watch
+from kukuri_client.aio.streams import AsyncExposed as Exposed
+from kukuri_client.aio.streams import AsyncForward as Forward
 from kukuri_client.aio.subscription import AsyncSubscription as Subscription
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.settings import Settings
+from kukuri_client.rooms.streams import Caller, StreamFailure
 
 __all__ = ["KeptSidecar", "Kukuri", "Messages", "Room", "Sidecar", "State", "Subscription", "Watch"]
 __all__ += [
@@ -74,4 +77,5 @@ __all__ += [
     "Synced",
     "TestNetwork",
 ]
+__all__ += ["Caller", "Exposed", "Forward", "StreamFailure"]
 __all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "find_sidecar", "tidy_name"]

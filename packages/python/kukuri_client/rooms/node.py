@@ -27,6 +27,7 @@ from kukuri_client.rooms.room import Listener, RoomState
 from kukuri_client.rooms.settings import settings_of
 from kukuri_client.rooms.state import NAME_KEYS, explain_join
 from kukuri_client.rooms.steps import Call, NextEvent, Steps, Tell, Turn, Until
+from kukuri_client.rooms.streams import STREAM_TYPES
 from kukuri_client.rooms.switch import Switch
 from kukuri_client.rooms.values import Gap
 from kukuri_client.session import Json
@@ -85,7 +86,7 @@ class NodeState:
         types = TYPES + (
             ["topic.message"]
             if self.is_older
-            else [*HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES]
+            else [*HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES, *STREAM_TYPES]
         )
         # A sidecar has both fields or neither.
         return {"types": types, "cursor_prefix": PREFIX} if "was_open" in answer else {"types": types}
@@ -165,6 +166,22 @@ class NodeState:
         """Join a room again, with changed params."""
         yield from self._turn.take(self._enter_again(room, changes))
 
+    @property
+    def latest_run(self) -> int:
+        """What tells the latest process from the others."""
+        return self._starts
+
+    def in_turn(self, work: Steps[None]) -> Steps[None]:
+        """Run ``work`` while no room is being joined."""
+        return self._turn.take(work)
+
+    def make_ready(self, room: RoomState) -> Steps[None]:
+        """Within a turn, wait until a process has the room."""
+        room.require_joined()
+        run = yield from self.current_run()
+        if room.is_lost or not room.loops.follows(run):
+            yield from self._enter_again(room, {})
+
     def begin_loops(self, room: RoomState) -> Steps[None]:
         """Give the filtered loops their cursors, so that none misses what is sent, or comes after a page."""
         for loop in list(room.loops.all):
@@ -180,6 +197,7 @@ class NodeState:
                 LOG.warning("leave does nothing after close: leave the room first")
             if self._rooms.get(room.id) is room:
                 self._rooms.pop(room.id).end("this room was left")
+                yield from room.streams.free()
                 try:
                     left = yield Call("topic.leave", {"topic_id": room.id})
                     room.note = None
@@ -256,6 +274,7 @@ class NodeState:
             raise RuntimeError("the sidecar no longer remembers this room: join it again")
         room.is_lost = False
         yield from _update(room, *last)
+        yield from room.streams.restore()
 
     def _pump(self) -> Steps[None]:
         try:
@@ -288,6 +307,9 @@ class NodeState:
         elif event["type"] == "blob.unavailable":
             for one in filter(None, map(self._rooms.get, event["topic_ids"])):
                 one.emit("unavailable", event["hash"])
+        elif event["type"] == "stream.failed":
+            for one in self._rooms.values():
+                one.streams.hear(event, self._heard)
         elif room := self._rooms.get(event.get("topic_id", "")):
             is_live = event["type"] == "topic.message"  # of an older sidecar
             if is_live:
@@ -392,6 +414,7 @@ class NodeState:
                 self._rooms.pop(room.id).end(
                     f"this room was left, because it could not be joined again: {error}", error
                 )
+                yield from self._turn.take(room.streams.free())
             return
         room.shared.reload()
         yield from room.names.reload()

@@ -27,6 +27,8 @@ from kukuri_client.rooms.requests import EVERYBODY, Requests
 from kukuri_client.rooms.settings import Settings
 from kukuri_client.rooms.state import LOG, SharedMap
 from kukuri_client.rooms.steps import Call, Steps, Turn
+from kukuri_client.rooms.streams import Node as StreamsNode
+from kukuri_client.rooms.streams import Streams
 from kukuri_client.rooms.values import (
     Fetched,
     Gap,
@@ -58,6 +60,7 @@ EVENTS = (
     "late",
     "invalid",
     "name",
+    "stream_failed",
 )
 LONGEST_SYNC_S = 300.0  # what `topic.sync` and `blob.kept` take
 
@@ -65,7 +68,7 @@ Listener = Callable[[Any], object]
 FilePath = Union[str, "os.PathLike[str]"]
 
 
-class Node(Host, Protocol):
+class Node(Host, StreamsNode, Protocol):
     """What a room needs of the node that has joined it."""
 
     on_progress: list[Listener]
@@ -81,6 +84,9 @@ class Node(Host, Protocol):
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join the room again, with changed params."""
+
+    def make_ready(self, room: RoomState) -> Steps[None]:
+        """Within a turn, wait until a process has the room."""
 
 
 class RoomState:
@@ -102,6 +108,7 @@ class RoomState:
         self.loops = Loops(node, self.emit, is_keeper=self.access == "keeper")
         self.requests = Requests(self.call, self.loops.pass_direct, joined)
         self.shared = SharedMap(node, self, joined["max_payload_bytes"])
+        self.streams = Streams(node, self, lambda: node.make_ready(self))
         self.checks = Checks(self.emit)
         self.names = LastingNames(self)
         self.joined_at: int | None = None
@@ -404,6 +411,7 @@ class RoomState:
         self.why_over = why
         self.loops.end(error)
         self.requests.end()
+        self.streams.end()
         self.shared.end(error)
 
     def _ask(self, method: str, **params: Any) -> Steps[Any]:

@@ -1,0 +1,133 @@
+"""`expose` and `forward` in both Python clients."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import tempfile
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from queue import Queue
+
+import anyio
+import pytest
+from kukuri_client import Caller, Kukuri, RpcError, TestNetwork, aio
+
+from peers import released
+from peers.sidecar import DEADLINE_S, ROOT, command
+
+pytestmark = pytest.mark.e2e
+ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
+KEY = "ab" * 32
+
+
+@pytest.fixture(scope="module")
+def options():
+    with TestNetwork(command(), env=ENV) as network:
+        yield {"network": network, "command": command(), "env": ENV}
+
+
+def heard(room, name):
+    told = Queue()
+    room.on(name, told.put)
+    return told
+
+
+def listed(node):
+    return [(one["topic_id"], one["port"] or one["path"]) for one in node.call("stream.list")["streams"]]
+
+
+def caller(door, web, server):
+    with socket.create_connection(("127.0.0.1", door.port), DEADLINE_S) as client:
+        client.sendall(b"x")
+        accepted, (_, source_port) = server.accept()
+        with accepted:
+            assert accepted.recv(1) == b"x"
+            return web.whose(source_port)
+
+
+@pytest.mark.long
+def test_streams_come_back_or_report_their_port_and_end_with_the_room(options, tmp_path):
+    with ExitStack() as stack:
+        one, two = (
+            stack.enter_context(Kukuri.open("streams-test", data_dir=tmp_path / name, **options))
+            for name in ("ada", "ben")
+        )
+        server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        server.settimeout(DEADLINE_S)
+        ada, other = one.create("family"), one.join("other", key=KEY)
+        ben = two.join(ada.invite())
+        ben.admitted()
+        first, web = other.expose("web", 1), ada.expose("web", str(server.getsockname()[1]))
+        failed, wrong = heard(ben, "stream_failed"), ben.forward(one.id, "wbe")
+        door = ben.forward(ada.person, "web")
+        port, bens = door.port, Caller(two.id, ben.person)
+        assert (caller(door, web, server), web.whose(1), door.member) == (bens, None, one.id)
+        with suppress(ConnectionResetError), socket.create_connection(("127.0.0.1", wrong.port)) as client:
+            client.recv(1)
+        failure = failed.get(timeout=DEADLINE_S)
+        assert (failure.stream, failure.member, failure.reason) == (wrong, one.id, "not_listening")
+
+        back = heard(ben, "rejoin")
+        os.kill(two.sidecar.pid, signal.SIGTERM)
+        while True:
+            with suppress(OSError):  # The port is free between the two processes.
+                stack.enter_context(socket.create_server(("127.0.0.1", wrong.port)))
+                break
+        failure = failed.get(timeout=DEADLINE_S)
+        assert (failure.stream, failure.reason, wrong.closed) == (wrong, "address_in_use", True)
+        back.get(timeout=DEADLINE_S)
+        assert (door.port, caller(door, web, server)) == (port, bens)
+        wrong.close()  # Its number is now that of `door`.
+        assert listed(two) == [(ben.id, port)]
+
+        backs = [heard(room, "rejoin") for room in (ada, other)]
+        os.kill(one.sidecar.pid, signal.SIGTERM)
+        for back in backs:
+            back.get(timeout=DEADLINE_S)
+        with first:
+            assert sorted(listed(one)) == sorted([(other.id, 1), (ada.id, web.port)])
+        assert listed(one) == [(ada.id, web.port)]
+        for mistake in (lambda: ada.expose("x", "localhost:3000"), lambda: ben.forward(ben.person, "web")):
+            with pytest.raises(TypeError, match="pass the"):
+                mistake()
+        ben.leave()
+        assert (listed(two), door.closed) == ([], True)
+    assert web.closed
+    web.close()
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_a_cancelled_task_leaves_nothing_exposed(options):
+    async with aio.Kukuri.open("streams-test", **options) as node:
+        room = await node.join("roses", key=KEY)
+        with anyio.CancelScope() as scope:
+            async with await room.expose("held", 1) as held:
+                scope.cancel()
+        with anyio.CancelScope() as scope:
+            scope.cancel()
+            await room.expose("never returned", 1)
+        with tempfile.TemporaryDirectory() as folder:  # The path of a socket must be short.
+            kept = await room.expose("held", Path(folder, "web"))
+        assert (held.closed, kept.closed, kept.port) == (True, False, None)
+        assert [one["path"] for one in (await node.call("stream.list"))["streams"]] == [kept.path]
+
+
+@pytest.mark.long
+def test_both_clients_ask_to_update_an_older_sidecar(options):
+    older = released.command(commit=released.SIXTH)
+    with Kukuri.open("streams-test", **options | {"command": older}) as node:
+        room = node.join("roses", key=KEY)
+        with pytest.raises(RpcError, match="no streams: update it"):
+            room.expose("web", 1)
+    given = {"app": "streams-test", "ephemeral": True, "command": older, "config": options["network"].config}
+    code = f"""
+        import {{ Kukuri }} from "./client.mjs";
+        const node = await Kukuri.open({json.dumps(given)});
+        await (await node.join("roses", {{ key: "{KEY}" }})).forward("{KEY}", "web").catch(console.log);
+        await node.close();"""
+    line = ["node", "--input-type=module", "-e", code]
+    said = subprocess.check_output(line, cwd=ROOT / "packages/node", text=True, timeout=DEADLINE_S)
+    assert "no streams: update it" in said
