@@ -13,6 +13,8 @@ COMMANDS = (
     "chat",
     "send",
     "receive",
+    "expose",
+    "forward",
     "resolve",
     "backup",
     "restore",
@@ -35,6 +37,8 @@ examples:
   echo hello | kukuri-sidecar chat holiday   send one line, wait until it has arrived
   kukuri-sidecar send rose.jpg               print a ticket, and serve the file
   kukuri-sidecar receive TICKET rose.jpg     fetch and verify it
+  kukuri-sidecar expose 3000                 print an invitation to a local port
+  kukuri-sidecar forward INVITATION          give a friend's port a local address
   kukuri-sidecar backup --data-dir me b.tar  copy a profile, even while it is in use
   kukuri-sidecar watch --topic holiday       peers, topics and rates, live
   kukuri-sidecar resolve ID --json           where is an endpoint?
@@ -125,6 +129,8 @@ def make_parser() -> argparse.ArgumentParser:
     )
     receive.add_argument("--overwrite", action="store_true", help="replace files at PATH")
 
+    _add_streams(commands)
+
     resolve = _add(commands, "resolve", "find the addresses of an endpoint")
     resolve.add_argument("id", metavar="ID", help="an endpoint id, ID@HOST:PORT or a ticket")
 
@@ -142,6 +148,22 @@ def make_parser() -> argparse.ArgumentParser:
     add_modes(commands)
     _add_rooms(commands)
     return parser
+
+
+def _add_streams(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    expose = _add(commands, "expose", "let a friend reach a service on this computer, by an invitation")
+    expose.add_argument("port", metavar="PORT", help="such as 3000 or http://localhost:3000")
+    expose.add_argument("--uses", metavar="N", type=int, default=1, help="invite N friends; default: 1")
+
+    forward = _add(commands, "forward", "give the service of a friend's `expose` a local address")
+    forward.add_argument("pasted", metavar="INVITATION", nargs="?", help="what `expose` has printed")
+    forward.add_argument("--invitation-file", metavar="FILE", help="take the invitation from this file")
+    advice, hidden = "--invitation-file", argparse.SUPPRESS
+    forward.add_argument(
+        "--invitation", nargs="?", action=_Refused, const=advice, default=hidden, help=hidden
+    )
+    forward.add_argument("--port", metavar="PORT", help="the local port to open; default: any free one")
+    forward.add_argument("--name", default="", help="the name that your friend sees")
 
 
 def _add_rooms(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -48,4 +48,4 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
         sys.stdout = open(os.devnull, "w")  # noqa: SIM115 - must stay open until exit
         return 0
     except KeyboardInterrupt:
-        return 0 if arguments.command in ("watch", "chat", "send") else EXIT_INTERRUPTED
+        return 0 if arguments.command in ("watch", "chat", "send", "expose", "forward") else EXIT_INTERRUPTED

@@ -35,9 +35,7 @@ def run(arguments: argparse.Namespace) -> int:
     with reachable(absolute(arguments.file)) as path, Host(own_options(arguments), on_event) as host:
         initialize(host, options_of(arguments))
         host.call("events.subscribe", types=["blob.progress"])
-        deadline = time.monotonic() + RELAY_WAIT_S
-        while time.monotonic() < deadline and _relay_state(host) == "starting":
-            time.sleep(POLL_S)
+        wait_for_relay(host)
         added |= host.call("blob.add", path=str(path), collection=arguments.sendme)
         bar.clear()
         if arguments.json:
@@ -59,6 +57,13 @@ def run(arguments: argparse.Namespace) -> int:
                 warn(f"sent to {event['endpoint_id'][:10]} ({event['path']})")
                 if arguments.once:
                     return 0
+
+
+def wait_for_relay(host: Host) -> None:
+    """Give the node a moment to find its relay, so that a ticket or an invitation names it."""
+    deadline = time.monotonic() + RELAY_WAIT_S
+    while time.monotonic() < deadline and _relay_state(host) == "starting":
+        time.sleep(POLL_S)
 
 
 def _relay_state(host: Host) -> str:
