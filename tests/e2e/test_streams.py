@@ -131,6 +131,27 @@ async def test_a_cut_is_a_reset(cause):
         assert await server.is_reset()
 
 
+async def test_a_forward_dials_anew_once_its_killed_peer_is_back():
+    async with node() as ben, local() as web:
+        door = None
+        for _ in range(2):
+            async with node(secret_key_hex="cd" * 32) as ada:
+                await ada.call("stream.listen", peers=[ben.endpoint_id], **WEB, **web.place)
+                await ada.call("peer.connect", peer=ben.address)
+                door = door or await forward(ben, ada)
+                await has_come(ben, ada)
+                client, server = await web.pair(door)
+                await both_ways(client, server, b"hello")
+                ada.process.kill()
+
+
+async def has_come(host, peer):
+    async def is_so():
+        return peer.address.split("@")[1] in str((await host.call("peer.list"))["peers"])
+
+    await until(is_so, "the new address")
+
+
 @pytest.mark.parametrize("options", [{}, {"preamble": "hello", "connection_per_stream": True}], ids=len)
 async def test_bytes_and_ends_pass_both_ways_for_listed_peers(options):
     async with node() as ada, node() as ben, node() as eve, local() as web:

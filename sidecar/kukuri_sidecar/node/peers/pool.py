@@ -704,6 +704,7 @@ class PeerPool(Service):
             spare.close(0, "superseded")
         self._upgrades.established(connection)
         self._dial_back.established(connection)
+        self._side_dials.doubt(endpoint_id)
         self.hellos.established(connection)
         if before is None:
             self.reputation.conduct.connected(endpoint_id, anyio.current_time())

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import partial
+from math import inf
+
+import anyio
 
 from kukuri_sidecar.errors import DialTimeout, NoAddresses
 from kukuri_sidecar.net.connection import NOBODY
@@ -17,6 +21,7 @@ from kukuri_sidecar.node.peers.protocols import AlpnHandler
 from kukuri_sidecar.node.peers.records import PeerRecords, record_of
 from kukuri_sidecar.node.peers.searches import PeerSearches
 from kukuri_sidecar.wire.addr import HostPort
+from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId
 
 
@@ -44,6 +49,7 @@ class SideDials:
         self._absences = absences
         self._eviction = eviction
         self._own: set[Connection] = set()  # Those that are not for sharing.
+        self._doubted: dict[Connection, float] = {}  # When each was asked for a sign of life.
 
     def configure(self, config: Config) -> None:
         """Store the new configuration for future dials."""
@@ -51,12 +57,23 @@ class SideDials:
 
     def find(self, endpoint_id: EndpointId, alpn: str) -> Connection | None:
         """Return the connection, if there is one."""
-        for one in self._endpoint.connections:
-            if (one.peer, one.alpn) == (endpoint_id, alpn) and not (
-                one.inbound or one.is_closed or one in self._own
-            ):
+        for one in self._shared(endpoint_id):
+            if one.alpn == alpn and one.heard_at >= self._doubted.get(one, -inf):
                 return one
         return None
+
+    def doubt(self, endpoint_id: EndpointId) -> None:
+        """Ping the connections to a peer that may have restarted, and share each again once it answers."""
+        self._doubted = {one: at for one, at in self._doubted.items() if not one.is_closed}
+        for one in self._shared(endpoint_id):
+            if one.alpn != GOSSIP_ALPN:
+                self._doubted[one] = anyio.current_time()
+                one.hasten_ack()
+
+    def _shared(self, endpoint_id: EndpointId) -> Iterator[Connection]:
+        for one in self._endpoint.connections:
+            if one.peer == endpoint_id and not (one.inbound or one.is_closed or one in self._own):
+                yield one
 
     async def open(
         self, endpoint_id: EndpointId, alpn: str, handler: AlpnHandler, *, is_own: bool

@@ -79,8 +79,8 @@ class Exchange:
         """Start an end of our predecessor again."""
         try:
             self._start(end)
-        except AddressInUse as exc:
-            _log.warning("a forward has ended with the old identity: %s", exc.message)
+        except AddressInUse:
+            _log.warning("stream %d has ended with the old identity, as its place is taken", end.number)
 
     def close(self, number: int) -> bool:
         """End a listener or a forward with its streams, and return whether it was open."""
