@@ -676,6 +676,8 @@ export interface EventsSubscribeParams {
   warnings?: Array<string> | null;
   /** Receive `topic.entry` only from the cursors whose names begin with this. They then read stored messages at the pace of this subscription. null: from all cursors. Default: null. */
   cursor_prefix?: string | null;
+  /** true: only watch, as a debugging tool does. The subscription counts for no receipt, listener or pace, and takes no room from the others. If it falls behind, it gets `lagged`. Up to 4 can exist beside the 8 others. Ignored if the subscription is resumed. Default: false. */
+  passive?: boolean;
 }
 
 /** Result of `events.subscribe`. The subscription's events start after this response. */

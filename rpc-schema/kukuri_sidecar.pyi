@@ -632,6 +632,8 @@ class EventsSubscribeParams(TypedDict, total=False):
     """Ignored, so that the result of this method can be passed back to resume."""
     cursor_prefix: str | None
     """Receive `topic.entry` only from the cursors whose names begin with this. They then read stored messages at the pace of this subscription. null: from all cursors."""
+    passive: bool
+    """true: only watch, as a debugging tool does. The subscription counts for no receipt, listener or pace, and takes no room from the others. If it falls behind, it gets `lagged`. Up to 4 can exist beside the 8 others. Ignored if the subscription is resumed."""
 
 class EventsSubscribeResult(TypedDict, total=False):
     """Result of `events.subscribe`. The subscription's events start after this response."""

@@ -639,3 +639,56 @@ def test_a_cursor_waits_only_for_the_subscription_that_names_it(is_live: bool, s
             True,
             True,
         ]
+
+
+def test_a_passive_subscription_counts_for_no_receipt_listener_or_pace() -> None:
+    one, receipts = Feed(nothing), []
+    one.release(watcher := one.subscribe(["topic.*", "topic.entry", "log"], None, is_passive=True))
+    assert not one.is_idle
+    assert not one.hears(log())
+    assert not one.hears_messages(TOPICS[0])
+    assert not one.has_spare_room(TOPICS[0], None, False)
+    assert not one.hand_over(log(), 0, receipts.append)
+    assert json.loads(one.take())["params"]["subscription"] == watcher
+
+    slow = one.subscribe(None, None)
+    sent = 0
+    while one.has_room(TOPICS[0]) and sent < MAX_EVENTS:
+        one.publish(message(), 0, 0)
+        assert one.take()
+        sent += 1
+    assert sent == MAX_EVENTS // 2
+    one.release(slow)
+    one.publish(message(), 0, 0)
+    assert [json.loads(line)["params"]["subscription"] for line in iter(one.take, None)] == [slow] * (
+        sent + 1
+    ) + [watcher]
+    one.handovers.written()
+    assert receipts == []
+
+
+@pytest.mark.parametrize("size", [1, 100_000])
+def test_a_stalled_passive_subscription_loses_only_its_own_events_and_is_told(size: int) -> None:
+    one, count = Feed(nothing), 200 if size > 1 else MAX_EVENTS + 1
+    watcher = one.subscribe(None, None, is_passive=True)
+    one.release(one.subscribe(None, None))
+    for _ in range(count):
+        one.publish(message(payload=bytes(size)), 0, 0)
+        assert b'"topic.message"' in one.take()
+    assert one.has_room(TOPICS[0])
+    assert (one.lost, one.missed_of(TOPICS[0]), one.queued_bytes) == (0, 0, 0)
+    one.release(watcher)
+    lagged, *rest = iter(one.take, None)
+    assert json.loads(lagged)["params"]["missed"] + len(rest) == count
+    assert sum(map(len, rest)) <= feed.MAX_PASSIVE_BYTES
+
+
+def test_passive_subscriptions_have_places_of_their_own() -> None:
+    one = Feed(nothing)
+    numbers = [one.subscribe(None, None, is_passive=True) for _ in range(feed.MAX_PASSIVE)]
+    for _ in range(MAX_SUBSCRIPTIONS):
+        one.subscribe(None, None)
+    with pytest.raises(LimitReached, match="passive"):
+        one.subscribe(None, None, is_passive=True)
+    one.unsubscribe(numbers[0])
+    assert one.subscribe(None, None, is_passive=True) > numbers[-1]

@@ -12,6 +12,9 @@ Sent events are kept while there is room, so a subscriber can request a replay o
 
 A subscription with flow control sends one event per credit. Its other events wait here, where their producers
 can see the backlog, and hold up neither responses nor other subscriptions.
+
+A passive subscription only watches. It has limits of its own, is served last, and is kept apart from the
+others, from which producers learn whether anybody listens and how fast.
 """
 
 from __future__ import annotations
@@ -28,6 +31,8 @@ from kukuri_sidecar.rpc.handovers import Handovers
 
 MAX_SUBSCRIPTIONS = 8
 MAX_BYTES = 8 << 20  # limit on the total size of queued and replayable events, across all subscriptions
+MAX_PASSIVE = 4
+MAX_PASSIVE_BYTES = 2 << 20  # for each, so that the largest event fits
 MERGE_S = 1.0  # we report at most one state change per node, peer or topic within this interval
 # We throttle state-change events for at most this many peers and topics at once. Events about any further
 # peers and topics are sent unthrottled.
@@ -57,6 +62,7 @@ class Feed:
         self._wake = wake
         self.handovers = Handovers()
         self._subscriptions: dict[int, EventQueue] = {}
+        self._passive: dict[int, EventQueue] = {}
         self._last_number = 0
         self._turn = 0
         # We report the state of each peer or topic at most once per second. This dict records when the next
@@ -70,7 +76,7 @@ class Feed:
     @property
     def is_idle(self) -> bool:
         """Whether there are no subscriptions. If so, callers can skip creating events."""
-        return not self._subscriptions
+        return not (self._subscriptions or self._passive)
 
     @property
     def queued_bytes(self) -> int:
@@ -78,22 +84,25 @@ class Feed:
         return sum(subscription.bytes for subscription in self._subscriptions.values())
 
     def subscribe(
-        self, types: Iterable[str] | None, topic_ids: Iterable[str] | None, cursor_prefix: str | None = None
+        self,
+        types: Iterable[str] | None,
+        topic_ids: Iterable[str] | None,
+        cursor_prefix: str | None = None,
+        *,
+        is_passive: bool = False,
     ) -> int:
         """Create a paused subscription and return its number. ``Feed.release`` unpauses the subscription."""
-        if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
-            raise LimitReached(
-                f"{MAX_SUBSCRIPTIONS} subscriptions at most",
-                limit="subscriptions",
-                max=MAX_SUBSCRIPTIONS,
-                retry_at_ms=None,
-            )
-        self._last_number += 1
-        self._subscriptions[self._last_number] = EventQueue(
-            self._last_number, types, topic_ids, self.handovers
+        queues, most = (
+            (self._passive, MAX_PASSIVE) if is_passive else (self._subscriptions, MAX_SUBSCRIPTIONS)
         )
-        self._subscriptions[self._last_number].cursor_prefix = cursor_prefix
-        return self._last_number
+        if len(queues) >= most:
+            limit = "passive_subscriptions" if is_passive else "subscriptions"
+            text = f"{most} {limit.replace('_', ' ')} at most"
+            raise LimitReached(text, limit=limit, max=most, retry_at_ms=None)
+        number = self._last_number = self._last_number + 1
+        queues[number] = EventQueue(number, types, topic_ids, self.handovers)
+        queues[number].cursor_prefix = cursor_prefix
+        return number
 
     def resume(self, number: int, after_seq: int, ts_ms: int) -> None:
         """Rewind a subscription to replay the events after ``after_seq``.
@@ -112,7 +121,7 @@ class Feed:
 
     def release(self, number: int) -> None:
         """Start delivering a subscription's events. Call it once the subscribe response is queued."""
-        subscription = self._subscriptions.get(number)
+        subscription = self._subscriptions.get(number) or self._passive.get(number)
         if subscription is not None:
             subscription.is_released = True
             self._wake()
@@ -138,7 +147,7 @@ class Feed:
         The count excludes dropped events whose loss we have already reported to the application.
         """
         subscription = self._require(number)
-        del self._subscriptions[number]
+        del (self._passive if number in self._passive else self._subscriptions)[number]
         self.handovers.unsubscribed(number)
         return subscription.last_seq, subscription.undelivered
 
@@ -183,7 +192,7 @@ class Feed:
 
     def publish(self, event: events.Event, now: float, ts_ms: int) -> None:
         """Queue an event for every matching subscription. Throttling may delay a state-change event."""
-        if not self._subscriptions:
+        if self.is_idle:
             self._states.clear()
             self._held = 0
             return
@@ -226,6 +235,9 @@ class Feed:
             if event is not None:
                 self.taken += length - subscription.length
                 return event
+        for subscription in self._passive.values():
+            if (event := subscription.take()) is not None:
+                return event
         return None
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -233,6 +245,7 @@ class Feed:
         rings = self._subscriptions.values()
         return {
             "subscriptions": (len(rings), MAX_SUBSCRIPTIONS),
+            "passive_subscriptions": (len(self._passive), MAX_PASSIVE),
             "events": (max((ring.length for ring in rings), default=0), MAX_EVENTS),
             "event_bytes": (self.queued_bytes, MAX_BYTES),
             "event_topics": (max((ring.topics for ring in rings), default=0), MAX_TOPICS),
@@ -245,7 +258,7 @@ class Feed:
         return self._missed.get(topic_id, 0)
 
     def _require(self, number: int) -> EventQueue:
-        subscription = self._subscriptions.get(number)
+        subscription = self._subscriptions.get(number) or self._passive.get(number)
         if subscription is None:
             raise UnknownSubscription(f"no subscription {number}")
         return subscription
@@ -285,13 +298,15 @@ class Feed:
         kind = type(event)
         topic_id: str | None = getattr(event, "topic_id", None) if _HAS_TOPIC[kind] else None
         tail = b""
-        for subscription in self._subscriptions.values():
+        for subscription in (*self._subscriptions.values(), *self._passive.values()):
             if isinstance(event, events.TopicEntryEvent) and not subscription.reads(event.cursor_name):
                 continue
             if subscription.wants(TYPE_NAMES[kind], topic_id):
                 tail = tail or b'"ts_ms":%d,%b}' % (ts_ms, _encoder.encode(event)[1:])
                 subscription.push(topic_id, tail)
-                if subscription.is_overfull:
+                if subscription.number in self._passive:
+                    _trim(subscription, ts_ms)
+                elif subscription.is_overfull:
                     self._lose(subscription, ts_ms)
         if tail:
             self._shrink(ts_ms)
@@ -322,6 +337,14 @@ class Feed:
             while len(self._missed) >= MAX_MISSED_TOPICS:
                 del self._missed[next(iter(self._missed))]
             self._missed[topic_id] = count
+
+
+def _trim(passive: EventQueue, ts_ms: int) -> None:
+    """Drop what a passive subscription has no room for. Only its own `lagged` event counts that."""
+    while passive.told.bytes and passive.bytes + passive.told.bytes > MAX_PASSIVE_BYTES:
+        passive.told.forget()
+    while passive.can_lose and (passive.is_overfull or passive.bytes > MAX_PASSIVE_BYTES):
+        passive.lose(ts_ms)
 
 
 class _State:

@@ -78,6 +78,14 @@ class EventsSubscribeParams(Params):
             "read stored messages at the pace of this subscription. null: from all cursors."
         ),
     ] = None
+    passive: Annotated[
+        bool,
+        Meta(
+            description="true: only watch, as a debugging tool does. The subscription counts for no receipt, "
+            "listener or pace, and takes no room from the others. If it falls behind, it gets `lagged`. Up "
+            "to 4 can exist beside the 8 others. Ignored if the subscription is resumed."
+        ),
+    ] = False
 
 
 class EventsSubscribeResult(Result):
@@ -151,7 +159,7 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
         if params.after_seq is not None:
             raise invalid("after_seq", "it belongs to a subscription")
         topic_ids = params.topic_ids and [topic_id.hex() for topic_id in read_topic_ids(params.topic_ids)]
-        number = feed.subscribe(params.types, topic_ids, params.cursor_prefix)
+        number = feed.subscribe(params.types, topic_ids, params.cursor_prefix, is_passive=params.passive)
     elif params.types is not None or params.topic_ids is not None or params.cursor_prefix is not None:
         raise invalid("subscription", "its filter cannot change: unsubscribe and subscribe anew")
     else:
