@@ -183,7 +183,7 @@ def npm_sources(folder: Path, changes: dict[str, object]) -> Iterator[Entry]:
     yield Entry("package/package.json", json.dumps(about, indent=2).encode())
     yield Entry("package/LICENSE", (ROOT / "LICENSE").read_bytes())
     for path in sorted(folder.iterdir()):
-        if path.suffix in (".mjs", ".cjs", ".mts", ".cts", ".ts", ".md"):
+        if path.suffix in (".mjs", ".cjs", ".mts", ".cts", ".ts", ".md", ".html", ".css"):
             yield Entry(
                 f"package/{path.name}", read_source(path), EXECUTABLE if path.stem == "command" else PLAIN
             )

@@ -12,14 +12,16 @@ export interface ViteOptions extends ServeOptions, Omit<OpenOptions, "dataDir" |
   network?: "test" | OpenOptions["network"];
   /** Forget the profiles when Vite ends. Default: false. */
   ephemeral?: boolean;
+  /** Serve a page that shows the running sidecars, and print its address. Default: true. */
+  inspector?: boolean;
 }
 
 /** Its shape is spelt out, so that it fits every version of Vite. */
 export interface KukuriPlugin {
   name: string;
   apply: "serve";
-  /** For tests: the node of a profile, once the server exists. */
-  api: { node(profile?: string): Promise<Kukuri> };
+  /** For tests: the node of a profile and the inspector's address, once the server exists. */
+  api: { node(profile?: string): Promise<Kukuri>; inspector(): string | undefined };
   transform(code: string, id: string): { code: string; map: null } | null;
   configureServer(server: unknown): Promise<void>;
   buildEnd(): Promise<void>;

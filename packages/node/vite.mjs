@@ -3,6 +3,7 @@ import { isAbsolute, relative, resolve, sep } from "node:path";
 
 import { listen } from "./bridge.mjs";
 import { Kukuri, TestNetwork } from "./client.mjs";
+import { inspect } from "./inspector.mjs";
 import { failure, Permissions } from "./permissions.mjs";
 import { exposeSocket, serveChannel } from "./vite_channel.mjs";
 import { OwnPages } from "./vite_origins.mjs";
@@ -13,16 +14,16 @@ const PROFILE = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,23}$/u;
 /** @type {typeof import("./vite.d.mts").kukuri} */
 export function kukuri(given) {
   if (!given?.app) throw new TypeError('the kukuri plugin needs the name of your application: kukuri({ app: "garden" })');
-  const { permissions, allowPath, ...options } = given;
+  const { permissions, allowPath, inspector: isInspected = true, ...options } = given;
   /**
    * Newest first. When Vite restarts, it makes a new server before it closes the old one.
-   * @type {Array<{ bridge: { url?: string, close(): Promise<void> }, profiles: Profiles }>}
+   * @type {Array<{ bridge: { url?: string, close(): Promise<void> }, profiles: Profiles, inspector?: { url: string, close(): void } }>}
    */
   const servers = [];
   return {
     name: "kukuri",
     apply: "serve",
-    api: { node: (profile = "default") => servers[0].profiles.open(profile) },
+    api: { node: (profile = "default") => servers[0].profiles.open(profile), inspector: () => servers[0].inspector?.url },
     transform: exposeSocket,
     /** @param {any} server */
     async configureServer(server) {
@@ -42,11 +43,13 @@ export function kukuri(given) {
       });
       const hasChannel = server.config.server.ws !== false;
       const bridge = hasChannel ? serveChannel(server.ws, open, ownPages, granted) : await listen(open, { ...granted, origins: () => [...ownPages.origins] });
-      servers.unshift({ bridge, profiles });
+      const inspector = isInspected ? await startInspector(server, options.app, profiles) : undefined;
+      servers.unshift({ bridge, profiles, inspector });
     },
     // Vite waits for this when it closes a server, so the profiles are unlocked before the next one opens them.
     async buildEnd() {
       const oldest = servers.pop();
+      oldest?.inspector?.close();
       await oldest?.bridge.close();
       await oldest?.profiles.close();
     },
@@ -57,8 +60,30 @@ export function kukuri(given) {
   };
 }
 
+/**
+ * Its address goes only to the terminal, as the token in it must not reach the app's page.
+ * @param {any} server @param {string} app @param {Profiles} profiles
+ */
+async function startInspector(server, app, profiles) {
+  const { logger, root } = server.config;
+  const inspector = await inspect(`${app} ${root}`, profiles.running).catch((error) => void logger.warn(`kukuri: the inspector cannot start: ${error.message}`));
+  if (!inspector) return undefined;
+  profiles.onStart = inspector.update;
+  const print = () => logger.info(`  ➜  Inspector: ${inspector.url}`);
+  const printUrls = server.printUrls;
+  server.printUrls = () => {
+    printUrls.call(server);
+    print();
+  };
+  if (!server.httpServer) print(); // In middleware mode, Vite prints no addresses.
+  return inspector;
+}
+
 /** The nodes of one development server. Each starts when a page first asks for it. */
 class Profiles {
+  /** @type {Map<string, Kukuri>} */
+  running = new Map();
+  onStart = () => {};
   #options;
   #served;
   /** @type {Map<string, Promise<Kukuri>>} */
@@ -107,6 +132,9 @@ class Profiles {
     const { app, network, ephemeral = false, command, binary, env } = this.#options;
     if (network === "test") this.#network ??= TestNetwork.start({ command, binary, env });
     const own = { app: `${app}-dev-${name}`, dataDir: this.folder(name), network: network === "test" ? await this.#network : network };
-    return await Kukuri.open({ ...this.#options, ...own, ephemeral });
+    const node = await Kukuri.open({ ...this.#options, ...own, ephemeral });
+    this.running.set(name, node);
+    this.onStart();
+    return node;
   }
 }
