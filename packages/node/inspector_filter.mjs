@@ -9,7 +9,7 @@ const HIDDEN = "[hidden]";
 const SECRET_NAME = /password|secret|token|invitation|key_?hex|private_?key/i;
 const IDS = new Set(["topic_id", "endpoint_id", "message_id", "author", "person", "hash"]);
 const EVENT_FIELDS = `type ts_ms topic_id endpoint_id message_id author person hash kind name state change changes changed standing role reason
-  source sink ok error last_error detail path rtt_ms addresses relay_url online overall working_offline neighbors own late stored
+  source sink ok error last_error detail path rtt_ms addresses relay_url online overall working_offline neighbors own late
   missed count first_seq last_seq acked_by complete full fetched expected task bytes size code message remedy status version`;
 
 /**
@@ -60,8 +60,7 @@ export function stateEntry(entry) {
 /** Keeps a payload only if the whole room can read it. @param {Row} event */
 export function shownEvent(event) {
   const shown = pick(event, EVENT_FIELDS);
-  const isForRoom = ["topic.message", "topic.entry"].includes(event.type) && !event.to_person && !event.other_person;
-  if (event.payload_b64) shown.payload = isForRoom ? content(event.payload_b64) : HIDDEN;
+  if (event.payload_b64) shown.payload = event.type === "topic.message" ? content(event.payload_b64) : HIDDEN;
   if (event.type === "state.changed") shown.keys = textOf(event.entries.map((/** @type {Row} */ { key }) => key));
   return shown;
 }

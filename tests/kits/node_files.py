@@ -12,7 +12,7 @@ from peers.launcher import ROOT
 LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
-    "timeline",
+    *("inspector_page", "timeline"),
 }
 SUFFIX = ".test.mjs"
 

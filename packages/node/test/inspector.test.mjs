@@ -1,14 +1,14 @@
 /** What the inspector's server gives away, and that looking changes nothing. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { Writable } from "node:stream";
+import { Readable, Writable } from "node:stream";
 import { after, test } from "node:test";
 
 import { MAX_PAGES } from "../inspector.mjs";
 import { CALLS } from "../inspector_calls.mjs";
 import { InspectorFeed, MAX_WAITING_BYTES } from "../inspector_feed.mjs";
 import { content, mask, MAX_TEXT, shownEvent } from "../inspector_filter.mjs";
-import { ask, send, sendMany, startPlugin, subscriptions, watch } from "../testing/inspected.mjs";
+import { ask, send, startPlugin, subscriptions, watch } from "../testing/inspected.mjs";
 import { until } from "../testing/ports.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -122,38 +122,43 @@ test("all pages share one passive subscription, which ends with the last", LIMIT
   await watchers(ada, 0);
 });
 
-test("a slow app loses nothing while it is inspected, and a stalled page piles up little", LIMIT, async (t) => {
-  const COUNT = 4500; // more than a subscription holds
-  const room = await ada.join("busy", { history: "forever" });
-  await sendMany(room, COUNT, (n) => `${n} ${"- ".repeat(150)}`);
-  await ada.call("topic.leave", { topic_id: room.id, forget: false });
-  await ada.call("topic.join", { topic_id: room.id });
-
-  const feed = new InspectorFeed(() => new Map([["ada", ada]]));
-  const [written, thawed] = [[], new EventTarget()];
-  const thaw = once(thawed, "thaw");
-  const stalled = new Writable({ write: (line, _, done) => void thaw.then(() => done(null, written.push(JSON.parse(line).event))) });
+test("a slow app loses nothing while it is inspected", LIMIT, async (t) => {
+  const COUNT = 50; // 10 MB, which is more than the subscriptions hold
+  const busy = { topic: "busy", mode: "signed", max_message_bytes: 1 << 18 };
+  const { topic_id } = await ada.call("topic.join", busy);
+  await ben.call("topic.join", { ...busy, bootstrap: [(await ada.call("node.ticket")).ticket] });
+  await until(async () => (await ben.call("topic.list", { topic_ids: [topic_id] })).topics[0].state === "joined");
   const page = await watched(t);
-  feed.add(stalled);
-  const app = ada.sidecar.subscribe({ types: ["topic.entry"] }, { highWaterMark: 16 });
-  await ada.call("topic.follow", { topic_id: room.id, past: true, name: "slow" });
+  const app = ada.sidecar.subscribe({ types: ["topic.message", "topic.gap"] }, { highWaterMark: 1 });
+  await ada.call("ping");
+  const publish = (_, n) => ben.call("topic.publish", { topic_id, payload_b64: base64(Buffer.alloc(200_000, n)), if_busy: "wait" });
+  const sent = Promise.all(Array.from({ length: COUNT }, publish));
+  await until(() => page.of("topic.message").length > 0);
   // The app reads nothing for as long as the page gets more.
-  for (let seen = -1; seen < 16 || seen < page.lines.length; ) {
+  for (let seen = 0; seen < page.lines.length; ) {
     seen = page.lines.length;
-    for (let turn = 0; turn < 5; turn++) await ask(url, "overview", { profile: "ada" });
+    for (let turn = 0; turn < 20; turn++) await ask(url, "overview", { profile: "ada" });
   }
   const read = new Set();
   for await (const event of app) {
-    assert.equal(event.type, "topic.entry");
-    if (event.cursor_name === "slow" && read.add(event.message_id).size === COUNT) break;
+    assert.equal(event.type, "topic.message");
+    if (read.add(event.message_id).size === COUNT) break;
   }
+  await sent;
+});
 
-  await until(() => stalled.writableLength >= MAX_WAITING_BYTES);
-  assert.ok(stalled.writableLength < MAX_WAITING_BYTES + 2 * MAX_TEXT);
-  thawed.dispatchEvent(new Event("thaw"));
-  await until(() => written.reduce((sum, event) => sum + (event?.missed ?? Number(event?.type === "topic.entry")), 0) >= COUNT);
-  assert.ok(written.some((event) => event?.type === "lagged"));
-  stalled.destroy();
+test("a stalled page piles up a bounded amount, and is told how much it has missed", LIMIT, async () => {
+  const COUNT = 1000;
+  const events = Readable.from(Array(COUNT).fill({ type: "topic.message", payload_b64: base64("-".repeat(MAX_TEXT)) }));
+  const node = { sidecar: { subscribe: () => events[Symbol.asyncIterator]() } };
+  const [written, ended] = [[], once(events, "close")];
+  const stalled = new Writable({ write: (line, _, done) => void ended.then(() => done(null, written.push(JSON.parse(line).event))) });
+  let most = 0;
+  events.on("end", () => (most = stalled.writableLength));
+  new InspectorFeed(() => new Map([["ada", node]])).add(stalled);
+  await until(() => written.at(-1)?.type === "lagged");
+  assert.ok(most >= MAX_WAITING_BYTES && most < MAX_WAITING_BYTES + 2 * MAX_TEXT, `${most}`);
+  assert.equal(written.filter((event) => event?.type === "topic.message").length + written.at(-1).missed, COUNT);
 });
 
 test("inspector: false serves and prints nothing", async () => {

@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 import { kukuri } from "../vite.mjs";
 import { command, env, initialize } from "./real_sidecar.mjs";
 
-const limits = { publish_per_s: 100_000, messages_per_s_per_peer: 100_000 };
+const limits = { publish_per_s: 100_000, messages_per_s_per_peer: 100_000, bytes_per_s_per_peer: 100_000_000 };
 export const OPTIONS = { app: "garden", ephemeral: true, command, env, config: { ...initialize.config, relay: { mode: "disabled" }, limits } };
 
 /** Gives the plugin what it needs of a server in middleware mode, so that these tests run without `npm ci`. */
@@ -45,8 +45,4 @@ export async function watch(t, url) {
 export async function subscriptions(node) {
   const { limits } = await node.call("metrics.get");
   return [limits.subscriptions.used, limits.passive_subscriptions.used];
-}
-
-export async function sendMany(room, count, make) {
-  for (let at = 0; at < count; at += 500) await Promise.all(Array.from({ length: Math.min(500, count - at) }, (_, n) => room.send(make(at + n))));
 }
