@@ -64,7 +64,7 @@ export function picture({ endpoint_id, ...overview }, nameOf) {
   /** @type {Row[][]} */
   const all = [overview.peers.rows.filter((/** @type {Row} */ peer) => peer.state === "connected"), overview.rooms.rows];
   const [peers, rooms] = all.map((rows) => rows.slice(0, PICTURED));
-  const height = Math.max(4, peers.length, rooms.length) * 40;
+  const height = Math.max(5, peers.length, rooms.length) * 40;
   const yOf = (/** @type {Row[]} */ rows, /** @type {Row} */ row) => ((rows.indexOf(row) + 0.5) * height) / rows.length;
   /** @param {number} x @param {number} y @param {string} id @param {string} tone @param {number} radius */
   function box(x, y, id, tone, radius) {

@@ -109,7 +109,7 @@ function drawOverview(overview, samples) {
 }
 
 /** @param {Row} event */
-function describe({ type: _type, ts_ms: _time, message_id: _id, ...fields }) {
+function describe({ type: _type, ts_ms: _time, ...fields }) {
   const word = (/** @type {any} */ value) => (typeof value !== "string" ? JSON.stringify(value) : /^[0-9a-f]{64}$/.test(value) ? nameOf(value) : value);
   const shown = Object.entries(fields).filter(([name, value]) => value !== false || name === "ok");
   return shown.map(([name, value]) => `${name.replace(/_id$/, "")}: ${word(value)}`).join(" · ");

@@ -130,7 +130,7 @@ test("a slow app loses nothing while it is inspected", LIMIT, async (t) => {
   await until(async () => (await ben.call("topic.list", { topic_ids: [topic_id] })).topics[0].state === "joined");
   const page = await watched(t);
   const app = ada.sidecar.subscribe({ types: ["topic.message", "topic.gap"] }, { highWaterMark: 1 });
-  await ada.call("ping");
+  await ada.call("events.unsubscribe", { subscription: 1 }); // That of the rooms, as the fastest reader sets the pace.
   const publish = (_, n) => ben.call("topic.publish", { topic_id, payload_b64: base64(Buffer.alloc(200_000, n)), if_busy: "wait" });
   const sent = Promise.all(Array.from({ length: COUNT }, publish));
   await until(() => page.of("topic.message").length > 0);
