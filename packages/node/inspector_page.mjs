@@ -104,6 +104,7 @@ function drawOverview(overview, samples) {
   put($("ways"), table(["Way", "State", "Queries", "Detail"], ways, ""));
   put($("rates"), el("span", { className: "accent" }, `↓ ${size(traffic.down_bytes_per_s)}/s in`), " · ", el("span", { className: "good" }, `↑ ${size(traffic.up_bytes_per_s)}/s out`));
   put($("traffic"), plot(samples));
+  drawEvents(); // They may name a room that was unknown when they came.
   if (rooms.some((one) => one.topic_id === roomId)) drawRooms();
   else chooseRoom(rooms[0]?.topic_id ?? "");
 }

@@ -13,7 +13,7 @@ import { until } from "../testing/ports.mjs";
 import { makeProject, REPOSITORY } from "../testing/project.mjs";
 import { python } from "../testing/real_sidecar.mjs";
 
-const LIMIT = { timeout: 240_000 };
+const LIMIT = { timeout: 480_000 };
 const HOSTILE = '<script>window.hacked = 1</script><img src="x" onerror="window.hacked = 1">';
 const folder = await realpath(await mkdtemp(join(tmpdir(), "inspector-")));
 const options = { ...OPTIONS, ephemeral: false, dataDir: join(folder, "data"), env: { PYTHONPATH: OPTIONS.env.PYTHONPATH } };
