@@ -126,8 +126,8 @@ endif
 	@$(PY) -m pytest --collect-only -qq >/dev/null || true
 	@mkdir -p $(@D) && touch $@
 
-# These need builds of their own: `make app-test`, `app-deb`, `portable`, `sendme` and `dumbpipe` run them.
-OTHER_BUILDS := app e2e/test_portable.py interop/test_sendme.py interop/test_dumbpipe.py
+# These need builds of their own: `make app-test`, `app-deb`, `new-test`, `portable`, `sendme` and `dumbpipe` run them.
+OTHER_BUILDS := app install/test_new_projects.py e2e/test_portable.py interop/test_sendme.py interop/test_dumbpipe.py
 test-slow: released $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready .cache/runtimes/.ready $(JS_TOOLS) ## [ARGS="-k keeper"]: the tests that take minutes (root; needs cargo)
 	@build/need.sh node cargo
 	tests/peers/build_rust_peers.sh

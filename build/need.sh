@@ -1,6 +1,6 @@
 #!/bin/sh
 # need.sh TOOL...: report tools that are missing or too old, and how to install them. Prints nothing when all are found.
-# Tools: python freezer cryptography cc node npm cargo links webkit display chromium programs conda qemu wine
+# Tools: python freezer cryptography cc node npm vite cargo links webkit display chromium programs conda qemu wine
 set -u
 missing=0 debian= python=${PYTHON:-python3}
 say() { printf 'missing: %s\n  get it: %s\n' "$1" "$2" >&2; missing=1; }
@@ -57,8 +57,12 @@ for tool in "$@"; do
     node)
       major=$(node --version 2>/dev/null | sed 's/^v\([0-9]*\).*/\1/')
       [ "${major:-0}" -ge 20 ] || say "Node.js 20 or newer (found: ${major:-none})" "https://nodejs.org, or your package manager" ;;
+    vite)
+      case $(node --version 2>/dev/null) in v20.[0-9].* | v20.1[0-8].* | v21.* | v22.[0-9].* | v22.1[01].*)
+        say "Node.js 20.19, 22.12 or newer, for Vite (found: $(node --version))" "https://nodejs.org, or your package manager" ;;
+      esac ;;
     cargo)
-      cargo --version >/dev/null 2>&1 || say "cargo (Rust 1.91 or newer), for the real iroh peers" "https://rustup.rs" ;;
+      cargo --version >/dev/null 2>&1 || say "cargo (Rust 1.92 or newer), for Tauri and the real iroh peers" "https://rustup.rs" ;;
     links)
       [ -L "$(dirname "$0")/../packages/node/schema.d.ts" ] || say "symbolic links, which this clone has as plain files" \
         "clone again with: git clone -c core.symlinks=true (on Windows, switch on Developer Mode first)" ;;

@@ -11,7 +11,8 @@ const files = execFileSync("git", ["ls-files", "-z", "--cached", "--others", "--
   .split("\0")
   .filter((file) => /\.[cm]?[jt]sx?$/.test(file) && !exempt.has(file))
   .filter((file) => lstatSync(file, { throwIfNoEntry: false })?.isFile()); // A link is checked where it points.
-const sources = files.filter((file) => !/(^|\/)(tests?|testing)\//.test(file));
+// A template's imports resolve only in a project, where `make new-test` checks its types.
+const sources = files.filter((file) => !/(^|\/)(tests?|testing)\/|^templates\//.test(file));
 
 /** @param {string} tool @param {string[]} args */
 function run(tool, args) {

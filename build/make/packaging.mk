@@ -17,6 +17,20 @@ packages: $(or $(GIVEN),$(PLATFORMS:%=dist/%/start),$(BINARY) $(PACKED_ONE_FILE)
 npm-packages: $(or $(GIVEN),$(BINARY)) ##* only the two packages that a Node app installs, in dist/npm-packages
 	@$(PACKER) build/packages.py dist/npm-packages $(or $(GIVEN),$(dir $(BINARY))) --only-npm
 
+# Make would expand a `$` in what it exports from the command line.
+unexport DIR TEMPLATE
+new: export NEW_DIR := $(value DIR)
+new: export NEW_TEMPLATE := $(value TEMPLATE)
+new: ##* DIR=../my-app [TEMPLATE=react|tauri|node|python]: a project of your own, installed and ready to start
+	@PYTHON="$(BASE_PYTHON)" build/need.sh python
+	@"$(BASE_PYTHON)" build/new.py --check
+	@$(if $(FROZEN),,$(MAKE) --silent --no-print-directory $(BINARY))
+	@$(PACKER) build/new.py $(or $(GIVEN),$(dir $(BINARY)))
+
+new-test: $(CAN_TEST) $(BINARY) ## make a project of each template, delete the clone, and run all but the window (needs the npm registry)
+	@build/need.sh node npm chromium cargo webkit
+	$(PY) -m pytest -q -m slow tests/install/test_new_projects.py $(ARGS)
+
 npm-folder: $(or $(GIVEN),$(BINARY)) ## client and program in dist/npm; npm runs this when it installs from a folder or from git
 	@$(PACKER) build/npm_folder.py dist/npm $(or $(GIVEN),$(dir $(BINARY)))
 

@@ -32,13 +32,13 @@ def measure(commit: str, folder: Path) -> float:
     project.run(f"git clone '{ROOT}' ../kukuri-sidecar && git -C ../kukuri-sidecar checkout {commit}")
     blocks = BLOCK.findall((folder / "kukuri-sidecar" / "docs/tutorial.md").read_text("utf-8"))
     commands, app = (code for _, _, code in blocks[:2])
-    project.write({"fridge.mjs": app})
 
     print(commit[:8], flush=True)
     began = time.monotonic()
     for line in commands.splitlines():
         project.run(line)
         print(f"{time.monotonic() - began:7.1f} s  {line}", flush=True)
+    project.write({"fridge.mjs": app})
     with project.start("node fridge.mjs Ada") as terminal:
         terminal.shows("Hello, Ada.")
         terminal.type("say Back at six")

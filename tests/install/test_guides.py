@@ -180,12 +180,17 @@ def test_the_tutorial_does_what_it_shows(workspace: Path) -> None:
     with project.dht() as env:
         project.env |= env
         reader.follow()
-    built = (workspace / "kukuri-sidecar/dist/npm-packages").iterdir()
-    assert sorted(path.suffix or path.name for path in built) == [".tgz", ".tgz", "SHA256SUMS"]
     photos = dict(re.findall(r"Ada shows (\S+) at (.*)", "\n".join(reader.seen["Ben"])))
     for name in ("cake.png", "cat.png"):
         assert Path(photos[name]).is_relative_to(project.folder / "profiles/Ben")
         assert Path(photos[name]).read_bytes() == (project.folder / name).read_bytes()
+
+
+@pytest.mark.long
+def test_make_npm_packages_builds_only_what_node_installs(workspace: Path) -> None:
+    EmptyProject(workspace / "packer").run("make -C ../kukuri-sidecar npm-packages")
+    built = (workspace / "kukuri-sidecar/dist/npm-packages").iterdir()
+    assert sorted(path.suffix or path.name for path in built) == [".tgz", ".tgz", "SHA256SUMS"]
 
 
 @pytest.mark.long

@@ -1,0 +1,59 @@
+import { useMessages, useName, usePeople, useRoom, useUnread } from "kukuri-sidecar/react";
+import { useEffect, useState } from "react";
+
+import { Form } from "./Form";
+import { Message } from "./Message";
+import { type Group, MAX_PICTURE_MB } from "./model";
+
+export function Chat({ room }: { room: Group }) {
+  const { name, standing, person, role } = useRoom(room).data ?? room;
+  const { data: messages, error, hasOlder, loadOlder } = useMessages(room, { folded: true });
+  const people = usePeople(room).data;
+  const myName = useName(room, person);
+  const unread = useUnread(room).data;
+  const [invitation, setInvitation] = useState("");
+  const [problem, setProblem] = useState("");
+  const attempt = (action: Promise<unknown>) => action.then(() => setProblem(""), (failure: Error) => setProblem(failure.message));
+
+  useEffect(() => {
+    const markRead = () => unread > 0 && !document.hidden && room.markRead().catch(console.error);
+    markRead();
+    document.addEventListener("visibilitychange", markRead);
+    return () => document.removeEventListener("visibilitychange", markRead);
+  }, [room, unread, messages]);
+
+  async function share(input: HTMLInputElement) {
+    const picture = input.files?.[0];
+    input.value = ""; // The same file can then be picked again.
+    if (picture && picture.size > MAX_PICTURE_MB * 1e6) throw new Error(`Choose a picture of up to ${MAX_PICTURE_MB} MB.`);
+    if (picture) await room.share(picture);
+  }
+
+  return (
+    <main>
+      <title>{unread > 0 ? `(${unread}) ${name}` : `${name}`}</title>
+      <header>
+        <h2>{name} <small>{people.map((one) => one.name ?? "Somebody").join(", ")}</small></h2>
+        {role && role !== "member" && <button onClick={() => attempt(room.invite().then(setInvitation))}>Invite</button>}
+      </header>
+      {invitation && <aside>
+        <input aria-label="Invitation" readOnly value={invitation} onFocus={(event) => event.target.select()} />
+        <span>It admits one person. {import.meta.env.DEV && !("isTauri" in window) && <a href="?profile=ben" target="_blank">Paste it in Ben’s tab</a>}</span>
+        <button onClick={() => setInvitation("")}>Close</button>
+      </aside>}
+      <section><div>
+        {hasOlder && <button onClick={loadOlder}>Older messages</button>}
+        {messages.map((message) => <Message key={message.id} room={room} message={message} attempt={attempt} />)}
+      </div></section>
+      {(problem || error) && <p role="alert">{problem || error?.message}</p>}
+      {standing !== "active" ? <footer>
+        <p>{standing === "waiting" ? "Waiting for a member to let you in…" : `You are not in this group (${standing}). Ask for a new invitation.`}</p>
+      </footer> : myName.status === "ready" && !myName.data ? <footer>
+        <Form key="name" label="Your name" button="Save" onSave={(text) => room.setName(text)} />
+      </footer> : myName.data && <footer>
+        <label>Picture<input type="file" accept="image/*" onChange={(event) => attempt(share(event.target))} /></label>
+        <Form label="Message" button="Send" onSave={(text) => room.send({ text })} />
+      </footer>}
+    </main>
+  );
+}

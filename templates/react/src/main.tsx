@@ -1,0 +1,8 @@
+import { connect } from "kukuri-sidecar/page";
+import { StrictMode } from "react";
+import { createRoot } from "react-dom/client";
+
+import { App } from "./App";
+import "./style.css";
+
+createRoot(document.getElementById("root")!).render(<StrictMode><App node={connect()} /></StrictMode>);

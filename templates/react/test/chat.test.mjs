@@ -1,0 +1,73 @@
+/** Two people use the page in a browser, with real sidecars that stay on this computer. */
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { delimiter, resolve } from "node:path";
+import { test } from "node:test";
+
+import { chromium } from "playwright-core";
+import { createServer } from "vite";
+
+const PICTURE = Buffer.from("R0lGODlhAQABAIAAAP8AAAAAACwAAAAAAQABAAACAkQBADs=", "base64");
+
+/** Starts the browser that CHROMIUM names, or else the installed Chromium or Chrome. */
+function startBrowser() {
+  const names = process.env.CHROMIUM ? [process.env.CHROMIUM] : ["chromium", "chromium-browser"];
+  const executablePath = names.flatMap((name) => process.env.PATH.split(delimiter).map((folder) => resolve(folder, name))).find(existsSync);
+  const args = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
+  return chromium.launch(executablePath ? { executablePath, args } : { channel: "chrome", args });
+}
+
+async function type(page, label, text) {
+  await page.getByLabel(label, { exact: true }).fill(text);
+  await page.getByLabel(label, { exact: true }).press("Enter");
+}
+
+const click = (page, name) => page.getByRole("button", { name }).first().click();
+const sees = (page, text) => page.getByText(text).first().waitFor();
+
+test("Ada invites Ben, and they talk", { timeout: 300_000 }, async (t) => {
+  const browser = await startBrowser();
+  t.after(() => browser.close());
+  const server = await createServer({ mode: "test", logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
+  t.after(() => server.close());
+  await server.listen();
+  const errors = [];
+  const [ada, ben] = await Promise.all(["ada", "ben"].map(async (profile) => {
+    const page = await browser.newPage();
+    page.setDefaultTimeout(60_000);
+    page.on("pageerror", (error) => errors.push(error));
+    await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
+    return page;
+  }));
+
+  // An invitation lets Ben in, and other text does not.
+  await type(ada, "Name of a new group", "Garden");
+  await type(ada, "Your name", "Ada");
+  await click(ada, "Invite");
+  await type(ben, "Paste an invitation", "Garden");
+  await ben.getByRole("alert").waitFor();
+  await type(ben, "Paste an invitation", await ada.getByLabel("Invitation", { exact: true }).inputValue());
+  await type(ben, "Your name", "Ben");
+  await sees(ada, /Ada, Ben|Ben, Ada/);
+
+  // A message, an edit and a reaction.
+  await type(ada, "Message", "Back at <b>six</b>");
+  await sees(ben, "Back at <b>six</b>");
+  await click(ada, "Edit");
+  await type(ada, "New text", "Back at seven");
+  await sees(ben, "Back at seven");
+  await click(ben, "👍");
+  await sees(ada, "👍 1");
+
+  // A picture comes while Ben looks elsewhere. Its badge goes when he returns.
+  await click(ben, "Create or join");
+  await ada.getByLabel("Picture").setInputFiles({ name: "rose.gif", mimeType: "image/gif", buffer: PICTURE });
+  await ben.locator(".badge", { hasText: /^1$/ }).waitFor();
+  await click(ben, "Garden");
+  await ben.getByAltText("rose.gif").evaluate((image) => image.decode());
+  await ben.locator(".badge").waitFor({ state: "detached" });
+
+  await ben.reload();
+  await sees(ben, "Back at seven");
+  assert.deepEqual(errors, []);
+});

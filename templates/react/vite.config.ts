@@ -1,0 +1,14 @@
+import react from "@vitejs/plugin-react";
+import { kukuri } from "kukuri-sidecar/vite";
+import { defineConfig } from "vite";
+
+const ONLY_THIS_COMPUTER = true;
+const permissions = ["default", "talk", "files", "group.create", "group.invite"];
+
+export default defineConfig(({ mode }) => {
+  const network = ONLY_THIS_COMPUTER || mode === "test" ? "test" : undefined;
+  return {
+    plugins: [react(), kukuri({ app: "__APP__", permissions, network, ephemeral: mode === "test" })],
+    server: { watch: { ignored: ["**/src-tauri/**"] } }, // In a Tauri app, cargo writes thousands of files there.
+  };
+});
