@@ -35,7 +35,8 @@ def path_with(home: Path, tool: str, code: str) -> str:
     return f"{home}:{os.environ['PATH']}"
 
 
-@pytest.mark.parametrize("name", ["my app/", "庭", 'Ada\'s "$5" $(app `x`'])
+@pytest.mark.repeated
+@pytest.mark.parametrize("name", ['Ada\'s 庭 "$5" $(app `x`/', "my-app"])
 def test_a_folder_that_is_not_empty_is_refused_and_left_alone(tmp_path: Path, name: str) -> None:
     folder = tmp_path / name
     folder.mkdir()
@@ -44,6 +45,7 @@ def test_a_folder_that_is_not_empty_is_refused_and_left_alone(tmp_path: Path, na
     assert [(path.name, path.read_text()) for path in folder.iterdir()] == [(".notes", "mine")]
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize(
     ("arguments", "advice"),
     [
@@ -76,13 +78,14 @@ def test_a_node_that_is_too_old_for_vite_is_named(tmp_path: Path, version: str, 
     assert (done.returncode, version in done.stderr) == (code, bool(code))
 
 
+@pytest.mark.repeated
 @pytest.mark.needs("node")
 @pytest.mark.parametrize(
     ("npm", "existed", "left"),
     [
+        ("touch notes.txt; exit 1", False, ["a", "a/b", "a/b/notes.txt"]),
         ("exit 1", False, []),
         ("exit 1", True, ["a", "a/b"]),
-        ("touch notes.txt; exit 1", False, ["a", "a/b", "a/b/notes.txt"]),
         ("kill $PPID; exec sleep 60", False, []),
     ],
 )

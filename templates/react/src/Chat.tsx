@@ -37,8 +37,8 @@ export function Chat({ room }: { room: Group }) {
         {role && role !== "member" && <button onClick={() => attempt(room.invite().then(setInvitation))}>Invite</button>}
       </header>
       {invitation && <aside>
+        <span>This invitation admits one person. {import.meta.env.DEV && !("isTauri" in window) && <a href="?profile=ben" target="_blank">Paste it in Ben’s tab</a>}</span>
         <input aria-label="Invitation" readOnly value={invitation} onFocus={(event) => event.target.select()} />
-        <span>It admits one person. {import.meta.env.DEV && !("isTauri" in window) && <a href="?profile=ben" target="_blank">Paste it in Ben’s tab</a>}</span>
         <button onClick={() => setInvitation("")}>Close</button>
       </aside>}
       <section><div>
@@ -47,7 +47,8 @@ export function Chat({ room }: { room: Group }) {
       </div></section>
       {(problem || error) && <p role="alert">{problem || error?.message}</p>}
       {standing !== "active" ? <footer>
-        <p>{standing === "waiting" ? "Waiting for a member to let you in…" : `You are not in this group (${standing}). Ask for a new invitation.`}</p>
+        <p>{standing === "waiting" ? "Waiting for a member to let you in…" : `You are not in this group (${standing}). Leave it, and ask for a new invitation.`}</p>
+        <button onClick={() => attempt(room.leave())}>Leave and delete</button>
       </footer> : myName.status === "ready" && !myName.data ? <footer>
         <Form key="name" label="Your name" button="Save" onSave={(text) => room.setName(text)} />
       </footer> : myName.data && <footer>
