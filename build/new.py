@@ -83,7 +83,14 @@ def install_with_npm(folder: Path, target: packages.Target, program: list[packag
         packages.write_tar(folder / f"vendor/{name}-{VERSION}.tgz", entries)
     print("installing ...", flush=True)
     # Without --include, NODE_ENV=production would leave out Vite.
-    options = ("--include=dev", "--prefer-offline", "--no-audit", "--no-fund", "--loglevel=error")
+    options = (
+        "--include=dev",
+        "--prefer-offline",
+        "--no-audit",
+        "--no-fund",
+        "--no-update-notifier",
+        "--loglevel=error",
+    )
     run(folder, "npm", "install", *options, *(f"./vendor/{name}-{VERSION}.tgz" for name in archives))
 
 

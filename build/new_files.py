@@ -22,7 +22,7 @@ class Template:
     layers: tuple[str, ...]  # Folders of templates/; a later one adds to the earlier ones.
     tools: tuple[str, ...]  # For need.sh.
     start: str
-    unusable: str  # Its tools fail in a path with these: ":" splits PATH, and the others end a URL.
+    unusable: str  # Its path cannot have these: ":" splits PATH, and "#" and "?" end Vite's URLs.
 
 
 TEMPLATES = {
@@ -30,7 +30,7 @@ TEMPLATES = {
     "tauri": Template(
         ("react", "tauri"), ("node", "npm", "vite", "cargo", "webkit"), "npm run tauri dev", ":#?"
     ),
-    "node": Template(("node",), ("node", "npm"), "node list.mjs milk", ":#?"),
+    "node": Template(("node",), ("node", "npm"), "node list.mjs milk", ":"),
     "python": Template(("python",), (), f"{VENV_PYTHON} list.py milk", ":"),
 }
 

@@ -17,7 +17,7 @@ from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
-FOLDERS = {"react": "Ada's chat 庭", "tauri": "2 windows", "node": 'a "$5" list', "python": "C# list"}
+FOLDERS = {"react": "Ada's chat 庭", "tauri": "2 windows", "node": 'a "$5" list #2', "python": "C# list"}
 
 
 class Projects(NamedTuple):
