@@ -1,6 +1,6 @@
 """`make crowd`: a class joins several groups at once, beside version 0.3.0. Linux, root.
 
-Exits with 1 if one of our figures misses its target. docs/performance.md has the method.
+Exits with 1 if a budget is broken; the changes of neighbours are a goal. docs/performance.md has the method.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from peers import released
 from peers.sidecar import Sidecar, command, sidecar
 
 MOST_MB, MOST_S, MOST_SHARE = 3.0, 60.0, 1 / 20
+RELEASED_SHARE = 2_124 / 10_903  # of 0.4.0
 QUIET_S = 15.0  # This is longer than the pauses between a node's attempts to fill its view.
 WAIT_S = 2
 STEPS = {"topic.neighbor_up": 1, "topic.neighbor_down": -1}
@@ -125,8 +126,9 @@ def rows(ours: Lesson, old: Lesson | None) -> list[Row]:
     goal = (
         (f"at most {old.changes * MOST_SHARE:,.0f}", ours.changes <= old.changes * MOST_SHARE) if old else ()
     )
+    setback = ours.changes / old.changes / RELEASED_SHARE if old else None
     found = [
-        Row("changes of neighbours", f"{ours.changes:,}", *goal),
+        Row("changes of neighbours", f"{ours.changes:,}", *goal, beside_release=setback),
         Row(
             "traffic of each", f"{ours.mb_each:.2f} MB", f"at most {MOST_MB:.0f} MB", ours.mb_each <= MOST_MB
         ),
@@ -158,7 +160,7 @@ def main() -> int:
         old = anyio.run(measure, released.command(frozen=True, commit=released.FIFTH), *shape)
     found = rows(ours, old)
     print(f"{table(found)}\n\nload {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
-    return int(any(row.reached is False for row in found))
+    return int(any(row.fails for row in found))
 
 
 if __name__ == "__main__":

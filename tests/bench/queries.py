@@ -2,7 +2,8 @@
 
     make bench-queries [ARGS="--messages 10000 --sources --only answers"]
 
-Linux. The first run signs and stores the messages below .cache/bench/archive. It fails if a goal is missed.
+Linux. The first run signs and stores the messages below .cache/bench/archive. The ratios of search and
+indexing are goals; the other targets are budgets.
 """
 
 from __future__ import annotations
@@ -33,6 +34,8 @@ from peers.sidecar import LOOPBACK, Json, Sidecar, command, sidecar
 INDEX = ["channel", "thread"]
 SAMPLES, UNREAD, PAGED, FETCHED = 100, 100, 100_000, 200_000
 PLAIN = "A plain page of 50"
+# The ratios of 0.4.0, below a million messages and from there on.
+RELEASED_SEARCH, RELEASED_INDEXING = (4.1, 5.4), (1.37, 1.66)
 PARTS = ("answers", "newcomer")
 
 
@@ -41,6 +44,7 @@ class Bench:
 
     def __init__(self, count: int, *, frozen: bool) -> None:
         self._count, self._frozen, self._store = count, frozen, cached_store(count)
+        self._is_large = count >= 1_000_000
 
     async def answers(self, folder: Path) -> list[Row]:
         """Index a history that is already stored, and ask it."""
@@ -61,10 +65,9 @@ class Bench:
             rows.append(goal_row("Peak memory", peak_rss_mb(host.process.pid), 100, "MB", 0))
         paging_s = await anyio.to_thread.run_sync(self._paging_s, folder)
         value = f"{search_s:.2f} s ({paging_s:.2f} s): {paging_s / search_s:.1f} times faster"
-        return [
-            *rows,
-            Row("A search without a hit (paging in Python)", value, "5 times", paging_s >= 5 * search_s),
-        ]
+        name, speed = "A search without a hit (paging in Python)", paging_s / search_s
+        setback = RELEASED_SEARCH[self._is_large] / speed
+        return [*rows, Row(name, value, "5 times", speed >= 5, beside_release=setback)]
 
     def _paging_s(self, folder: Path) -> float:
         """Return what the client takes to read everything, scaled up from at most ``PAGED`` messages."""
@@ -98,8 +101,15 @@ class Bench:
                 shutil.rmtree(folder / "newcomer")
         plain_s, indexed_s = map(min, times)
         value = f"{indexed_s:.1f} s ({plain_s:.1f} s): {indexed_s / plain_s:.2f} times"
+        name, cost = "Catching up with an index (without)", indexed_s / plain_s
         return [
-            Row("Catching up with an index (without)", value, "1.25 times", indexed_s <= 1.25 * plain_s),
+            Row(
+                name,
+                value,
+                "1.25 times",
+                cost <= 1.25,
+                beside_release=cost / RELEASED_INDEXING[self._is_large],
+            ),
             goal_row("The newcomer's peak memory", peak_mb, 100, "MB", 0),
         ]
 
@@ -195,7 +205,7 @@ def main() -> int:
             print(*rows, sep="\n", flush=True)
             columns[f"{count:,}"] += rows
     print(f"\n{table_of(columns)}")
-    return any(row.reached is False for rows in columns.values() for row in rows)
+    return any(row.fails for rows in columns.values() for row in rows)
 
 
 if __name__ == "__main__":

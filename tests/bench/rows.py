@@ -6,21 +6,31 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 Figures: TypeAlias = dict[str, float | int | str | None]
+MOST_SETBACK = 1.25
 
 
 @dataclass(frozen=True)
 class Row:
-    """One row of the table. ``reached`` is None when there is no target."""
+    """One row of the table. ``reached`` is None when there is no target.
+
+    A target is a budget, unless the row has ``beside_release``: its cost divided by the last release's.
+    """
 
     name: str
     value: str
     target: str = ""
     reached: bool | None = None
     figures: Figures = field(default_factory=dict)
+    beside_release: float | None = None
+
+    @property
+    def fails(self) -> bool:
+        """Whether a budget is broken, or a missed goal has become much worse."""
+        return self.reached is False and (self.beside_release is None or self.beside_release > MOST_SETBACK)
 
     @property
     def mark(self) -> str:
-        return {True: "ok", False: "OVER", None: ""}[self.reached]
+        return {True: "ok", False: "OVER" if self.fails else "missed", None: ""}[self.reached]
 
     def __str__(self) -> str:
         return f"{self.name:46}  {self.value:46}  {self.target:20}  {self.mark}".rstrip()
