@@ -52,6 +52,8 @@ class Running:
 def running(*arguments, program=None, cwd=None, **env):
     pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     line = [*(program or command()), *map(str, arguments)]
+    # A run in the background of a shell would pass on that Ctrl-C is ignored.
+    pipes["preexec_fn"] = lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)
     with subprocess.Popen(line, env=ENV | env, cwd=cwd, encoding="utf-8", **pipes) as process:
         one = Running(process)
         try:
