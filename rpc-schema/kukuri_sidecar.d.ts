@@ -2293,7 +2293,7 @@ export interface StreamForwardParams {
   preamble?: string;
   /** An endpoint id, `id@host:port` or a ticket. */
   peer: string;
-  /** The port to open on 127.0.0.1; 0: any. Default: 0. */
+  /** The port to open on 127.0.0.1; 0: a free one. Default: 0. */
   port?: number;
   /** true: dial anew for each stream, as some iroh programs take only one. Default: false. */
   connection_per_stream?: boolean;

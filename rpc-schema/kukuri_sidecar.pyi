@@ -2115,7 +2115,7 @@ class StreamForwardParams(TypedDict, total=False):
     peer: Required[str]
     """An endpoint id, `id@host:port` or a ticket."""
     port: int
-    """The port to open on 127.0.0.1; 0: any."""
+    """The port to open on 127.0.0.1; 0: a free one."""
     connection_per_stream: bool
     """true: dial anew for each stream, as some iroh programs take only one."""
 

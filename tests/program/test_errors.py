@@ -48,6 +48,7 @@ CONTRACT = {
     "udp_blocked": 1205,
     "relay_unavailable": 1206,
     "dns_failure": 1207,
+    "address_in_use": 1208,
     "unknown_topic": 1300,
     "message_too_large": 1301,
     "mode_mismatch": 1302,

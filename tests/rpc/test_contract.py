@@ -252,6 +252,7 @@ def test_a_host_hears_that_its_read_mark_has_moved(host: Host) -> None:
     number = host.result("events.subscribe", types=["topic.marked"])["subscription"]
     host.result("topic.publish", topic_id=topic_id, payload_b64="aGk=", if_isolated="queue")
     host.result("topic.mark_read", topic_id=topic_id)
-    event = host.event()
+    while (event := host.event())["subscription"] != number:  # Other tests have subscribed on this host.
+        pass
     assert (event["type"], event["topic_id"]) == ("topic.marked", topic_id)
     host.result("events.unsubscribe", subscription=number)

@@ -100,7 +100,9 @@ class StreamForwardParams(EndParams, kw_only=True):
     """Params of `stream.forward`."""
 
     peer: Annotated[PeerText, Meta(description="An endpoint id, `id@host:port` or a ticket.")]
-    port: Annotated[int, Meta(ge=0, le=65_535, description="The port to open on 127.0.0.1; 0: any.")] = 0
+    port: Annotated[
+        int, Meta(ge=0, le=65_535, description="The port to open on 127.0.0.1; 0: a free one.")
+    ] = 0
     connection_per_stream: Annotated[
         bool, Meta(description="true: dial anew for each stream, as some iroh programs take only one.")
     ] = False

@@ -24,6 +24,7 @@ GROUPS = {
     "groups": ("group.",),
     "shared state": ("state.",),
     "files": ("blob.",),
+    "streams": ("stream.",),
     "events": ("events.",),
     "health and logs": ("health.", "metrics.", "diagnostics.", "log."),
 }
