@@ -69,13 +69,14 @@ async def switch(*devices, is_up):
 
 @in_town
 async def test_a_deleted_private_message_survives_in_no_edit(town):
-    """One edit is of another device, and one of a device that is away and is then killed."""
+    """One device goes away after its edit. Another edits while it is away, and is then killed."""
     ada = await founder(town)
     phone, tablet, ben = [await guest(town, ada, role) for role in ("device", "device", "member")]
     post = await send(ada, {"text": "secret"}, person=(await ben.call("group.members"))["person"])
     await sleep(1)
     await phone.call("topic.edit", message_id=post, fields={"text": "secret 2"})
-    await switch(tablet, is_up=False)
+    await sleep(1)
+    await switch(phone, tablet, is_up=False)
     await tablet.call("topic.edit", message_id=post, fields={"text": "secret 3"})
     assert (await count(ben, with_person=True, search="secret"), await count(ben)) == (2, 0)
     await ada.call("topic.retract", message_id=post)
@@ -83,7 +84,7 @@ async def test_a_deleted_private_message_survives_in_no_edit(town):
     assert [await count(one, with_person=True) for one in (ada, ben)] == [0, 0]
     await tablet.laptop.kill()
     await tablet.laptop.start()
-    await switch(tablet, is_up=True)
+    await switch(phone, tablet, is_up=True)
     assert [await count(one, with_person=True) for one in (ada, phone, tablet, ben)] == [0] * 4
 
 
