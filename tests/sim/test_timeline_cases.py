@@ -235,3 +235,16 @@ def test_a_marks_date_stands_for_the_dropped_sessions_and_is_never_in_the_future
     assert decode_mark(encode_mark(mark), now_ms) == mark
     assert decode_mark(encode_mark(mark), 10).floor_ms == 0
     assert decode_mark(encode_mark(mark)[:-1], now_ms) == ReadMark()
+
+
+@in_town
+async def test_a_room_has_no_index_until_its_first_folded_call(town):
+    ada = await founder(town)
+    post = await send(ada, {"text": "a"})
+    await send(ada, {"text": "b"})
+    await ada.call("topic.retract", message_id=post)
+    assert (len(await listed(ada)), await count(ada)) == (1, 1)
+    history = ada.laptop.sidecar.node.history.of(bytes.fromhex(ada.topic_id))
+    assert history.index is None
+    assert await count(ada, folded=True) == 1
+    assert history.index.is_timeline

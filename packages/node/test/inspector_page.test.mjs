@@ -1,9 +1,11 @@
 /** The inspector of the packed plugin, under Vite and in Chromium. INSPECTOR_PICTURES names a folder for pictures of it. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtemp, realpath, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 import { build, createLogger, createServer } from "vite";
 
@@ -133,6 +135,22 @@ test("neither the app's page nor its build learns of the inspector", LIMIT, asyn
   assert.equal(await app.evaluate(withToken, [`${origin}/overview?profile=cleo`, hash.slice(1)]), "refused");
   const { output } = await build({ root, logLevel: "silent", build: { write: false } });
   for (const { code, source } of output) assert.doesNotMatch(code ?? source, /inspector/i);
+});
+
+test("a peer behind a relay is drawn as relayed", LIMIT, async (t) => {
+  const relay = spawn(OPTIONS.command[0], [...OPTIONS.command.slice(1), "serve", "relay"], { env: OPTIONS.env, stdio: ["pipe", "pipe", "ignore"] });
+  t.after(() => relay.stdin.end());
+  const [line] = await once(createInterface({ input: relay.stdout }), "line");
+  const [address] = /127\.0\.0\.1:\d+/.exec(line);
+  const far = await startPlugin({ config: { ...OPTIONS.config, relay: { mode: "only", urls: [`http://${address}/`] } } });
+  const page = await browser.newPage();
+  t.after(() => page.close().then(far.close));
+  const [ada, ben] = [await far.nodeOf("ada"), await far.nodeOf("ben")];
+  for (const one of [ada, ben]) await until(async () => (await one.call("health.get")).components.relay.state === "ok");
+  await ben.call("peer.connect", { peer: (await ada.call("node.ticket")).ticket });
+  await page.goto(far.url);
+  await page.locator("#picture .relay", { hasText: /relayed · \d+ ms/ }).waitFor();
+  await page.locator("#peers tr", { hasText: /connected.*relayed/ }).waitFor();
 });
 
 test("a released sidecar is shown without events, and the page is told why", LIMIT, async (t) => {
