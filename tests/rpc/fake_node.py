@@ -185,7 +185,7 @@ class Node:
         self.opened = SimpleNamespace(identity="ephemeral", locked=(), warnings=(), restored_topics=0)
         self.topics = self.history = Topics(emit)
         self.history.warnings, self.history.secure = [], lambda _: None
-        self.history.following = SimpleNamespace()
+        self.history.following = SimpleNamespace(names=lambda _: ())
         self.shared_states = SimpleNamespace(warnings=[], backlogged=set())
         self.groups = SimpleNamespace(open={}, standing=lambda _: None)
         self.autosave = None

@@ -550,6 +550,19 @@ def test_a_topic_has_room_until_all_its_subscriptions_are_half_full() -> None:
     assert hub.has_room(TOPICS[0])
 
 
+@pytest.mark.parametrize(
+    ("names", "is_reader"), [([], False), (["other"], False), (["other", "room/1"], True)]
+)
+def test_a_subscription_to_entries_sets_the_pace_only_of_topics_that_it_follows(names, is_reader) -> None:
+    hub = Feed(nothing)
+    hub.cursor_names = lambda topic: names if topic == TOPICS[0] else ["room/2"]
+    hub.subscribe(["topic.message"], None)
+    hub.subscribe(["topic.entry"], None, "room/")
+    for _ in range(MAX_EVENTS // 2):
+        hub.publish(message(), 0, 0)
+    assert hub.has_room(TOPICS[0]) == is_reader
+
+
 @pytest.mark.parametrize("subscriptions", [1, 2, MAX_SUBSCRIPTIONS])
 def test_large_messages_that_wait_for_room_are_not_lost(subscriptions: int) -> None:
     hub = Feed(nothing)

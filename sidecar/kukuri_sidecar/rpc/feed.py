@@ -61,6 +61,7 @@ class Feed:
     def __init__(self, wake: Callable[[], None]) -> None:
         self._wake = wake
         self.handovers = Handovers()
+        self.cursor_names: Callable[[str], Iterable[str | None]] = lambda _topic_id: ()
         self._subscriptions: dict[int, EventQueue] = {}
         self._passive: dict[int, EventQueue] = {}
         self._last_number = 0
@@ -160,14 +161,15 @@ class Feed:
         """Return whether any subscription matches a topic's `topic.message`."""
         return any(one.wants("topic.message", topic_id) for one in self._subscriptions.values())
 
-    def has_room(self, topic_id: str, kinds: tuple[str, ...] = ("topic.message", "topic.entry")) -> bool:
-        """Return False if a topic's next event of these ``kinds`` should wait for the application to read.
+    def has_room(self, topic_id: str, kind: str = "topic.message") -> bool:
+        """Return False if a topic's next event of this ``kind`` should wait for the application to read.
 
-        That is the case when some subscriptions want the event and all of them are half full.
+        That is the case when some subscriptions want the event and all of them are half full. A message is
+        also wanted by those that read one of its topic's cursors.
         """
         is_wanted = False
         for one in self._subscriptions.values():
-            if any(one.wants(kind, topic_id) for kind in kinds):
+            if one.wants(kind, topic_id) or (kind == "topic.message" and self._follows(one, topic_id)):
                 if self._is_below(one, 1 / 2):
                     return True
                 is_wanted = True
@@ -183,6 +185,9 @@ class Feed:
         if own := [one for one in readers if one.cursor_prefix is not None]:
             return all(self._is_below(one, LIVE_SHARE if is_live else STORED_SHARE) for one in own)
         return is_live or any(self._is_below(one, STORED_SHARE) for one in readers)
+
+    def _follows(self, queue: EventQueue, topic_id: str) -> bool:
+        return queue.wants("topic.entry", topic_id) and any(map(queue.reads, self.cursor_names(topic_id)))
 
     def _is_below(self, queue: EventQueue, share: float) -> bool:
         # The subscriptions share MAX_BYTES, and one within its equal part never loses an event.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import count
 from typing import TYPE_CHECKING
 
@@ -29,6 +30,11 @@ class Following:
 
     def __len__(self) -> int:
         return sum(len(one.cursors) for one in self.topics.values())
+
+    def names(self, topic_hex: str) -> Iterator[str | None]:
+        """Yield the names of a topic's cursors."""
+        if topic := self.topics.get(TopicId(bytes.fromhex(topic_hex))):
+            yield from (one.name for one in topic.cursors.values())
 
     def require_room(self, topic_id: TopicId, name: str | None) -> None:
         """Raise LimitReached unless another cursor fits, or replaces the one that has its name."""
