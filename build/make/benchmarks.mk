@@ -26,6 +26,9 @@ bench-signed: $(CAN_TEST) $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
 
+bench-stored: $(CAN_TEST) ## [ARGS="--only times"]: 1,000 messages a second into a full history: times and instructions beside 0.4.0 and 0.3.0 (7 minutes; needs valgrind)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/stored.py $(ARGS)
+
 bench-sendme: $(CAN_TEST) $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
 

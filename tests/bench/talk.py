@@ -13,6 +13,7 @@ import select
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -152,7 +153,19 @@ def talk(
     return {"p50_ms": run.p50_ms, "p99_ms": run.p99_ms, "cpu_us": sum(run.cpu_us)}
 
 
-def exchange(pair: Pair, *, rate: int, size: int, seconds: float, late_s: float) -> Run:
+def _cpu_s(host: Host) -> float:
+    return sum(map(cpu_seconds, tree(host.pid)))  # the one-file program works in a child
+
+
+def exchange(
+    pair: Pair,
+    *,
+    rate: float,
+    size: int,
+    seconds: float,
+    late_s: float,
+    spent: Callable[[Host], float] = _cpu_s,
+) -> Run:
     """Publish at `rate` and wait up to `late_s` more for what was accepted; losses are only counted."""
     first, second = pair.start()
     with first, second:
@@ -162,7 +175,7 @@ def exchange(pair: Pair, *, rate: int, size: int, seconds: float, late_s: float)
         sent = answered = refused = heard = gaps = 0
         causes = Counter[str]()
         late_ms: dict[int, float] = {}  # by stamp
-        before, own_before = (_cpu_s(first), _cpu_s(second)), time.process_time()
+        before, own_before = (spent(first), spent(second)), time.process_time()
         start = time.monotonic_ns()
 
         def seconds_in() -> float:
@@ -195,7 +208,7 @@ def exchange(pair: Pair, *, rate: int, size: int, seconds: float, late_s: float)
                         gaps += 1
                     elif found := MISSED.search(line):
                         causes["lagged"] += int(found[1])
-        spent = (_cpu_s(first) - before[0], _cpu_s(second) - before[1])
+        costs = (spent(first) - before[0], spent(second) - before[1])
         own_spent = time.process_time() - own_before
         peak_mb = (peak_rss_mb(first.pid), peak_rss_mb(second.pid))
     if len(late_ms) + refused < count:
@@ -209,14 +222,10 @@ def exchange(pair: Pair, *, rate: int, size: int, seconds: float, late_s: float)
         twice=heard - len(late_ms),
         p50_ms=quantile(latencies, 0.5),
         p99_ms=quantile(latencies, 0.99),
-        cpu_us=tuple(one / count * 1e6 for one in spent),
+        cpu_us=tuple(one / count * 1e6 for one in costs),
         hosts_cpu_us=own_spent / count * 1e6,
         peak_mb=peak_mb,
     )
-
-
-def _cpu_s(host: Host) -> float:
-    return sum(map(cpu_seconds, tree(host.pid)))  # the one-file program works in a child
 
 
 def _stamps(line: bytes) -> list[int]:
