@@ -158,7 +158,7 @@ def test_only_the_scrubber_erases_all_deleted_rows_and_keys(writer, tmp_path):
 
 def test_the_scrubber_also_erases_in_small_pages(writer, tmp_path):
     file, path = made(writer, "history-1"), tmp_path / "history-1.sqlite"
-    assert file.reader().execute("PRAGMA page_size").fetchall() == [(1_024,)]
+    assert file.reader().execute("PRAGMA page_size").fetchall() == [(2_048,)]
     assert left_after_deleting(file, path, 1, scrubs=True) == (0, 0)
     check_files(tmp_path)
 

@@ -1,4 +1,4 @@
-"""Runs requests through jsonrpcserver, which looks up the method, binds the params and calls it.
+"""Runs requests through jsonrpcserver, which looks up the method, calls it and checks its result.
 
 Its ``dispatch`` functions also parse and encode, but then fail 7 of our 22 conformance cases and need
 jsonschema, so we enter one step below them, at ``dispatch_request``.
@@ -44,6 +44,13 @@ class Library:
         return _outcome((await async_dispatcher.dispatch_request(self._methods, call, request))[1])
 
 
+class _AnyParams(inspect.Signature):
+    """Accepts all params at once. The method's struct checks them, and its errors name the field."""
+
+    def bind(self, /, *args: object, **kwargs: object) -> Any:
+        return None
+
+
 def _method(handler: Handler) -> Any:  # Any: one of two function types, with a ``__signature__``
     def at_once(call: Call, /, *args: object, **kwargs: object) -> Result:
         try:
@@ -59,7 +66,7 @@ def _method(handler: Handler) -> Any:  # Any: one of two function types, with a 
             return _error(exc)
 
     method: Any = at_once if handler.is_plain or handler.early else waiting
-    method.__signature__ = inspect.signature(method)  # otherwise the library computes it for every request
+    method.__signature__ = _AnyParams()  # otherwise the library computes and binds one for every request
     return method
 
 

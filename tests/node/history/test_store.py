@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kukuri_sidecar.node.history.ledger import ALONE
+from kukuri_sidecar.node.history.store import BURST_ROWS, OVERFILL_BYTES, OVERFILL_ROWS
 from kukuri_sidecar.proto.history.answers import missing
 from kukuri_sidecar.proto.history.limits import MAX_TOMBSTONES, MS_PER_HOUR, HistoryLimits
 from kukuri_sidecar.proto.history.store import END
@@ -48,6 +49,9 @@ def check_summaries(store):
     assert dict(query("SELECT source, count FROM sources WHERE count")) == Counter(
         row[1][6:42] for row in rows
     )
+    for name, low, high in query("SELECT source, low, high FROM sources"):
+        numbers = [int.from_bytes(row[1][42:]) for row in rows if row[1][6:42] == name]
+        assert (low, high) == (min(numbers, default=0), max(numbers, default=0))
     assert [(totals.tombstones,)] == query("SELECT count(*) FROM sources WHERE evicted")
     for kind in Kind:
         ours = [row[1] for row in rows if row[0] == kind]
@@ -239,3 +243,41 @@ def test_only_a_deleted_message_without_a_mark_is_lost():
         store.add(Kind.MESSAGE, position(1, seq), content, ALONE)
     settle(store)
     assert store.lost == [b"unsent"]
+
+
+@pytest.mark.parametrize("beyond", [-1, 0, 1])
+@pytest.mark.parametrize(
+    ("limits", "size", "full", "spare"),
+    [
+        (HistoryLimits(1, 80, 999), 1, 80, 10),
+        (HistoryLimits(1, 999, 80), 1, 80, 10),
+        (HistoryLimits(1, 2_000, 9_999), 1, 2_000, OVERFILL_ROWS),
+        (HistoryLimits(1, 999, 1 << 20), 4_096, 256, OVERFILL_BYTES // 4_096),
+    ],
+)
+def test_a_burst_overfills_a_store_a_little_until_the_next_commit(limits, size, full, spare, beyond):
+    store, count = new_store(limits), full + spare + beyond
+    for seq in range(1, count + 1):
+        store.add(Kind.MESSAGE, position(1, seq), bytes(size), 0)
+        if seq == full:
+            settle(store)
+    store.commit(may_overfill=True)
+    assert (len(store), store.is_saved) == ((full, True) if beyond > 0 else (count, False))
+    store.commit(may_overfill=True)
+    assert store.is_saved
+    assert kept(store) == [(1, seq) for seq in range(count - full + 1, count + 1)]
+    check_summaries(store)
+
+
+@pytest.mark.parametrize("count", [BURST_ROWS - 1, BURST_ROWS, BURST_ROWS + 1])
+def test_a_few_messages_evict_at_once(count):
+    store = store_of([(1, seq) for seq in range(1, 81)], HistoryLimits(1, 80, 999))
+    for seq in range(count):
+        store.add(Kind.MESSAGE, position(2, seq + 1), b"x", 0)
+    store.commit(may_overfill=True)
+    assert len(store) == (80 if count < BURST_ROWS else 80 + count)
+
+
+def test_a_tombstone_has_the_highest_number_and_the_latest_date_of_what_was_evicted():
+    store = store_of([(1, 1, NOW_MS - 5), (1, 2, NOW_MS - 9), (1, 3, NOW_MS)], HistoryLimits(1, 1, 999))
+    assert store.database.query("SELECT evicted, evicted_time FROM sources") == [(2, NOW_MS - 5)]

@@ -18,13 +18,12 @@ from threading import Lock
 from typing import BinaryIO, NamedTuple
 
 from kukuri_sidecar.node.storage.own_databases import is_database
-from kukuri_sidecar.node.storage.sqlite_file import HISTORY_PAGE_BYTES
 
 _HEADER = struct.Struct(">I4xI4x8sII")  # magic, size of a page, salt, checksum
 _FRAME = struct.Struct(">II8sII")  # page, pages of the database if this is a commit, salt, checksum
 _BYTE_ORDERS = {0x377F0682: "<", 0x377F0683: ">"}
-# Without a log we assume the smallest pages, so that skipping the one with the lock byte skips no data.
-_PAGE_BYTES, _LOCK_BYTE = HISTORY_PAGE_BYTES, 1 << 30
+# Without a log we assume the smallest pages of any release, so that skipping the lock byte's skips no data.
+_PAGE_BYTES, _LOCK_BYTE = 1_024, 1 << 30
 
 # Closing one of the node's own databases would drop its locks, so these stay open until they are deleted.
 _kept_open: list[BinaryIO] = []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from sqlite3 import Connection
 from typing import NamedTuple
@@ -125,7 +126,7 @@ class Ledger:
         self.sources: dict[bytes, Source] = {}  # Those that have changed.
         self.lost: dict[bytes, bytes] = {}  # Our deleted messages that nobody else has, by number.
         self.has_retracted = False
-        self._shares: dict[bytes, list[int]] = {}
+        self._shares = defaultdict[bytes, list[int]](lambda: [0, 0])
         self._changes: list[tuple[int, bytes, int]] = []
         self.has_deleted = False
 
@@ -146,35 +147,48 @@ class Ledger:
     def insert(self, rows: Sequence[Row], permanent_bytes: int, wall_ms: int) -> None:
         """Store the rows that are new. A retraction takes the place of its message."""
         totals, values = self.totals, []
-        numbers = [row.position[TIME_BYTES:] for row in rows]
-        inside = [(one,) for one in numbers if self.source(one[:-4]).spans(one)]
+        sources = [self.source(row.position[TIME_BYTES:-4]) for row in rows]
+        pairs = zip(rows, sources, strict=True)
+        inside = [(row.position[TIME_BYTES:],) for row, source in pairs if source.spans(row.position)]
         stored: dict[bytes, int] = dict(execute_in_bulk(self.sql, KINDS_OF, inside))
-        for arrival, kind, position, flags, content in rows:
-            number, size, time_ms = position[TIME_BYTES:], len(content), time_of(position)
-            source = self.source(number[:-4])
-            if number in stored:
+        for (arrival, kind, position, flags, content), source in zip(rows, sources, strict=True):
+            if stored and (number := position[TIME_BYTES:]) in stored:
                 if kind < stored[number] or (kind == stored[number] and not flags & AGAIN):
                     continue
                 self.delete([one._replace(flags=0) for one in self.stubs(OF_NUMBERS, number, number)])
                 self.has_retracted |= kind > stored[number]
-            is_permanent = totals.size_bytes - totals.rolling_bytes + size <= permanent_bytes
-            # A date in the future must not let a message outlast those that arrive after it.
-            rank = None if is_permanent else min(time_ms, wall_ms)
+            size, time_ms, seq = len(content), time_of(position), int.from_bytes(position[-4:])
+            rank = None
+            if totals.size_bytes - totals.rolling_bytes + size > permanent_bytes:
+                # A date in the future must not let a message outlast those that arrive after it.
+                rank = min(wall_ms, time_ms)
+                self._share(position, size, 1)
             values.append((arrival, kind, position, flags, rank, checksum(kind, position, content), content))
-            totals.oldest_ms = min(totals.oldest_ms, time_ms) if totals.count else time_ms
-            totals.last, source.time_ms = max(totals.last, arrival), max(source.time_ms, time_ms)
-            self._count(Stub(arrival, kind, position, flags, rank, size), source, 1)
+            # For each of many rows, comparisons cost a fraction of what ``min`` and ``max`` do.
+            if time_ms < totals.oldest_ms or not totals.count:
+                totals.oldest_ms = time_ms
+            if time_ms > source.time_ms:
+                source.time_ms = time_ms
+            if arrival > totals.last:
+                totals.last = arrival
+            if seq < source.low or not source.count:
+                source.low = seq
+            if seq > source.high:
+                source.high = seq
+            self._count(kind, position, size, source, 1)
         execute_in_bulk(self.sql, "INSERT INTO entries VALUES {}", values)
 
     def delete(self, stubs: list[Stub]) -> None:
         """Delete rows, without a tombstone."""
-        for stub in stubs:
-            self.has_deleted = True
-            self._count(stub, self.source(stub.position[TIME_BYTES:-4]), -1)
-            if stub.flags & (ALONE | OURS) and (number := stub.position[TIME_BYTES:]) not in self._acked:
+        for arrival, kind, position, flags, rank, size in stubs:
+            self._count(kind, position, size, self.source(position[TIME_BYTES:-4]), -1)
+            if rank is not None:
+                self._share(position, size, -1)
+            if flags & (ALONE | OURS) and (number := position[TIME_BYTES:]) not in self._acked:
                 read = "SELECT envelope FROM entries WHERE arrival = ?"
-                self.lost[number] = self.sql.execute(read, (stub.arrival,)).fetchone()[0]
+                self.lost[number] = self.sql.execute(read, (arrival,)).fetchone()[0]
         if stubs:
+            self.has_deleted = True
             execute_in_bulk(
                 self.sql, "DELETE FROM entries WHERE arrival IN ({})", [stub[:1] for stub in stubs]
             )
@@ -188,7 +202,7 @@ class Ledger:
 
     def rerank(self, stub: Stub, rank: int | None) -> None:
         """Make a row permanent, or a permanent one rolling."""
-        self._share(stub, 1 if stub.rank is None else -1)
+        self._share(stub.position, stub.size, 1 if stub.rank is None else -1)
         self.sql.execute("UPDATE entries SET rank = ? WHERE arrival = ?", (rank, stub.arrival))
 
     def settle(self) -> None:
@@ -209,7 +223,8 @@ class Ledger:
     def write_sources(self) -> None:
         """Write the changed sources."""
         for name, source in self.sources.items():
-            source.low, source.high = (self._edge(name, order) for order in ("ASC", "DESC"))
+            if self.has_deleted:
+                source.low, source.high = (self._edge(name, order) for order in ("ASC", "DESC"))
             if source.count > 0 or source.evicted:
                 self.sql.execute(
                     "REPLACE INTO sources VALUES (?, ?, ?, ?, ?, ?, ?)", (name, *astuple(source))
@@ -233,17 +248,15 @@ class Ledger:
         row = self.sql.execute(read, (name, name + _LAST_NUMBER)).fetchone()
         return int.from_bytes(row[0][-4:]) if row else 0
 
-    def _count(self, stub: Stub, source: Source, sign: int) -> None:
+    def _count(self, kind: int, position: bytes, size: int, source: Source, sign: int) -> None:
         source.count += sign
         self.totals.count += sign
-        self.totals.size_bytes += sign * stub.size
-        self._changes.append((stub.kind, stub.position, sign))
-        if stub.rank is not None:
-            self._share(stub, sign)
+        self.totals.size_bytes += sign * size
+        self._changes.append((kind, position, sign))
 
-    def _share(self, stub: Stub, sign: int) -> None:
-        share = self._shares.setdefault(stub.position[TIME_BYTES : TIME_BYTES + 32], [0, 0])
+    def _share(self, position: bytes, size: int, sign: int) -> None:
+        share = self._shares[position[TIME_BYTES : TIME_BYTES + 32]]
         share[0] += sign
-        share[1] += sign * stub.size
+        share[1] += sign * size
         self.totals.rolling_count += sign
-        self.totals.rolling_bytes += sign * stub.size
+        self.totals.rolling_bytes += sign * size

@@ -72,24 +72,22 @@ class Marks:
 
     def judged(self, peer: EndpointId, verdicts: Iterable[tuple[bytes, Flaw | None]]) -> None:
         """Take a neighbour's verdicts."""
-        for name, flaw in verdicts:
-            if flaw is None and (number := self._in_flight.get(name) or self.lookout.asked(peer, name)):
-                self.seen(peer, MessageId(name), number)
+        in_flight, asked = self._in_flight.get, self.lookout.asked
+        taken = (name for name, flaw in verdicts if flaw is None)
+        self._seen(
+            peer, ((name, number) for name in taken if (number := in_flight(name) or asked(peer, name)))
+        )
 
     def seen(self, peer: EndpointId, name: MessageId, number: bytes) -> None:
         """Note that a neighbour has a message. If that has a receipt, the receipt tells the host."""
-        receipts = self._topic.part(Delivery).receipts
-        if receipts.of(self._topic.topic_id, name):
-            receipts.judged(peer, self._topic.topic_id, name, None)
-        elif number not in self._store.acked:
-            self._mark(name, number)
-            self._context.emit(TopicPublishedEvent(self._topic_hex, name.hex(), "acked", 1))
+        self._seen(peer, [(name, number)])
 
     def settled(self, name: MessageId, envelope: Envelope, is_acked: bool) -> bool:
         """Take the outcome of a receipt; return whether the message can still be delivered."""
         number = envelope.session_key + envelope.seq.to_bytes(4)
         if is_acked:
             self._mark(name, number)
+            self._on_change()
         return is_acked or not (self._topic.is_left or self._store.kind_of(number) == Kind.RETRACTION)
 
     def lost(self, name: MessageId) -> None:
@@ -105,11 +103,25 @@ class Marks:
         self._context.timer_queue.cancel(self)
         self.lookout.close()
 
+    def _seen(self, peer: EndpointId, messages: Iterable[tuple[bytes, bytes]]) -> None:
+        receipts, topic_id, acked = (
+            self._topic.part(Delivery).receipts,
+            self._topic.topic_id,
+            self._store.acked,
+        )
+        for name, number in messages:
+            if receipts.of(topic_id, name):
+                receipts.judged(peer, topic_id, name, None)
+            elif number not in acked:
+                self._mark(name, number)
+                self._context.emit(TopicPublishedEvent(self._topic_hex, name.hex(), "acked", 1))
+        if acked.unsaved:
+            self._on_change()
+
     def _mark(self, name: bytes, number: bytes) -> None:
         self._in_flight.pop(name, None)
         self._evicted.pop(name, None)
         self._store.acked.add(number)
-        self._on_change()
 
     def _give_up(self, names: list[bytes]) -> None:
         for name in names:
@@ -141,5 +153,5 @@ class Marks:
             names = fresh if index == 0 or len(fresh) <= SMALL_BATCH else []
             if not delivery.is_behind(peer):  # Repetitions must not fill the queue of one that is stuck.
                 names = names + again
-            if names := [name for name in names if not delivery.receipts.of(topic_id, MessageId(name))]:
+            if names := [name for name in names if not delivery.receipts.of(topic_id, name)]:
                 delivery.receipts.ask(peer, topic_id, names)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from heapq import heappop, heappush
 from math import inf
+from operator import itemgetter
 
 from kukuri_sidecar.node.history.ledger import OF_SHARE, Ledger, Stub
 from kukuri_sidecar.proto.history.limits import MAX_TOMBSTONES, HistoryLimits
-from kukuri_sidecar.wire.history import position_at, time_of
+from kukuri_sidecar.wire.history import TIME_BYTES, position_at, time_of
 
 STEP_ROWS = 1_000  # One transaction changes about this many rows, so that it blocks for a few ms at most.
 
@@ -114,12 +115,13 @@ class Retention:
                 lines[author] = (line, following)
                 heappush(heap, (weight + amount, following.rank, author))
         ledger.delete(victims)
-        for stub in victims:
-            ledger.bury(stub.position)
-            if (
-                self._limits.forever_bytes
-            ):  # Comparing what both sides have evicted differently would not end.
-                self._totals.floor_ms = max(self._totals.floor_ms, stub.rank or 0)
+        positions = [stub.position for stub in victims]
+        # Of each source, only the latest date and the highest number make its tombstone.
+        for ordered in (sorted(positions), sorted(positions, key=itemgetter(slice(TIME_BYTES, None)))):
+            for position in {one[TIME_BYTES:-4]: one for one in ordered}.values():
+                ledger.bury(position)
+        if self._limits.forever_bytes:  # Comparing what both sides have evicted differently would not end.
+            self._totals.floor_ms = max([self._totals.floor_ms, *(stub.rank or 0 for stub in victims)])
 
     def _oldest_first(self, author: bytes, count: int) -> Iterator[Stub]:
         skipped = 0

@@ -37,6 +37,9 @@ from kukuri_sidecar.wire.reconcile import Kind
 
 MAX_CACHED_SOURCES = 128
 UNACKED_ROWS = 256  # So many are read at a time.
+# A commit of ``BURST_ROWS`` may leave evictions to a later one, which then frees whole pages. Meanwhile the
+# store exceeds its limits by at most an eighth, and by at most these amounts.
+BURST_ROWS, OVERFILL_ROWS, OVERFILL_BYTES = 4, 128, 64 << 10
 
 _ROW = "SELECT arrival, kind, position, flags, envelope, checksum FROM entries WHERE"
 _IN_RANGE = "kind = ? AND position >= ? AND position < ?"
@@ -86,6 +89,7 @@ class HistoryStore(SqlStore):
         self._chores: list[Chore] = []
         self._shared: list[tuple[int, int, int]] = []
         self._rolling_below = 0
+        self._is_overfilled = False
 
     def load(self) -> None:
         """Read the totals, again after any failure."""
@@ -124,7 +128,8 @@ class HistoryStore(SqlStore):
     def is_saved(self) -> bool:
         """Whether ``commit`` has nothing to do, and none is under way."""
         has_changes = self.unsaved or self._chores or self._shared or self.acked.unsaved or self.is_untrimmed
-        return not (has_changes or self.secrets.unsaved or self.notes.unsaved or self.database.is_committing)
+        has_more = self.secrets.unsaved or self.notes.unsaved or self._is_overfilled
+        return not (has_changes or has_more or self.database.is_committing)
 
     @property
     def has_chores(self) -> bool:
@@ -139,8 +144,7 @@ class HistoryStore(SqlStore):
     @property
     def is_over_limits(self) -> bool:
         """Whether the next commit will evict rows."""
-        has_many = not self.limits.forever_bytes and len(self) > self.limits.max_messages
-        return has_many or self.size_bytes > self.limits.capacity_bytes
+        return self._exceeds(0, 0)
 
     def start(self) -> bytes:
         """Return the bound below which entries are too old to be shown or served."""
@@ -432,7 +436,7 @@ class HistoryStore(SqlStore):
 
             self._chores.append(chore)
 
-    def commit(self) -> None:
+    def commit(self, *, may_overfill: bool = False) -> None:
         """Have the changes saved and a step towards the limits taken, unless a commit is under way."""
         database = self.database
         if database.is_committing:
@@ -445,15 +449,18 @@ class HistoryStore(SqlStore):
         rebalance_from = self._rolling_below if self.is_untrimmed else None
         beside = [(table, dict(table.unsaved)) for table in self.side_tables if table.unsaved]
         marks = self.acked.changes(lambda name: min(self._source(name).low, self._source(name).evicted))
+        overfills = may_overfill and self._can_put_off_evictions()
 
         def change(sql: sqlite3.Connection) -> tuple[Ledger, int, bool, list[Chore]]:
             ledger = Ledger(sql, totals, self.acked)
             retention = Retention(ledger, limits, wall_ms)
             rolling_below = 0 if rebalance_from is None else retention.rebalance(rebalance_from)
             ledger.insert(rows, limits.permanent_bytes, wall_ms)
-            sql.executemany("UPDATE entries SET flags = flags & ? | ? WHERE arrival = ?", shared)
+            if shared:
+                sql.executemany("UPDATE entries SET flags = flags & ? | ? WHERE arrival = ?", shared)
             again = [chore for chore in chores if chore(ledger, retention)]
-            retention.evict()
+            if not overfills:
+                retention.evict()
             ledger.close()
             self.acked.write(sql, marks)
             for table, changes in beside:
@@ -472,7 +479,7 @@ class HistoryStore(SqlStore):
                 for table, changes in beside:
                     table.written(changes)
                 self._chores[: len(chores)], self._shared[: len(shared)] = again, []
-                self.is_untrimmed = is_unfinished or limits != self.limits
+                self.is_untrimmed, self._is_overfilled = is_unfinished or limits != self.limits, overfills
             self.tried = last
             self.on_commit()
 
@@ -496,6 +503,16 @@ class HistoryStore(SqlStore):
         return await self.settle()
 
     # --- private -------------------------------------------------------------------------------------------
+
+    def _exceeds(self, by_rows: int, by_bytes: int) -> bool:
+        has_many = not self.limits.forever_bytes and len(self) > self.limits.max_messages + by_rows
+        return has_many or self.size_bytes > self.limits.capacity_bytes + by_bytes
+
+    def _can_put_off_evictions(self) -> bool:
+        if len(self.unsaved) < BURST_ROWS or self.is_untrimmed or self._chores or not self.is_over_limits:
+            return False
+        rows, size = self.limits.max_messages // 8, self.limits.capacity_bytes // 8
+        return not self._exceeds(min(rows, OVERFILL_ROWS), min(size, OVERFILL_BYTES))
 
     def _committed(self, ledger: Ledger, rows: list[Row]) -> None:
         self.looked_up = {}

@@ -434,15 +434,15 @@ class TopicHistory(LocalCopy):
             self._context.timer_queue.set(self.store, at, self._save_booked)
 
     def _save_booked(self, _: float) -> None:
-        self.save()
+        self.save(may_overfill=True)
 
-    def save(self) -> None:
+    def save(self, *, may_overfill: bool = False) -> None:
         """Have the new rows committed, and then let the cursors pass them on."""
         store = self.store
         self._save_at, self._saved_at = inf, anyio.current_time()
         self._is_save_overdue = store.database.is_committing
         is_idle = store.is_saved or not store.is_writable
-        store.commit()
+        store.commit(may_overfill=may_overfill)
         if is_idle and self.watcher:
             self.watcher.wake()
 

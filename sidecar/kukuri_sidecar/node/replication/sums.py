@@ -36,13 +36,14 @@ def update_blocks(sql: Connection, changes: list[tuple[int, bytes, int]]) -> Non
         end, total = sql.execute(_NEXT_START, (kind, start)).fetchone()[0] or END, int.from_bytes(raw)
         own = changes[index : bisect_left(changes, (kind, end), index + 1)]
         index += len(own)
-        count += sum(sign for _, _, sign in own)
+        count += sum([sign for _, _, sign in own])
         if count > BLOCK_ROWS:
             joined = sql.execute(_JOINED, (kind, start, end)).fetchone()[0] or ""
             blocks = _halves(start, sorted(map(bytes.fromhex, joined.split())))
+        elif count > 0:
+            blocks = [(start, count, total + sum([sign * term_of(position) for _, position, sign in own]))]
         else:
-            total += sum(sign * term_of(position) for _, position, sign in own)
-            blocks = [(start, count, total)] if count > 0 else []
+            blocks = []
         if not blocks:
             sql.execute("DELETE FROM blocks WHERE kind = ? AND start = ?", (kind, start))
         rows = [(kind, low, size, (one % SUM_MODULUS).to_bytes(32)) for low, size, one in blocks]

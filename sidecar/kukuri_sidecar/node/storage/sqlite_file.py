@@ -28,7 +28,7 @@ ERRORS = (sqlite3.Error, OSError, StorageError, ValueError)
 WRITE_CACHE_KIB, READ_CACHE_KIB = 192, 64  # The system's cache holds the rest.
 # One message changes a page in each of eleven tables and indexes, so a new history gets small pages.
 # The numbers of pages below are those of the usual size.
-PAGE_BYTES, HISTORY_PAGE_BYTES = 4_096, 1_024
+PAGE_BYTES, HISTORY_PAGE_BYTES = 4_096, 2_048
 LOG_PAGES = 1_000  # A longer log is checkpointed at once, which keeps each checkpoint short.
 # A log of additions waits for its checkpoint until it has this size, or so many saves have found nothing new.
 WAITING_LOG_BYTES, IDLE_SAVES = 3 << 20, 10

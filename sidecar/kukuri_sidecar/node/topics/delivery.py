@@ -92,7 +92,7 @@ class Delivery(Part):
             case Confirm(ids):
                 driver.send(peer, self._around.verdicts.answer(topic_id, ids))
             case Verdicts(verdicts):
-                for name, flaw in verdicts:
+                for name, flaw in verdicts if self.receipts else ():
                     self._around.receipts.judged(peer, topic_id, name, flaw)
                 if self.topic.recorder:
                     self.topic.recorder.marks.judged(peer, verdicts)

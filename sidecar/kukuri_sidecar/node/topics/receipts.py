@@ -153,7 +153,7 @@ class Receipts:
         self._by_message.setdefault((topic_id, message_id), []).append(receipt)
         return receipt
 
-    def of(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
+    def of(self, topic_id: TopicId, message_id: bytes) -> Sequence[Receipt]:
         """Return the receipts that track this message's acknowledgements."""
         return self._by_message.get((topic_id, message_id), ())
 
