@@ -14,6 +14,7 @@ from kukuri_sidecar.events import TopicPublishedEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.dates import MAX_LEAD_MS
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Series
 from kukuri_sidecar.node.topics.publish_queue import QueuedMessage
@@ -250,10 +251,18 @@ class Publisher:
         is_logged = (
             topic.settings.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._streams.announces
         )
-        ts_ms = topic.dates.take(topic.recorder)
+        ts_ms = self._date(topic)
         return self.envelopes.seal(
             topic.access, payload, series, ts_ms=ts_ms, is_logged=is_logged, to_person=to_person
         )
+
+    def _date(self, topic: Topic) -> int:
+        """The first two releases judge a date by their own clock, so that limits how far we raise it."""
+        date_ms, now_ms = topic.dates.take(topic.recorder), self._context.wall_ms()
+        for peer in filter(self._streams.is_released, topic.join.neighbors) if date_ms > now_ms else ():
+            its_ms = topic.part(Delivery).driver.clock_ms(peer) or 0
+            date_ms = min(date_ms, max(now_ms, its_ms + MAX_LEAD_MS))
+        return date_ms
 
     def _broadcast(
         self,
