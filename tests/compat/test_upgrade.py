@@ -10,7 +10,7 @@ from peers.sidecar import node
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
 
-@pytest.mark.parametrize("commit", released.COMMITS, ids=lambda commit: commit[:7])
+@pytest.mark.parametrize("commit", [*released.COMMITS, released.SIXTH], ids=lambda commit: commit[:7])
 async def test_its_profile_opens_whole(tmp_path, commit):
     profile, letter = str(tmp_path / "profile"), tmp_path / "letter"
     letter.write_text("Dear Ben")
@@ -26,7 +26,7 @@ async def test_its_profile_opens_whole(tmp_path, commit):
             private = await old.call("topic.join", key_hex=new_topic(), history={}, remember=True)
             histories.append(private["topic_id"])
             file = await old.call("blob.add", path=str(letter))
-        if commit in released.WITH_GROUPS:
+        if commit not in released.WITHOUT_GROUPS:
             histories.append(group := await groups.create(old))
             await groups.put(old, group, rose=b"red")
         for topic in histories:

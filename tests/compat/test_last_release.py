@@ -1,0 +1,198 @@
+"""Version 0.4.0: all that it has stored opens, its members talk to ours, and it spares our new formats."""
+
+import json
+import sqlite3
+from base64 import b64decode
+from contextlib import closing
+from functools import partial
+
+import pytest
+
+from e2e.groups import bring, create, enter, invite, put, reads, roles, say, shows, synced
+from e2e.hosts import peer_info, topic_info, until
+from e2e.kept_files import add, fetch, listed, naming, share, share_private, trashes
+from e2e.private_messages import has_private, person, stores, whisper
+from kits.folder_kit import read_folder, write_folder
+from peers import released
+from peers.sidecar import named, node, sidecar
+
+pytestmark = [pytest.mark.anyio, pytest.mark.long]
+old_node = partial(released.node, commit=released.SIXTH)
+POST, NOTE, LATER = (b'{"kind":"%b"}' % kind for kind in (b"post", b"note", b"later"))
+ALBUM = {"rose.txt": b"a rose", "beds/tulip.txt": b"a tulip"}
+
+
+async def meet(host, topic, other):
+    await host.join(topic, other.address)
+    await host.wait("topic.neighbor_up", topic_id=topic, endpoint_id=other.endpoint_id)
+    await synced(host, topic)
+
+
+async def follow(host, topic, **params):
+    await host.call("events.subscribe", types=["topic.entry"])
+    return (await host.call("topic.follow", topic_id=topic, **params))["cursor"]
+
+
+async def found(host, topic, **filters):
+    page = await host.call("topic.history", topic_id=topic, **filters)
+    return [b64decode(one["payload_b64"]) for one in page["messages"]]
+
+
+async def has_rows(profile, table):
+    (path,) = profile.glob("history-*.sqlite2")
+    with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as sql:
+        return sql.execute(f"SELECT count(*) FROM {table}").fetchone()[0] > 0  # noqa: S608
+
+
+@pytest.mark.parametrize("source", ["profile", "backup", "backup with a password"])
+async def test_all_that_it_has_stored_opens(tmp_path, source):
+    profile, backup = tmp_path / "profile", {"path": named(tmp_path / "backup")}
+    backup |= {"password": "correct horse"} if "password" in source else {}
+    async with old_node() as ben:
+        async with old_node(data_dir=named(profile)) as old:
+            topic = await create(old)
+            await old.join(topic, index=["kind"], free_files=True)
+            to_ben, to_us = (await bring(old, topic, ben))["person"], await person(old, topic)
+            await say(old, topic, POST)
+            await follow(old, topic, past=True)
+            position = (await old.wait("topic.entry"))["position"]
+            await say(ben, topic, NOTE)
+            await whisper(old, topic, to_ben, b"to Ben")
+            await whisper(ben, topic, to_us, b"from Ben")
+            await has_private(old, topic, b"to Ben", b"from Ben")
+            await put(old, topic, rose=b"red", weed=b"green")
+            await put(old, topic, weed=None)
+            photo, regretted = await share(old, topic, b"a photo"), await add(old, topic, b"regretted")
+            album = write_folder(tmp_path / "album", ALBUM)
+            folder = await old.call("blob.add", topic_id=topic, path=named(album), copy=True)
+            quote = (await say(ben, topic, naming(regretted)))["message_id"]
+            await old.wait("topic.message", message_id=quote)
+            await ben.call("topic.retract", topic_id=topic, message_id=quote)
+            await trashes(old, len(b"regretted"))
+            link = await invite(old, topic)
+            history = await found(old, topic)
+            members = await roles(old, topic)
+            await until(partial(has_rows, profile, "terms"), "saved index")
+            await old.call("profile.backup", files=True, **backup)
+
+        async with sidecar() as ours:
+            if source != "profile":
+                profile = tmp_path / "restored"
+                assert (await ours.call("profile.restore", data_dir=named(profile), **backup))[
+                    "warnings"
+                ] == []
+            await ours.initialize(
+                data_dir=named(profile), config={"offline": True}
+            )  # Ben must supply nothing.
+            assert (ours.endpoint_id, await person(ours, topic)) == (old.endpoint_id, to_us)
+            assert await roles(ours, topic) == members
+            assert await found(ours, topic) == history
+            assert (await topic_info(ours, topic))["index"] == ["kind"]
+            assert await found(ours, topic, where={"kind": "note"}) == [NOTE]
+            await has_private(ours, topic, b"to Ben", b"from Ben", with_person=to_ben)
+            await shows(ours, topic, rose=b"red")
+            assert await fetch(ours, topic, photo) == b"a photo"
+            await ours.call(
+                "blob.get", topic_id=topic, ticket=folder["ticket"], path=named(tmp_path / "copy")
+            )
+            assert read_folder(tmp_path / "copy") == ALBUM
+            await trashes(ours, len(b"regretted"))
+            assert regretted["hash"] not in await listed(ours)
+            await put(ours, topic, again=naming(regretted))
+            await trashes(ours, 0)
+            assert await fetch(ours, topic, regretted) == b"regretted"
+
+            await follow(ours, topic, after=position, where={"kind": ["post", "note", "later"]})
+            await say(ours, topic, LATER)
+            entries = [await ours.wait("topic.entry", kind="message") for _ in range(2)]
+            assert [b64decode(one["payload_b64"]) for one in entries] == [NOTE, LATER]
+
+            await ours.call("config.set", patch={"offline": False})
+            await meet(ours, topic, ben)
+            await whisper(ours, topic, to_ben, b"upgraded")
+            await has_private(ben, topic, b"to Ben", b"from Ben", b"upgraded")
+            async with node() as cy:
+                await enter(cy, link, ours.address)
+                await reads(cy, topic, LATER, *history)
+
+
+@pytest.mark.parametrize("owner", ["ours", "0.4.0"])
+async def test_its_members_and_ours_talk_in_one_group_also_privately(owner):
+    async with node() as ours, old_node() as old, node() as third, old_node() as fourth:
+        first, second = (ours, old) if owner == "ours" else (old, ours)
+        topic = await create(first)
+        for host in (second, third, fourth):
+            await bring(first, topic, host)
+        for host, text in ((ours, b"ours"), (old, b"theirs")):
+            await say(host, topic, text)
+            await put(host, topic, **{text.decode(): text})
+        for host in (ours, old, third, fourth):
+            await reads(host, topic, b"ours", b"theirs")
+            await shows(host, topic, ours=b"ours", theirs=b"theirs")
+        for sender, receiver, text in ((ours, old, b"psst"), (old, ours, b"yes?")):
+            assert (await whisper(sender, topic, await person(receiver, topic), text))["warnings"] == []
+        for host, other in ((ours, old), (old, ours)):
+            await has_private(host, topic, b"psst", b"yes?", with_person=await person(other, topic))
+            assert (await peer_info(host, other.endpoint_id))["faults"] == {}
+        for host in (third, fourth):
+            await stores(host, topic, 4)
+            await has_private(host, topic)
+
+
+async def test_our_new_formats_open_again_after_it_has_used_the_profile(tmp_path):
+    async def is_folded():
+        (row,) = (await phone.call("topic.history", topic_id=topic, folded=True, where={"kind": "post"}))[
+            "messages"
+        ]
+        shown = json.loads(b64decode(row["payload_b64"])), [one["emoji"] for one in row["reactions"]]
+        return shown == ({"kind": "post", "text": "edited"}, ["+"])
+
+    async def is_read(host):
+        return await found(host, topic, unread=True) == []
+
+    first, second = tmp_path / "laptop", tmp_path / "phone"
+    async with node(data_dir=named(first)) as laptop, node(data_dir=named(second)) as phone, node() as ada:
+        topic = await create(laptop)
+        to_ada = (await bring(laptop, topic, ada))["person"]
+        await whisper(laptop, topic, to_ada, b"early")
+        link = await invite(laptop, topic, role="device", private_messages=True)
+        await enter(phone, link, index=["kind"])
+        await has_private(phone, topic, b"early")
+        post = {"topic_id": topic, "message_id": (await say(phone, topic, POST))["message_id"]}
+        await phone.call("topic.edit", fields={"text": "edited"}, **post)
+        await phone.call("topic.react", emoji="+", **post)
+        await until(is_folded, "folded post")
+        note = await say(ada, topic, NOTE)
+        for host in (phone, laptop):
+            await host.wait("topic.message", message_id=note["message_id"])
+        assert not await is_read(laptop)
+        await phone.call("topic.mark_read", topic_id=topic)
+        await until(partial(is_read, laptop), "shared mark")
+        file = await share_private(phone, topic, to_ada, b"for Ada")
+        private = await found(phone, topic, with_person=True)
+        await has_private(laptop, topic, *private)
+        link = await invite(laptop, topic, role="device", private_messages=True)
+        later_link = await invite(laptop, topic)  # Its record follows the note of the other in the log.
+        for table in ("secrets", "notes", "folds_links"):
+            await until(partial(has_rows, second, table), f"row in {table}")
+    assert "expected_ms" in (first / "groups.json").read_text()
+    assert (second / "blobs/private-1").is_dir()
+
+    for profile in (first, second):
+        async with old_node(data_dir=named(profile)) as old:
+            await say(old, topic, LATER)
+            assert await found(old, topic, where={"kind": "note"}) == [NOTE]
+            assert (file["hash"] in await listed(old)) == (profile is second)
+        assert not list(profile.glob("*.corrupt"))
+
+    async with node(data_dir=named(second)) as phone:
+        await until(is_folded, "folded post")
+        assert await found(phone, topic, where={"kind": "later"}) == [LATER]
+        assert await is_read(phone)
+        assert await found(phone, topic, unread="another mark") == [NOTE]
+        await has_private(phone, topic, *private)
+        assert await fetch(phone, topic, file) == b"for Ada"
+    async with node(data_dir=named(first)) as laptop, node() as tablet, node() as cy:
+        await enter(cy, later_link, laptop.address)
+        await enter(tablet, link, laptop.address)
+        await has_private(tablet, topic, *private)
