@@ -23,7 +23,7 @@ from kukuri_sidecar.proto.group.exchange import MAX_KNOCKS, Exchange
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire import group_log as wire
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
-from kukuri_sidecar.wire.private_message import decode_boxed, encode_boxed
+from kukuri_sidecar.wire.private_message import Heir, decode_boxed, encode_boxed, encode_handover
 from samples.vector_files import load
 
 
@@ -133,6 +133,18 @@ def _private_message(data: bytes) -> None:
         assert not layer.handed_over(member.device)
 
 
+def _private_handover(data: bytes) -> None:
+    """A device seals any text as a handover. Its heir finds whole entries, and nobody sees a message."""
+    owner, member, *_ = _cast()
+    inner = private.seal_for(owner, Heir(owner.device.endpoint_id), data, b"", Random(1).getrandbits)
+    layer = private.Layer(decode_boxed(inner), owner.own.person.key, b"")
+    secrets = layer.handed_over(owner.device)
+    assert bool(secrets) == (len(data) >= 72)
+    assert all(encode_handover({name: secret}) in data for name, secret in secrets.items())
+    assert not layer.handed_over(member.device)
+    assert layer.read(layer.secret_for(owner.device), private.own_persons(owner)) is None
+
+
 def _invitation(data: bytes) -> None:
     """Read an invitation of either version; a mutated checksum never fits, so it is computed here."""
     with suppress(DecodeError):
@@ -172,6 +184,7 @@ def group_seeds() -> dict[str, list[bytes]]:
     return {
         "invitation": [decode_base32(text.removeprefix(PREFIX))[:-4] for text in texts],
         "private_message": [private.seal_for(owner, grant.person.key, b"psst", b"", Random(1).getrandbits)],
+        "private_handover": [encode_handover({bytes([at]) * 40: bytes(32) for at in range(3)})],
         "group_record": records,
         "group_frame": frames,
         "group_log": [b"\1" + one for one in records],
@@ -184,5 +197,6 @@ GROUP_PARSERS: dict[str, Machine] = {
     "group_frame": _frame,
     "invitation": _invitation,
     "private_message": _private_message,
+    "private_handover": _private_handover,
 }
 GROUP_MACHINES = {"group_log": LogMachine, "group_exchange": ExchangeMachine}

@@ -10,9 +10,11 @@ from typing import Any
 from aioquic import tls
 from aioquic.buffer import Buffer
 
+from fuzz.contents import content_seeds
 from fuzz.groups import group_seeds
 from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
+from fuzz.streams import STREAM_SEEDS
 from kits.blob_kit import response
 from kits.quic_packets import client_initial, crypto
 from kukuri_sidecar.errors import DecodeError
@@ -236,7 +238,9 @@ SEEDS = {
         + bytes.fromhex("828300000000616263 898100000000 61 888200000000 03e8"),
     ],
     "quic_parameters": [bytes([flags]) + _PARAMETERS for flags in range(4)],
+    "stream_head": STREAM_SEEDS,
     **group_seeds(),
+    **content_seeds(),
 }
 """Inputs that no vector contains."""
 

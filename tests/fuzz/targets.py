@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from fuzz.compiled import COMPILED
+from fuzz.contents import CONTENTS
 from fuzz.groups import GROUP_MACHINES, GROUP_PARSERS
 from fuzz.machines import MACHINES
 from fuzz.parsers import PARSERS, Target
 from fuzz.quic import QUIC
 from fuzz.servers import SERVERS
+from fuzz.streams import stream_head
 
+_STATELESS = PARSERS | COMPILED | GROUP_PARSERS | CONTENTS | {"stream_head": stream_head}
 TARGETS: dict[str, Callable[[], Target]] = {
-    **{name: lambda target=target: target for name, target in (PARSERS | COMPILED | GROUP_PARSERS).items()},  # type: ignore[misc]
+    **{name: lambda target=target: target for name, target in _STATELESS.items()},  # type: ignore[misc]
     **MACHINES,
     **QUIC,
     **SERVERS,

@@ -1,0 +1,181 @@
+"""Fuzz targets for what members put into messages, values and files, and for what a backup says of itself."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from io import BytesIO
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from fuzz.script import Script, written
+from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, BlobCorrupt, DecodeError
+from kukuri_sidecar.node.backup import archive
+from kukuri_sidecar.node.backup.amounts import Amount, Tally
+from kukuri_sidecar.node.blobs.folders.folder import Record
+from kukuri_sidecar.node.blobs.private_files import _pieces
+from kukuri_sidecar.node.blobs.records import Held
+from kukuri_sidecar.node.history import folding
+from kukuri_sidecar.node.history.content import Content, term_of
+from kukuri_sidecar.node.history.index_keys import emoji_column
+from kukuri_sidecar.node.history.position import Position
+from kukuri_sidecar.node.history.search import Search
+from kukuri_sidecar.wire import private_files
+from kukuri_sidecar.wire.access import TopicAccess
+from kukuri_sidecar.wire.addr import EndpointAddr
+from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_ticket
+from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.keys import SecretStream
+from kukuri_sidecar.wire.private_files import KEY_BYTES, PIECE_BYTES, Lock
+from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark
+from kukuri_sidecar.wire.room_files import tickets_in
+from samples.decoders import BLOB_HASH, ENDPOINT_ID
+
+if TYPE_CHECKING:
+    from fuzz.parsers import Target
+
+NOW_MS = 1_700_000_000_000
+_ACCESS, _KEY, _ID = TopicAccess(TopicId(bytes(32))), bytes(KEY_BYTES), bytes(range(32))
+_FULL_MARK = ReadMark(1, {number.to_bytes(12): (1, NOW_MS - number) for number in range(MAX_SESSIONS)})
+_FULL_PIECE = bytes(PIECE_BYTES)
+
+
+def _read_mark(data: bytes) -> None:
+    """Another device's mark joins a full one of ours, which must still be there after it was saved."""
+    mark = _FULL_MARK.merged(decode_mark(data, NOW_MS)).trimmed(NOW_MS)
+    assert _FULL_MARK.floor_ms <= mark.floor_ms < NOW_MS
+    assert decode_mark(encode_mark(mark), NOW_MS) == mark
+
+
+def _message_edit(data: bytes) -> None:
+    """A message, a line feed, and an edit of it or a reaction."""
+    original, _, edit = map(Content, data.partition(b"\n"))
+    if attachment := folding.attachment_of(edit):
+        assert attachment.target is None or len(attachment.target) == 32
+        assert 0 <= attachment.number <= folding.LAST_NUMBER
+        if attachment.emoji:
+            emoji_column(_ACCESS, attachment.emoji)
+    if (payload := folding.edited(original, edit)) is not None:
+        changes = {name: edit.field(name) for name in folding.changes_of(edit)}
+        assert Content(payload).value == original.value | changes
+        for value in changes.values():
+            term_of(value)
+
+
+class _Thorough(Search):
+    def may_match(self, payload: bytes) -> bool:
+        return True
+
+
+def _message_search(data: bytes) -> None:
+    """What somebody types, a line feed, and a message. The short cut must not hide a hit."""
+    typed, _, payload = data.partition(b"\n")
+    text, content = typed.decode(errors="replace"), Content(payload)
+    for fields in (None, ("text", "file.name")):
+        assert Search(text, fields).matches(content) == _Thorough(text, fields).matches(content)
+
+
+def _private_ticket(data: bytes) -> None:
+    """The bytes as a message that names files, and as the ticket that a host takes out of it."""
+    assert private_files.private_names_in(data) <= tickets_in(data).keys()
+    text = data.decode(errors="replace")
+    with suppress(DecodeError):
+        lock, ticket = private_files.split_ticket(text)
+        assert (private_files.encode_private_ticket(lock, ticket) if lock else ticket) == text
+        decode_blob_ticket(ticket)
+
+
+def _private_file(data: bytes) -> None:
+    """The sender knows the key, so the script seals full, short and final pieces, or adds raw bytes."""
+    script, stream = Script(data), SecretStream(_KEY)
+    blob, plain = stream.header * (script.byte() > 0), b""
+    while script and len(blob) < 3 * PIECE_BYTES:
+        command, piece = script.byte(), script.piece()
+        if command & 4:
+            blob = blob[: len(blob) - (command >> 3)] + piece
+        else:
+            piece = _FULL_PIECE if command & 2 else piece
+            blob, plain = blob + stream.push(piece, is_last=bool(command & 1)), plain + piece
+    with suppress(BlobCorrupt):
+        opened = b"".join(_pieces(_KEY, BytesIO(blob)))
+        assert plain.startswith(opened)
+        assert (len(opened), len(blob)) == (
+            private_files.plain_size(len(blob)),
+            private_files.encrypted_size(len(opened)),
+        )
+
+
+def _position(data: bytes) -> None:
+    with suppress(DecodeError):
+        position = Position.parse(data.decode(errors="replace"))
+        assert Position.parse(str(position)) == position
+
+
+def _backup_amounts(data: bytes) -> None:
+    """The bytes as the manifest of an earlier backup, and as the record of a file or a folder in it."""
+    with suppress(BackupDamaged, BackupTooNew):
+        archive.unpacked(
+            iter([b"".join(archive._blocks(archive.Member(archive.MANIFEST, len(data), [data])))])
+        )
+    tally = Tally()
+    for folder, suffixes in (("", ("data", "json")), ("folders-1/", ("files/a", "folder"))):
+        for suffix in suffixes:
+            tally.add_stored(f"blobs/{folder}{_ID.hex()}.{suffix}", lambda: data)
+    assert sum(one.files for one in tally.amounts().values()) <= 2
+
+
+CONTENTS: dict[str, Target] = {
+    "read_mark": _read_mark,
+    "message_edit": _message_edit,
+    "message_search": _message_search,
+    "private_ticket": _private_ticket,
+    "private_file": _private_file,
+    "cursor_position": _position,
+    "backup_amounts": _backup_amounts,
+}
+
+
+def content_seeds() -> dict[str, list[bytes]]:
+    """Return what our own encoders write, and JSON that only JavaScript would."""
+    blob_ticket = encode_blob_ticket(EndpointAddr(ENDPOINT_ID, (), ()), BLOB_HASH)
+    ticket = private_files.encode_private_ticket(Lock(_KEY, _ID), blob_ticket)
+    post = {"text": "Crème ＢＲＵＬＥＥ ばら", "n": [1, 2.5, None], "file": {"name": "a.b", "ticket": ticket}}
+    posts = [
+        json.dumps(post, ensure_ascii=False).encode(),
+        rb'{"text":"creme \ud83d","\udc00":1e999,"n":123456789012345678901234567890}',
+        b'{"text":' + b"[" * 127 + b"]" * 127 + b"}",
+        "plain crème".encode(),
+    ]
+    attachments = [
+        folding.encode_edit(_ID, 1, {"text": "new", "n": None}),
+        folding.encode_reaction(_ID, "🌹"),
+        rb'{"kind":"edit","targ\u0065t":"%b","edit_number":9007199254740991,"text":"\ud83d"}'
+        % _ID.hex().encode(),
+    ]
+    summary = archive.Summary(
+        None, ["groups.json"], {"00010203": 7}, [], [], _ID.hex(), {"": Amount(1, 2, 3, 4)}
+    )
+    held = Held(5, 1, None, (_ID.hex(),), trashed=((_ID.hex(), False),), left_days=(1, 2), is_encrypted=True)
+    return {
+        "read_mark": [
+            encode_mark(ReadMark(floor_ms, {bytes([at]) * 12: (at, NOW_MS + at) for at in range(count)}))
+            for floor_ms, count in ((0, 0), (NOW_MS - 1, 1), (NOW_MS, 5))
+        ],
+        "message_edit": [one + b"\n" + other for one in posts for other in attachments],
+        "message_search": [
+            typed + b"\n" + one
+            for one in posts
+            for typed in (b"creme", b'"creme brulee" a.b', ticket.encode())
+        ],
+        "private_ticket": [ticket.encode(), posts[0], f"{ticket} {blob_ticket}".encode()],
+        "private_file": [written(1, 1, b"short"), written(1, 2, b"", 1, b""), written(1, 3, b"", 12, b"raw")],
+        "cursor_position": [
+            str(one).encode() for one in (Position(1, 2), Position(1, 2, 3, bytes(46), True, changed=4))
+        ],
+        "backup_amounts": [
+            msgspec.json.encode(archive._Manifest(archive.VERSION, summary)),
+            msgspec.json.encode(held),
+            msgspec.msgpack.encode(Record(_ID, b"a", bytes(8), held, ())),
+        ],
+    }
