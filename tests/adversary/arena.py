@@ -16,6 +16,7 @@ from typing import Any
 import anyio
 from anyio.abc import TaskStatus
 
+from adversary.delays import Answer
 from adversary.keepers import Keepers
 from adversary.prelude import warm_up
 from adversary.street import Street, carried, ear, street
@@ -68,7 +69,7 @@ class Outcome:
     rss_peak_mib: float = 0.0
     rss_after_mib: float = 0.0
     back_after_s: float | None = None  # seconds; None: not within a minute
-    answer_p999_ms: float = 0.0
+    answers: list[Answer] = field(default_factory=list)
     cpu_share: float = 0.0
     amplification: float = 0.0
     attack: dict[str, float | str] = field(default_factory=dict)
@@ -78,13 +79,21 @@ class Outcome:
     exit_s: float | None = None  # seconds from the end of stdin to the exit, if the host read nothing
     is_dead: bool = False
 
+    @property
+    def answer_p999_ms(self) -> float:
+        return quantile([one.took_ms for one in self.answers], 0.999)
+
+    @property
+    def slowest(self) -> Answer | None:
+        return max(self.answers, key=lambda one: one.took_ms, default=None)
+
 
 @dataclass
 class Look:
     """Values that are sampled while the attack runs."""
 
     rss_mib: list[float] = field(default_factory=list)
-    answers_ms: list[float] = field(default_factory=list)
+    answers: list[Answer] = field(default_factory=list)
     neighbors: list[int] = field(default_factory=list)
 
 
@@ -193,7 +202,7 @@ async def trial(attack: str, seconds: float, is_over: anyio.Event, conditions: C
                 outcome.figures = await victim.member.host.call("metrics.get")
             guards.cancel_scope.cancel()
     outcome.rss_peak_mib = max(look.rss_mib)
-    outcome.answer_p999_ms = quantile(look.answers_ms, 0.999)
+    outcome.answers = look.answers
     outcome.honest_neighbors = sum(count >= 2 for count in look.neighbors) / max(1, len(look.neighbors))
     return outcome
 
@@ -235,11 +244,11 @@ async def _watch(victim: Victim, honest: set[str], look: Look, is_mute: bool) ->
             await anyio.sleep(LOOK_EVERY_S)
             continue
         try:
-            look.answers_ms.append(await victim.answer_ms())
+            look.answers.append(await victim.answer())
             if turn % 10 == 0:
                 look.neighbors.append(len(await victim.neighbors() & honest))
         except* PeerTimeout:  # a timeout is a result of the trial, too
-            look.answers_ms.append(UNANSWERED_MS)
+            look.answers.append(Answer(UNANSWERED_MS))
         turn += 1
         await anyio.sleep(LOOK_EVERY_S)
 

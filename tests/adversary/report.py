@@ -4,7 +4,7 @@
 
 Needs root, the frozen binary and the Rust peers. Attacks run one at a time; the memory of earlier victims is
 observed while the next attack runs. Writes `.cache/adversary/figures.md`; exits with 1 when a sidecar misses
-a criterion.
+a criterion, as all of them are budgets.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ COLUMNS = (
     *(
         "RSS MiB before, most, back after or a minute later",
         "Answer p99.9",
+        "Slowest answer",
         "Out/in",
         "CPU",
         "The attack's own figures",
@@ -47,7 +48,8 @@ COLUMNS = (
 
 NOTE = """\
 Written by `make adversary`. RSS before is that of a victim which has heard 4,096 messages of honest peers:
-any talk fills what it keeps for its host and for others, attack or not (`prelude.py`)."""
+any talk fills what it keeps for its host and for others, attack or not (`prelude.py`).
+docs/robustness.md explains the times of the slowest answer, which are in ms."""
 
 PLAIN = Conditions()
 Check = Callable[[Outcome], str]
@@ -172,8 +174,8 @@ def problems(row: Row, outcome: Outcome) -> list[str]:
         found.append(f"RSS {outcome.rss_peak_mib:.0f} MiB")
     if outcome.back_after_s is None and not row.conditions.is_mute:  # a mute victim's queue stays full
         found.append(f"memory not back after {BACK_WITHIN_S:.0f} s")
-    if outcome.answer_p999_ms > MAX_ANSWER_MS:
-        found.append(f"answers after {outcome.answer_p999_ms:.0f} ms")
+    if outcome.slowest and outcome.answer_p999_ms > MAX_ANSWER_MS:
+        found.append(f"answers after {outcome.answer_p999_ms:.0f} ms ({outcome.slowest.cause})")
     if row.by_strangers and outcome.amplification > MAX_AMPLIFICATION:
         found.append(f"{outcome.amplification:.2f} times amplified")
     if any(took > PATIENCE_S for took in outcome.dials_s):
@@ -181,6 +183,12 @@ def problems(row: Row, outcome: Outcome) -> list[str]:
     if row.has_room and outcome.newcomers["in_3_s"] < 0.99 * outcome.newcomers["tried"]:
         found.append("newcomers kept out")
     return [text for text in found if text]
+
+
+def late_answers(row: Row, outcome: Outcome, victim: str) -> list[str]:
+    """Return a line for each of a sidecar's answers that took longer than the limit."""
+    late = (one for one in outcome.answers if victim == SIDECAR and one.took_ms > MAX_ANSWER_MS)
+    return [f"{row.threat}: late answer after {one}" for one in late]
 
 
 def cells(row: Row, outcome: Outcome, victim: str, verdict: str) -> list[str]:
@@ -197,6 +205,7 @@ def cells(row: Row, outcome: Outcome, victim: str, verdict: str) -> list[str]:
         f"{sum(took <= PATIENCE_S for took in outcome.dials_s)} of {len(outcome.dials_s)}",
         f"{outcome.rss_before_mib:.0f}, {outcome.rss_peak_mib:.0f}, {back}",
         f"{outcome.answer_p999_ms:.0f} ms",
+        str(outcome.slowest or ""),
         f"{outcome.amplification:.2f}" if row.by_strangers else "",
         f"{outcome.cpu_share:.0%}",
         ", ".join(f"{name} {value}" for name, value in outcome.attack.items()),
@@ -241,7 +250,7 @@ async def show(row: Row, victim: str, seconds: float, is_over: anyio.Event, fail
     if wrong and victim == SIDECAR:
         failed.append(f"{row.threat}: {'; '.join(wrong)}")
     text = line(cells(row, outcome, victim, "; ".join(wrong) or "ok"))
-    print(text, flush=True)
+    print(text, *late_answers(row, outcome, victim), sep="\n", flush=True)
     write({(row.threat, victim): text})
 
 

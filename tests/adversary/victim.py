@@ -5,11 +5,11 @@ from __future__ import annotations
 import mmap
 import os
 import time
+from functools import partial
 from math import inf
 from pathlib import Path
 
-import anyio
-
+from adversary.delays import Answer, timed
 from peers.peer import PeerError
 from peers.sidecar import RpcError, Sidecar
 from peers.swarm import TOPIC, Member
@@ -38,28 +38,11 @@ class Victim:
         parts = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(parts[11]) + int(parts[12])) / os.sysconf("SC_CLK_TCK")
 
-    async def answer_ms(self) -> float:
-        """Send a cheap request; return the response time without the delay of our own event loop."""
+    async def answer(self) -> Answer:
+        """Send a cheap request, and time its answer."""
         host = self.member.host
-        late_s = 0.0
-
-        async def watch() -> None:
-            nonlocal late_s
-            while True:
-                due = anyio.current_time() + 0.001
-                await anyio.sleep(0.001)
-                late_s += max(0.0, anyio.current_time() - due - 0.001)
-
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(watch)
-            begun = anyio.current_time()
-            if isinstance(host, Sidecar):
-                await host.call("ping")
-            else:
-                await host.neighbors(TOPIC)
-            took_s = anyio.current_time() - begun
-            tasks.cancel_scope.cancel()
-        return 1e3 * max(0.0, took_s - late_s)
+        ask = partial(host.call, "ping") if isinstance(host, Sidecar) else partial(host.neighbors, TOPIC)
+        return await timed(self.pid, ask)
 
     async def neighbors(self) -> set[str]:
         """Return the ids of its neighbors."""
