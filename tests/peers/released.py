@@ -13,7 +13,7 @@ import shlex
 import subprocess
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import cache
 from pathlib import Path
@@ -57,8 +57,19 @@ def command(frozen: bool = False, commit: str = FIRST) -> tuple[str, ...]:
             make = ["make", "--silent", "binary"]
             subprocess.run(make, cwd=folder, env=os.environ | {"MAKEFLAGS": ""}, stdout=2, check=True)
             return (str(folder / BINARY.relative_to(ROOT)),)
-        paths = [folder / "sidecar", *_other_versions(folder)]
-    return ("env", f"PYTHONPATH={os.pathsep.join(map(str, paths))}", *from_source())
+    return ("env", f"PYTHONPATH={python_path(folder)}", *from_source())
+
+
+def python_path(folder: Path) -> str:
+    """Return the PYTHONPATH that runs the sources in ``folder``, which is ours or that of a release."""
+    return os.pathsep.join(map(str, [folder / "sidecar", *other_versions(folder).values()]))
+
+
+@cache
+def other_versions(folder: Path) -> dict[str, Path]:
+    """Install the packages that a release pins differently from us, and return their folders by name."""
+    ours = _pins(ROOT)
+    return {pin.split("==")[0]: _install(pin, text) for pin, text in _pins(folder).items() if pin not in ours}
 
 
 @asynccontextmanager
@@ -73,16 +84,13 @@ async def node(
         yield host
 
 
-def _other_versions(folder: Path) -> Iterator[Path]:
-    """Install the packages that a release pins differently from us, and yield their folders."""
-    ours = _pins(ROOT)
-    for pin, requirement in _pins(folder).items():
-        if pin not in ours:
-            if not (target := CACHE / pin.replace("==", "-")).exists():
-                (listing := CACHE / "requirement.txt").write_text(requirement)
-                pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-                subprocess.run([*pip, "--no-deps", "--target", target, "-r", listing], stdout=2, check=True)
-            yield target
+def _install(pin: str, requirement: str) -> Path:
+    with locked(CACHE / "lock"):
+        if not (target := CACHE / pin.replace("==", "-")).exists():
+            (listing := CACHE / "requirement.txt").write_text(requirement)
+            pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+            subprocess.run([*pip, "--no-deps", "--target", target, "-r", listing], stdout=2, check=True)
+    return target
 
 
 def _pins(folder: Path) -> dict[str, str]:
