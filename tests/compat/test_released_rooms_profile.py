@@ -40,7 +40,7 @@ def profile(tmp_path: Path) -> Iterator[Path]:
 async def a_week_later(root: Path = ROOT, profile: Path | None = None) -> AsyncIterator[Sidecar]:
     """By then, a history with the default limits would be empty."""
     line = with_wrong_clock(AHEAD_S)
-    async with sidecar(line=line, env={"PYTHONPATH": f"{root}/sidecar"}) as host:
+    async with sidecar(line=line, env={"PYTHONPATH": released.python_path(root)}) as host:
         host.is_ours = root == ROOT
         answer = await host.initialize(**({"data_dir": str(profile)} if profile else {}))
         assert answer["warnings"] == []

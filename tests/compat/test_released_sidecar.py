@@ -1,5 +1,9 @@
 """A sidecar of the released commit and ours meet and talk."""
 
+import os
+import subprocess
+import sys
+
 import pytest
 
 from e2e.hosts import are_neighbors, meet, new_topic
@@ -20,6 +24,15 @@ async def talk(topic: str, *pair: Sidecar, size: int = 3_000) -> None:
         assert sorted(await receiver.wait_messages(topic, len(sent))) == sent
         event = await sender.wait("topic.published", message_id=published["message_id"])
         assert (event["state"], event["acked_by"]) == ("acked", 1)
+
+
+@pytest.mark.parametrize("commit", [*released.COMMITS, released.SIXTH])
+def test_each_release_gets_the_aioquic_that_it_pins(commit: str) -> None:
+    folder = released.folder_of(commit)
+    code = "import aioquic, kukuri_sidecar.proto.quic.endpoint; print(aioquic.__version__)"
+    env = os.environ | {"PYTHONPATH": released.python_path(folder)}
+    version = subprocess.check_output([sys.executable, "-c", code], env=env, text=True).strip()
+    assert f"aioquic=={version} " in (folder / "requirements.lock").read_text()
 
 
 @pytest.mark.parametrize("who_dials", ["ours", "released"])

@@ -34,7 +34,7 @@ class Product:
 
     def command(self, clock: "Clock") -> list[str]:
         program = with_wrong_clock(clock.file)
-        return ["env", f"PYTHONPATH={self.root}/sidecar", *program]
+        return ["env", f"PYTHONPATH={released.python_path(self.root)}", *program]
 
 
 class Clock:

@@ -6,6 +6,7 @@ Nothing above that boundary is replaced, so a released version runs here as well
 import contextvars
 import importlib
 import re
+import shutil
 import socket
 import sys
 import tempfile
@@ -41,17 +42,23 @@ OURS = Program("kukuri_sidecar")
 
 @cache
 def released_program(commit=released.SIXTH):
-    """Load a release under another name, so that it runs beside ours."""
-    name, source = f"kukuri_sidecar_{commit[:7]}", released.folder_of(commit) / "sidecar/kukuri_sidecar"
-    if not (home := source.parents[1] / "renamed").exists():
-        scratch = Path(tempfile.mkdtemp(dir=home.parent))
-        for file in source.rglob("*.py"):
-            (copy := scratch / name / file.relative_to(source)).parent.mkdir(parents=True, exist_ok=True)
-            copy.write_text(re.sub(r"\bkukuri_sidecar\b", name, file.read_text("utf-8")), "utf-8")
+    """Load a release and the aioquic that it insists on under other names, so that they run beside ours."""
+    folder, suffix = released.folder_of(commit), f"_{commit[:7]}"
+    parents = {"kukuri_sidecar": folder / "sidecar"}
+    if library := released.other_versions(folder).get("aioquic"):
+        parents["aioquic"] = library
+    if not (home := folder / "-".join(["renamed", *parents])).exists():
+        scratch, names = Path(tempfile.mkdtemp(dir=folder)), re.compile(rf"\b({'|'.join(parents)})\b")
+        for package, parent in parents.items():
+            copy = shutil.copytree(
+                parent / package, scratch / (package + suffix), ignore=shutil.ignore_patterns("__pycache__")
+            )
+            for file in copy.rglob("*.py"):
+                file.write_text(names.sub(rf"\1{suffix}", file.read_text("utf-8")), "utf-8")
         with suppress(OSError):  # Another worker has been quicker.
             scratch.rename(home)
     sys.path.append(str(home))
-    return Program(name)
+    return Program(f"kukuri_sidecar{suffix}")
 
 
 class Socket:
