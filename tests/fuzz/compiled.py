@@ -1,4 +1,4 @@
-"""Targets that use compiled code: msgspec in the RPC, aioquic's buffer in QUIC and TLS, BLAKE3 in backups."""
+"""Targets that use compiled code: msgspec in the RPC, cryptography below aioquic, BLAKE3 in backups."""
 
 from __future__ import annotations
 

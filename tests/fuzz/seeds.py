@@ -8,7 +8,7 @@ from functools import cache
 from typing import Any
 
 from aioquic import tls
-from aioquic.buffer import Buffer
+from aioquic.buffer import BufferWriter
 
 from fuzz.groups import group_seeds
 from fuzz.parsers import PARSERS, sealed_roster
@@ -63,7 +63,7 @@ _TLS = [
     for vector in load("iroh")["vectors"]
     if (message := (vector["inputs"] | vector["expected"]).get("handshake_message"))
 ]
-_SERVER_HELLO = Buffer(capacity=200)
+_SERVER_HELLO = BufferWriter()
 tls.push_server_hello(
     _SERVER_HELLO,
     tls.ServerHello(
@@ -189,7 +189,7 @@ SEEDS = {
         bytes([0x40]) + bytes(40),
     ],
     "transport_parameters": [_PARAMETERS],
-    "tls_message": [*_TLS, _SERVER_HELLO.data],
+    "tls_message": [*_TLS, bytes(_SERVER_HELLO)],
     "websocket": [
         bytes.fromhex("00 8203616263 890161 8a00 880203e8"),
         bytes.fromhex("00 02016100 0000 8001620281827e0080") + bytes(128),
@@ -202,7 +202,7 @@ SEEDS = {
         written(2, client_initial(crypto(0, b"\x01"))),
     ],
     "quic_servers": [
-        written(0x80, crypto(0, _SERVER_HELLO.data)),
+        written(0x80, crypto(0, bytes(_SERVER_HELLO))),
         *(written(0x80, frames) for frames in _FRAMES),
     ],
     "quic_peers": _OF_PEERS,

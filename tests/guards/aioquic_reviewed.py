@@ -16,28 +16,31 @@ from aioquic.quic import connection, crypto, packet_builder, rangeset, recovery,
 # Source hashes of the aioquic methods that our subclasses override.
 _OVERRIDDEN: dict[str, str] = {
     # Our override installs a TLS context that uses raw public keys instead of X.509.
-    "QuicConnection._initialize": "0f14f921818841fe",
+    "QuicConnection._initialize": "e91932f725a7f3fb",
     # Our override records that an ACK arrived and how long the peer delayed it.
     "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",
     # We override ``_handle_crypto_frame`` to limit CRYPTO data to 64 KiB per encryption level.
-    "QuicConnection._handle_crypto_frame": "e02dd285fd6c6446",
+    "QuicConnection._handle_crypto_frame": "53fa524d67b07455",
     # Our override reports a stream that the peer has opened without data.
     "QuicConnection._handle_max_stream_data_frame": "c94e4873026aaa68",
     # Our override acknowledges a PING without the usual ACK delay.
     "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",
     # Our override emits an event for STOP_SENDING even if we have already sent a FIN.
-    "QuicConnection._handle_stop_sending_frame": "5d50c4e6eb0e9c08",
+    "QuicConnection._handle_stop_sending_frame": "2ebf512b71f1e7f6",
     # Our override limits a stream to 256 out-of-order ranges and acknowledges a FIN at once.
-    "QuicConnection._handle_stream_frame": "d3f87b0c26fd0a6d",
+    "QuicConnection._handle_stream_frame": "ada665bc1765cc83",
     # We override ``_on_new_connection_id_delivery`` to learn when NEW_CONNECTION_ID may need resending.
     "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",
     # Our override also reads the peer's multipath and NAT traversal parameters.
     "QuicConnection._parse_transport_parameters": "935255367c42f69c",
     # Our override derives the stateless reset tokens from a key, so that they survive a restart.
     "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",
+    # Our override allows a second probe only after the handshake. The fast path yields while
+    # ``_probe_pending`` is set, and assumes that a second probe never waits alone.
+    "QuicConnection._send_probe": "0a93f37aaca21937",
     # We override ``_serialize_transport_parameters`` to append the multipath parameters. We assume that
     # aioquic serializes our stream limits and stateless reset token.
-    "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",
+    "QuicConnection._serialize_transport_parameters": "b773124a90b1bb93",
     # We override ``_write_connection_limits`` to add iroh's REACH_OUT frames. We also manage MAX_DATA
     # ourselves, and assume that aioquic never raises it while ``_local_max_data_window`` is 0.
     "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",
@@ -55,8 +58,8 @@ _OVERRIDDEN: dict[str, str] = {
 _RELIED_ON: dict[str, str] = {
     # We replace ``_loss`` after ``QuicConnection.__init__``, so aioquic must keep no other reference to the
     # original loss recovery object.
-    "QuicConnection.__init__": "b54aada3bcf531ff",
-    "QuicConnection.close": "ca0f2991aa0c08af",  # We rely on ``close`` setting ``_close_event`` immediately.
+    "QuicConnection.__init__": "d1511daad943c1db",
+    "QuicConnection.close": "5ec80adcebb3e963",  # We rely on ``close`` setting ``_close_event`` immediately.
     # We rely on an idle timeout ending the connection without a CONNECTION_CLOSE frame.
     "QuicConnection.handle_timer": "8c01e89622f48649",
     # We rely on the state becoming DRAINING only if the peer closed the connection.
@@ -64,7 +67,7 @@ _RELIED_ON: dict[str, str] = {
     # We rely on ``_close_event`` staying set after the connection has terminated.
     "QuicConnection._close_end": "7e32d95840a68634",
     # We rely on ``_get_or_create_stream`` to enforce our limits on the number of streams.
-    "QuicConnection._get_or_create_stream": "aee09c84cd0da114",
+    "QuicConnection._get_or_create_stream": "b2291667f015cef7",
     # We rely on ``_handle_handshake_done_frame`` to set ``_handshake_confirmed`` on a client.
     "QuicConnection._handle_handshake_done_frame": "80c83b88c87d116c",
     # Multipath's PATH_NEW_CONNECTION_ID is NEW_CONNECTION_ID plus a path id, so we reuse aioquic's handler.
@@ -72,8 +75,17 @@ _RELIED_ON: dict[str, str] = {
     # Multipath's PATH_RETIRE_CONNECTION_ID is RETIRE_CONNECTION_ID plus a path id, so we reuse aioquic's
     # handler.
     "QuicConnection._handle_retire_connection_id_frame": "4f53abae92fa4017",
+    # We call ``_queue_stream`` after each change to a stream that aioquic's own methods do not make.
+    "QuicConnection._queue_stream": "027224a1b0af095f",
+    # Our SentPacket relies on this callback to queue a stream that has lost data or is finished.
+    "QuicConnection._on_stream_data_delivery": "f0c84a326875fc64",
+    # We set ``_max_datagram_size`` ourselves, and assume that aioquic leaves it alone on a change of path.
+    "QuicConnection._promote_network_path": "d70954d0569a25ed",
+    # We assume that these two work with our SentPacket in place of aioquic's.
+    "QuicPacketRecovery.reschedule_data": "e5e94d43af359168",
+    "QuicPacketRecovery._in_persistent_congestion": "3206db59998e6e96",
     # We assume that ``_on_packets_lost`` works with our SentPacket and Pacer classes in place of aioquic's.
-    "QuicPacketRecovery._on_packets_lost": "7cf8441848816925",
+    "QuicPacketRecovery._on_packets_lost": "37115b177d1510ed",
     # We rely on this method storing the final size of a reset stream in ``highest_offset``.
     "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",
     # We rely on this method accepting a byte range that spans several STREAM frames.
@@ -86,45 +98,48 @@ _RELIED_ON: dict[str, str] = {
     # we substitute a RawPublicKey for the certificate.
     "Context._check_certificate_verify_signature": "39ba831a2e0fccf3",
     # We rely on ``_client_handle_finished`` to send Certificate (our raw public key) and CertificateVerify.
-    "Context._client_handle_finished": "4b7a3ac83d777857",
+    "Context._client_handle_finished": "f0215f7f5283537b",
     # We delete most TLS attributes after the handshake, assuming that ``handle_message`` no longer uses them.
-    "Context.handle_message": "fb4709c0de95411a",
+    "Context.handle_message": "b2063fa7439a9763",
 }
 
 # Source hashes of the aioquic methods that fast_*.py reimplements for common packets. If a method changes,
 # our reimplementation must change to match.
 _BYPASSED: dict[str, str] = {
     # Our fast path reimplements this method in ``_take_packets`` and ``_record``.
-    "QuicConnection.receive_datagram": "4b3aa9d04b3743d7",
+    "QuicConnection.receive_datagram": "cc716d36eb4b3eb2",
     # Our fast path reimplements this method in ``FastConnection.datagrams_to_send``.
-    "QuicConnection.datagrams_to_send": "5990def33ef4e27d",
+    "QuicConnection.datagrams_to_send": "db39cd5a6c058e2f",
+    # Our fast path reimplements the part for an established connection in ``FastConnection._build_packets``.
+    "QuicConnection._build_datagrams": "54e2986304e94552",
     # If ``get_timer`` changes, update our reimplementation in ``FastConnection.get_timer``.
     "QuicConnection.get_timer": "53338a53f5b2ccf2",
     # If ``_payload_received`` changes, review two places: our reimplementation (``FastReceive._take_others``)
     # and our override for PATH_ACK frames (multipath.py).
     "QuicConnection._payload_received": "1acd0a264a3dc653",
     # If ``_write_application`` changes, review how fast_send.py selects streams and fills packets.
-    "QuicConnection._write_application": "735954792c67a335",
-    # Our fast path reimplements this method in ``FastConnection._ack``.
-    "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",
+    "QuicConnection._write_application": "e25eb439130b91b9",
+    # Our fast path reimplements this method in ``FastConnection._ack``. The PING that lets us forget our
+    # ACK-only packets comes from ``ConnectionCore.on_timer`` instead.
+    "QuicConnection._write_ack_frame": "0f8f1e45d6ee5e59",
     # Our fast path reimplements this method in ``FastConnection._cut``.
-    "QuicConnection._write_stream_frame": "52d99e48a22cad83",
+    "QuicConnection._write_stream_frame": "405c1de9942ff745",
     # If ``_flush_builder`` changes, review how fast_send.py finishes and records its packets.
     "QuicConnection._flush_builder": "3f1f91caf26a9486",
-    # Our fast path reimplements this method in ``SentPacket._on_ack_delivery``.
+    # Our fast path reimplements this method in ``FastRecovery._settle``.
     "QuicConnection._on_ack_delivery": "14648d79ecc50a3d",
     # If ``_idle_timeout`` changes, check that fast_receive.py can still cache its result.
     "QuicConnection._idle_timeout": "8549f45b09415b1a",
     # Our fast path reimplements part of this method in ``FastRecovery._settle``.
-    "QuicPacketRecovery.on_ack_received": "ed7b47bf518fdbf8",
-    # Our fast path reimplements this method in ``FastConnection._seal``.
-    "QuicPacketRecovery.on_packet_sent": "1dc016017557856b",
+    "QuicPacketRecovery.on_ack_received": "d98485df52ebb670",
+    # ``FastConnection._seal`` reimplements this method for packets with data, and calls it for the others.
+    "QuicPacketRecovery.on_packet_sent": "b2322eafd28ad81e",
     # Our ``FastReceive._take_streams`` reimplements aioquic's ``handle_frame``.
     "QuicStreamReceiver.handle_frame": "2fea91e279c2b233",
     # Our ``FastConnection._cut`` reimplements aioquic's ``get_frame``.
     "QuicStreamSender.get_frame": "884a0d822fbb6713",
     # fast_send.py reimplements aioquic's ``_end_packet``; see ``_header_start()`` and ``_seal()``.
-    "QuicPacketBuilder._end_packet": "1f49216eadf001bc",
+    "QuicPacketBuilder._end_packet": "4d087da6dc17b794",
     # Our ``FastReceive._record`` reimplements part of aioquic's ``RangeSet.add``.
     "RangeSet.add": "1459e75750baddaf",
     # If ``decrypt_packet`` changes, update our reimplementation in ``FastReceive._take_packets``.

@@ -85,7 +85,7 @@ def sealed(connection, payload: bytes) -> bytes:
     builder.start_packet(QuicPacketType.ONE_RTT, quic._cryptos[Epoch.ONE_RTT])
     payload = payload[:1_300].ljust(3, b"\0")
     buffer = builder.start_frame(payload[0] & 0x3F)
-    buffer.seek(buffer.tell() - 1)
+    buffer.clear()
     buffer.push_bytes(payload)
     (datagram,), _ = builder.flush()
     return datagram

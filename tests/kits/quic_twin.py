@@ -78,6 +78,10 @@ def state(quic: MultipathConnection) -> dict[str, object]:
         "timer": quic.get_timer(),
         "sent": (sorted(space.sent_packets), space.ack_eliciting_in_flight, space.loss_time),
         "largest_sent": space.largest_sent_packet,
+        # Other streams may be queued too, but one with work that is not queued would wait for ever.
+        "forgotten": [
+            n for n, one in quic._streams.items() if one.is_pending and n not in quic._streams_queue
+        ],
         "spin": quic._spin_bit,
         "streams": {
             stream_id: (

@@ -50,8 +50,7 @@ def place(quic, stream, offset: int) -> None:
     quic._remote_max_data_used = offset
     quic._loss._cc.bytes_in_flight = 0
     quic._loss._pacer.packet_time = None
-    if stream not in quic._streams_queue:
-        quic._streams_queue.append(stream)
+    quic._queue_stream(stream)
 
 
 def push(client, connection) -> None:

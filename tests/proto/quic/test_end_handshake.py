@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from aioquic import tls
-from aioquic.buffer import Buffer
+from aioquic.buffer import BufferWriter
 
 from kits.quic_net import QuicNet
 from kukuri_sidecar.proto.quic import bounded
@@ -37,10 +37,10 @@ def test_a_client_reads_tickets_and_a_server_refuses_everything() -> None:
     net = QuicNet()
     dialled, inbound = net.connect(*net.pair())
     net.run(1)
-    buffer = Buffer(capacity=200)
+    buffer = BufferWriter()
     ticket = tls.NewSessionTicket(ticket_lifetime=60, ticket_age_add=1, ticket_nonce=b"n", ticket=b"t")
     tls.push_new_session_ticket(buffer, ticket)
-    dialled._quic.tls.handle_message(buffer.data, {})
+    dialled._quic.tls.handle_message(bytes(buffer), {})
     assert dialled._quic.proven_peer == dialled.peer
     with pytest.raises(tls.AlertUnexpectedMessage):
-        inbound._quic.tls.handle_message(buffer.data, {})
+        inbound._quic.tls.handle_message(bytes(buffer), {})

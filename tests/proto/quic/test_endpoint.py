@@ -9,7 +9,8 @@ import pytest
 from aioquic.tls import Epoch
 
 from kits.quic_net import ALPN, Host, QuicNet
-from kits.quic_packets import PING, cids, initial
+from kits.quic_packets import PING, cids, initial, sealed
+from kits.quic_twin import connected
 from kukuri_sidecar.errors import (
     DialTimeout,
     HandshakeFailed,
@@ -19,7 +20,6 @@ from kukuri_sidecar.errors import (
     Offline,
     Refused,
 )
-from kukuri_sidecar.proto.quic import connection as connection_module
 from kukuri_sidecar.proto.quic.connection import PROOF_S
 from kukuri_sidecar.proto.quic.endpoint import MAX_FAREWELLS
 from kukuri_sidecar.proto.quic.events import (
@@ -585,28 +585,22 @@ def test_pure_acknowledgements_do_not_pile_up() -> None:
         net.run(0.02)
         most = max(most, inbound._quic.pure_acks)
     assert most < 150
+    assert len(inbound._quic._space.non_ack_eliciting) < 150
 
 
-def test_a_peer_that_acknowledges_nothing_is_not_acknowledged_for_ever(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(connection_module, "MAX_PURE_ACKS", 200)
-    net = QuicNet()
-    client = net.host(1, limits=QuicLimits(has_fast_paths=False))
-    server = net.host(2, host="198.51.100.1")
-    dialled, inbound = net.connect(client, server)
-    net.run(1)
-    dialled._quic._write_ack_frame = lambda **_: setattr(dialled._quic._spaces[Epoch.ONE_RTT], "ack_at", None)
-    up, most = dialled.open_uni(), 0
-    for _ in range(1_000):
-        dialled.send(up, b"drip", is_end=False)
-        client.pump()
-        net.run(0.02)
-        most = max(most, inbound._quic.pure_acks)
-        if server.of(Closed):
-            break
-    assert server.of(Closed)[0].lost.reason == "nothing is acknowledged"
-    assert 200 < most <= 205
+@pytest.mark.parametrize("has_fast_paths", [True, False])
+def test_a_peer_that_acknowledges_nothing_costs_a_bounded_number_of_records(has_fast_paths: bool) -> None:
+    dialled, inbound, now = connected(has_fast_paths=has_fast_paths)
+    quic = inbound._quic
+    quic.send_ping(0)  # While it is in flight, no ACK gets a PING of its own.
+    quic.datagrams_to_send(now)
+    counts = []
+    for _ in range(520):
+        quic.receive_datagram(sealed(dialled, b"\1"), quic.get_peer_address(), now)
+        now += 0.001
+        assert len(quic.datagrams_to_send(now)) == 1
+        counts.append(quic.pure_acks)
+    assert counts[-1] == max(counts) == 512
 
 
 # --- the clock ----------------------------------------------------------------------------------------------

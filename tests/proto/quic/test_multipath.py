@@ -182,7 +182,7 @@ def test_a_lost_address_is_sent_again_while_its_round_lasts(is_stopped: bool) ->
     if is_stopped:
         pair.ours.stop_probing()
     pair.net.run(2)
-    assert len(pair.reach_outs) == (not is_stopped)
+    assert len(pair.reach_outs) == (0 if is_stopped else 2)  # A timeout sends its frames twice.
 
 
 @pytest.mark.parametrize("count", [MAX_PROBED - 1, MAX_PROBED, MAX_PROBED + 1])

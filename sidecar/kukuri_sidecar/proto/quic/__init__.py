@@ -25,7 +25,7 @@ import aioquic
 
 from kukuri_sidecar.left_out import left_out
 
-TESTED_AIOQUIC = "1.9.3"
+TESTED_AIOQUIC = "1.10.0"
 
 if aioquic.__version__ != TESTED_AIOQUIC:
     raise ImportError(

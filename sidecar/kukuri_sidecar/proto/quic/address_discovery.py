@@ -18,7 +18,7 @@ from kukuri_sidecar.proto.quic.rpk import VERIFY_NONE
 from kukuri_sidecar.wire.addr import SocketAddr
 
 if TYPE_CHECKING:
-    from aioquic._buffer import Buffer
+    from aioquic.buffer import Buffer
 
 # The numbers and names are those of iroh-relay 1.6.0 (src/quic.rs) and noq 1.6.0.
 PORT = 7842

@@ -11,6 +11,8 @@ never reads it, and buffers 512 KiB per epoch before the peer is authenticated. 
 
 We grant credit in steps of a quarter of a window. With halves, a fast sender waits for credit and loses a
 fifth of its rate.
+
+aioquic serves only queued streams, so whatever gives a stream a frame to send calls ``_queue_stream``.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ from kukuri_sidecar.proto.quic.rpk import RawKeyContext
 from kukuri_sidecar.wire.ids import EndpointId
 
 if TYPE_CHECKING:
-    from aioquic._buffer import Buffer
+    from aioquic.buffer import Buffer
     from aioquic.quic.events import ConnectionTerminated
     from aioquic.quic.packet_builder import QuicPacketBuilder
 
@@ -271,7 +273,7 @@ class BoundedConnection(QuicConnection):
 
     def send_trial(self) -> None:
         """Queue a PING that also passes a full congestion window, as a busy or dead path leaves one."""
-        self._send_probe()
+        self._send_probe(1)
 
     def path_changed(self) -> None:
         """Hook that is called after a path migration; a subclass overrides it to reset the path MTU."""
@@ -368,6 +370,7 @@ class BoundedConnection(QuicConnection):
         window = self._limits.stream_window_bytes + self._extra.get(stream_id, 0)
         if stream is not None and reading.consumed + window >= stream.max_stream_data_local + window // 4:
             stream.max_stream_data_local = reading.consumed + window
+            self._queue_stream(stream)
 
     def widen(self, stream_id: int, extra_bytes: int) -> None:
         """Add ``extra_bytes`` to the windows of a stream and the connection, until the stream ends."""
@@ -390,7 +393,9 @@ class BoundedConnection(QuicConnection):
 
     def announce(self, stream_id: int) -> None:
         """Show the peer a stream that has no data yet. Any frame does that, here one byte more of credit."""
-        self._streams[stream_id].max_stream_data_local += 1
+        stream = self._streams[stream_id]
+        stream.max_stream_data_local += 1
+        self._queue_stream(stream)
 
     def stop_receiving(self, stream_id: int, code: int) -> None:
         """Send STOP_SENDING, and discard the stream's unread data and any data that still arrives.
@@ -460,6 +465,7 @@ class BoundedConnection(QuicConnection):
         if sender._buffer_stop - sender._buffer_start + len(data) > bound:
             raise LimitReached("the stream's backlog is full", limit="quic.stream_backlog", max=bound)
         sender.write(data, is_end)
+        self._queue_stream(stream)
         if is_end:
             self._remember_size(stream_id, sender._buffer_stop)
         return True
@@ -488,6 +494,7 @@ class BoundedConnection(QuicConnection):
         if stream is None or not self._stream_can_send(stream_id):
             return
         stream.sender.reset(error_code=code)
+        self._queue_stream(stream)
         if stream.sender._reset_error_code is not None:
             self._free_sender(stream_id)
 
@@ -596,6 +603,11 @@ class BoundedConnection(QuicConnection):
         for cid in self._host_cids:
             if not cid.was_sent:
                 cid.stateless_reset_token = self._reset_token(cid.cid)
+
+    # Send one probe per timeout during the handshake. A dial goes to addresses that anybody may have named,
+    # and aioquic's two probes would double what a liar can make us send there.
+    def _send_probe(self, probes: int) -> None:
+        super()._send_probe(probes if self._handshake_confirmed else 1)
 
     def _write_stream_limits(
         self, builder: QuicPacketBuilder, space: QuicPacketSpace, stream: QuicStream

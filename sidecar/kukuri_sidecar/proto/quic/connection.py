@@ -52,16 +52,13 @@ MIN_TIMER_S = 1e-3  # Minimum delay of aioquic's next timer, which prevents busy
 PAUSED_S = 1.0  # If a timer is this late, our process was stopped or the machine slept.
 KEEP_ALIVE_JITTER = 0.2  # The keep-alive interval varies randomly by up to this fraction, up or down.
 # Send a PING once this many of our ACK-only packets are unacknowledged. The PING elicits an ACK, which lets
-# aioquic free its records of those packets.
+# aioquic free its records of those packets. If no ACK comes, it keeps only the last 512.
 PING_AT_PURE_ACKS = 64
-# We close the connection if the peer leaves more than this many of our ACK-only packets unacknowledged.
-# aioquic keeps a record of each packet, so a peer that never sends ACKs could cost us 1.2 MB every 10 s.
-MAX_PURE_ACKS = 2_048
 # After a network change we ping the peer, and close the connection if no reply arrives within this time. We
 # aim to recover from a network change in 3 s, so this leaves half of that time for reconnecting.
 PROOF_S = 1.5
 PROOF_RTTS = 5.0  # On a slow path the ping timeout is this many RTTs, to allow for a retransmission.
-# Close reasons are truncated to this length, because aioquic raises if the frame does not fit in a packet.
+# Close reasons are truncated to this length, so that a peer gets the same text whatever the datagram size.
 MAX_REASON_BYTES = 200
 MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
 
@@ -225,8 +222,6 @@ class ConnectionCore:
         elif now >= self._dead_at:
             # The peer has not answered our pings, so close without waiting for QUIC's longer idle timeout.
             self._close(ConnectionLost(0, "silent", by_peer=False, kind=LossKind.IDLE))
-        elif quic.pure_acks > MAX_PURE_ACKS:
-            self._close_transport(QuicErrorCode.PROTOCOL_VIOLATION, "nothing is acknowledged")
         elif ping_until >= self.ping_at or (
             quic.pure_acks > PING_AT_PURE_ACKS and not quic.is_waiting_for_ack
         ):

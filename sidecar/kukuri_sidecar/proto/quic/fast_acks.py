@@ -18,10 +18,12 @@ from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 
 if TYPE_CHECKING:
     from aioquic.quic.rangeset import RangeSet
-    from aioquic.quic.stream import QuicStreamSender
+    from aioquic.quic.stream import QuicStream
 
-# The stream data in one STREAM frame, as (stream sender, start offset, end offset, has FIN).
-Piece = tuple["QuicStreamSender", int, int, bool]
+    from kukuri_sidecar.proto.quic.bounded import BoundedConnection
+
+# The stream data in one STREAM frame, as (stream, start offset, end offset, has FIN).
+Piece = tuple["QuicStream", int, int, bool]
 
 
 class SentPacket:
@@ -31,13 +33,14 @@ class SentPacket:
         "acks_up_to",
         "packet_number",
         "pieces",
+        "quic",
         "sent_bytes",
         "sent_time",
-        "space",
     )
 
     epoch = Epoch.ONE_RTT
     is_crypto_packet = False
+    is_mtu_probe = False
     packet_type = QuicPacketType.ONE_RTT
 
     def __init__(
@@ -46,14 +49,14 @@ class SentPacket:
         sent_time: float,
         sent_bytes: int,
         pieces: list[Piece],
-        space: QuicPacketSpace,
+        quic: BoundedConnection,
         acks_up_to: int,
     ) -> None:
         self.packet_number = number
         self.sent_time = sent_time
         self.sent_bytes = sent_bytes
         self.pieces = pieces
-        self.space = space
+        self.quic = quic
         # Largest packet number in this packet's ACK frame; -1 if it has no ACK frame.
         self.acks_up_to = acks_up_to
 
@@ -69,16 +72,13 @@ class SentPacket:
         self,
     ) -> list[tuple[Any, tuple[Any, ...]]]:  # Typed Any because the callbacks have different signatures.
         """Callbacks that aioquic runs when it declares this packet acknowledged or lost."""
+        quic = self.quic
         handlers: list[tuple[Any, tuple[Any, ...]]] = [
-            (sender.on_data_delivery, (start, stop, is_end)) for sender, start, stop, is_end in self.pieces
+            (quic._on_stream_data_delivery, piece) for piece in self.pieces
         ]
         if self.acks_up_to >= 0:
-            handlers.append((self._on_ack_delivery, ()))
+            handlers.append((quic._on_ack_delivery, (quic._space, self.acks_up_to)))
         return handlers
-
-    def _on_ack_delivery(self, delivery: QuicDeliveryState) -> None:
-        if delivery is QuicDeliveryState.ACKED:
-            self.space.ack_queue.subtract(0, self.acks_up_to + 1)
 
 
 class FastRecovery(QuicPacketRecovery):
@@ -99,6 +99,10 @@ class FastRecovery(QuicPacketRecovery):
                 if stop - start > 2:
                     self._settle(numbers[start : stop - 1], space, now)
         super().on_ack_received(ack_rangeset=ack_rangeset, ack_delay=ack_delay, now=now, space=space)
+        # aioquic would keep the numbers of its last 512 ACK-only packets for good, 20 KiB per connection.
+        pure_acks = space.non_ack_eliciting
+        while pure_acks and pure_acks[0] not in sent:
+            pure_acks.popleft()
 
     def _settle(self, numbers: list[int], space: QuicPacketSpace, now: float) -> None:
         sent = space.sent_packets
@@ -106,8 +110,9 @@ class FastRecovery(QuicPacketRecovery):
         is_model = type(control) is BandwidthModel
         size = count = 0
         acks_up_to = -1
-        # The QuicStreamSender whose acknowledged byte ranges we are merging; None before the first range.
-        sender: Any = None
+        # The QuicStream whose acknowledged byte ranges we are merging, and its connection; None at first.
+        stream: Any = None
+        quic: Any = None
         start = stop = 0
         is_end = False
         for number in numbers:
@@ -125,14 +130,14 @@ class FastRecovery(QuicPacketRecovery):
             else:
                 control.on_packet_acked(packet=packet, now=now)
             for owner, first, last, with_end in packet.pieces:
-                if owner is sender and first == stop:
+                if owner is stream and first == stop:
                     stop, is_end = last, with_end
                     continue
-                if sender is not None:
-                    sender.on_data_delivery(QuicDeliveryState.ACKED, start, stop, is_end)
-                sender, start, stop, is_end = owner, first, last, with_end
-        if sender is not None:
-            sender.on_data_delivery(QuicDeliveryState.ACKED, start, stop, is_end)
+                if stream is not None:
+                    quic._on_stream_data_delivery(QuicDeliveryState.ACKED, stream, start, stop, is_end)
+                quic, stream, start, stop, is_end = packet.quic, owner, first, last, with_end
+        if stream is not None:
+            quic._on_stream_data_delivery(QuicDeliveryState.ACKED, stream, start, stop, is_end)
         if acks_up_to >= 0:
             space.ack_queue.subtract(0, acks_up_to + 1)
         space.ack_eliciting_in_flight -= count

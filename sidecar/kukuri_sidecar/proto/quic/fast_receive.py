@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from aioquic._buffer import Buffer, BufferReadError
+from aioquic.buffer import Buffer, BufferReadError
 from aioquic.quic.connection import (
     QuicConnectionError,
     QuicConnectionState,

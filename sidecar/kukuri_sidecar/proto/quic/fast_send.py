@@ -11,7 +11,7 @@ from collections import deque
 from math import inf
 from typing import TYPE_CHECKING, Any, cast
 
-from aioquic._buffer import Buffer
+from aioquic.buffer import BufferWriter
 from aioquic.quic.packet import QuicPacketType, push_ack_frame
 from aioquic.quic.packet_builder import QuicDeliveryState, QuicSentPacket
 from aioquic.tls import Epoch
@@ -108,7 +108,7 @@ class FastConnection(FastReceive):
                 return None
             self._has_new_cids = False
         serve: deque[Any] = deque()  # Typed Any because we read private attributes of aioquic's streams.
-        for stream in self._streams_queue:
+        for stream in self._streams_queue.values():
             sender: Any = stream.sender  # Typed Any because we read its private list of unsent ranges.
             receiver = stream.receiver
             if (
@@ -208,8 +208,18 @@ class FastConnection(FastReceive):
         frames = b"\1".ljust(size - len(header) - TAG_BYTES, b"\0")
         aead = pair.send.aead
         body = aead._aead.encrypt((aead._iv ^ number).to_bytes(12, "big"), frames, header)
-        record = QuicSentPacket(Epoch.ONE_RTT, False, False, False, number, QuicPacketType.ONE_RTT, now, size)
-        record.delivery_handlers.append((self._probed, (size,)))
+        record = QuicSentPacket(
+            delivery_handlers=[(self._probed, (size,))],
+            epoch=Epoch.ONE_RTT,
+            in_flight=False,
+            is_ack_eliciting=False,
+            is_crypto_packet=False,
+            is_mtu_probe=False,  # True is for aioquic's own path MTU discovery, which we leave off.
+            packet_number=number,
+            packet_type=QuicPacketType.ONE_RTT,
+            sent_bytes=size,
+            sent_time=now,
+        )
         self._loss.on_packet_sent(packet=record, space=space)
         return _protect(prefix, number, [body], pair.send.hp, self._network_paths[0])
 
@@ -300,10 +310,11 @@ class FastConnection(FastReceive):
         if paced and not self._ack_eliciting_sent_since_receipt:
             self._be_idle_from(now)
             self._ack_eliciting_sent_since_receipt = True
-        # For round-robin fairness, move the streams that have just sent to the back of the queue.
-        if served and len(self._streams_queue) > 1:
-            waiting = [stream for stream in self._streams_queue if stream not in served]
-            self._streams_queue = waiting + list(served)
+        # For round-robin fairness, streams that have just sent and have more go to the back of the queue.
+        for stream in served:
+            del self._streams_queue[stream.stream_id]
+            if not stream.sender.buffer_is_empty:
+                self._streams_queue[stream.stream_id] = stream
         flight = self._seal(plan, prefix, keys, space, now)
         if is_end_left:
             flight += super().datagrams_to_send(now)
@@ -325,16 +336,17 @@ class FastConnection(FastReceive):
             header = prefix + (number & 0xFFFF).to_bytes(NUMBER_BYTES, "big")
             bodies.append(encrypt((iv ^ number).to_bytes(12, "big"), content, header))
             size = overhead + len(content)
-            # Register the packet for loss recovery, as aioquic's ``on_packet_sent`` would.
             # We need Any because SentPacket imitates aioquic's QuicSentPacket without subclassing it.
-            sent: Any = SentPacket(number, now, size, pieces, space, acks_up_to)
-            sent_packets[number] = sent
-            number += 1
-            if pieces:
+            sent: Any = SentPacket(number, now, size, pieces, self, acks_up_to)
+            if pieces:  # Register the packet for loss recovery, as aioquic's ``on_packet_sent`` would.
+                sent_packets[number] = sent
                 if is_model:
                     in_flight += size
                 else:
                     control.on_packet_sent(packet=sent)
+            else:  # aioquic bounds the records of ACK-only packets, which a peer may never acknowledge.
+                self._loss.on_packet_sent(packet=sent, space=space)
+            number += 1
         control.bytes_in_flight += in_flight
         self._packet_number = number
         space.largest_sent_packet = number - 1
@@ -348,10 +360,10 @@ class FastConnection(FastReceive):
             (only,) = ranges
             largest = only.stop - 1
             return b"\2%b%b\0%b" % (_varint(largest), _varint(delay), _varint(largest - only.start))
-        buffer = Buffer(capacity=ACK_ROOM_BYTES)
+        buffer = BufferWriter()
         buffer.push_uint_var(2)
         push_ack_frame(buffer, space.ack_queue, delay, ACK_ROOM_BYTES - 1)
-        return buffer.data
+        return bytes(buffer)
 
     def _cut(self, stream: Any, room: int, capacity: int, most: int) -> list[tuple[bytes, Piece]]:
         """Encode up to ``most`` STREAM frames from the stream's unsent data, as far as flow control allows.
@@ -380,7 +392,7 @@ class FastConnection(FastReceive):
                 kind = 0x0E if start else 0x0A
                 head = b"%c%b%b" % (kind | is_end, where, (stop - start | 0x4000).to_bytes(2, "big"))
                 frame = b"".join((head, buffer[start - base : stop - base]))
-                cut.append((frame, (sender, start, stop, is_end)))
+                cut.append((frame, (stream, start, stop, is_end)))
                 start, room = stop, capacity
         if start == pending.stop:
             del ranges[0]

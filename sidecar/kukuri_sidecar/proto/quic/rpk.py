@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 
 if TYPE_CHECKING:
-    from aioquic._buffer import Buffer
+    from aioquic.buffer import Buffer
 
 EXT_CLIENT_CERTIFICATE_TYPE = 19
 EXT_SERVER_CERTIFICATE_TYPE = 20
