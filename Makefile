@@ -98,7 +98,7 @@ BOARD := host-example/board/node_modules/.package-lock.json
 YJS := host-example/yjs/node_modules/.package-lock.json
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
 test: ##* the tests that need no Rust, without the long ones
-test-long: CHOSEN = not interop and not slow and long
+test-long: CHOSEN = not interop and not slow and (long or hypothesis)
 test-long: ## what test-all adds to make test
 test-all: CHOSEN = not interop and not slow
 test-all: ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and released sidecars
@@ -106,12 +106,13 @@ FOR_TESTS := $(BINARY) $(if $(ARGS),,.cache/compiled) .cache/iroh-wheels/.ready 
 test-long test-all $(if $(ARGS),test): $(CAN_LINT)
 test-long test-all $(if $(ARGS),test): FOR_TESTS += .cache/installers/.ready $(YJS) $(JS_TOOLS)
 test-long test-all: FOR_TESTS += .cache/runtimes/.ready released
-STAGE = $(PY) -m pytest -q -rfE --produced=.cache/produced
+test-long test-all: EXAMPLES = --all-examples
+STAGE = $(PY) -m pytest -q -rfE --produced=.cache/produced $(EXAMPLES)
 test test-long test-all: $(CAN_TEST)
 	@build/need.sh node $(if $(filter-out test,$@),chromium links)
 	@$(MAKE) --silent --no-print-directory -j3 $(FOR_TESTS)
 ifdef ARGS
-	$(PY) -m pytest -m "$(CHOSEN)" $(ARGS)
+	$(PY) -m pytest -m "$(CHOSEN)" $(EXAMPLES) $(ARGS)
 else
 	@rm -rf .cache/produced
 	@code=0; \

@@ -16,12 +16,14 @@ from trio.testing import MockClock
 
 from guards import layout, produced, summary
 from guards.loopback_guard import LoopbackGuard, guard_sidecars
+from kits import few_examples, trio_runner
 from kits.needs import require
 from peers import forking
 
 # The machine is shared: hypothesis' limit of 200 ms per example could fail because of other processes.
 settings.register_profile("sidecar", deadline=None, print_blob=True)
 settings.load_profile("sidecar")
+trio_runner.install()
 
 
 # --- randomness and time ------------------------------------------------------------------------------------
@@ -30,6 +32,7 @@ settings.load_profile("sidecar")
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, default=None, help="seed of every test; a failure prints its own")
     parser.addoption("--produced", type=Path, help="folder in which workers leave data for the guards")
+    parser.addoption("--all-examples", action="store_true", help="run every property test at its full size")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -40,6 +43,7 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(20_000)  # With the default of 700, collections took 6 % of the time.
         gc.enable()
 
 
@@ -59,6 +63,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             if function in seen:
                 item.add_marker("long")
             seen.add(function)
+    if not config.option.all_examples:
+        few_examples.apply(items)
     items.sort(key=lambda item: item.path.name == "test_produced.py")
     wanted = {
         path for folder in ("e2e", "rpc") for path in (Path(__file__).parent / folder).glob("test_*.py")
@@ -78,7 +84,8 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     for mark in item.iter_markers("needs"):
         require(*mark.args)
-    forking.is_on = not (item.nodeid.startswith("tests/rpc/") or item.get_closest_marker("real_start"))
+    is_real = item.nodeid.startswith("tests/rpc/") and not item.get_closest_marker("forked_start")
+    forking.is_on = not (is_real or item.get_closest_marker("real_start"))
 
 
 @pytest.hookimpl(trylast=True)

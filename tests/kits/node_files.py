@@ -1,11 +1,14 @@
 """A pytest plugin that runs each `*.test.mjs` by Node's test runner, so both languages share the workers."""
 
+import os
 import re
 import subprocess
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
+from peers import forking, stand_ins
 from peers.launcher import ROOT
 
 # These take longer or need `npm ci`, as do the tests of the examples.
@@ -14,6 +17,8 @@ LONG = {
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
     *("inspector_page", "timeline"),
 }
+# These fork their sidecars, and run once more with the frozen program among the long tests.
+FORKED = {"diagnose", "feed", "files", "inspector", "keep", "provide", "requests", "rooms", "state", "streams"}
 SUFFIX = ".test.mjs"
 
 
@@ -23,9 +28,16 @@ def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.Fil
 
 class NodeFile(pytest.File):
     def collect(self):
+        name = self.path.name.removesuffix(SUFFIX)
+        has_fork = name in FORKED and forking.IS_POSSIBLE and not os.environ.get("KUKURI_SIDECAR_BIN")
+        is_example = self.path.is_relative_to(ROOT / "host-example")
+        if has_fork and not is_example:
+            forked = NodeRun.from_parent(self, name="forked")
+            forked.add_marker("node")
+            yield forked
         item = NodeRun.from_parent(self, name="node")
         item.add_marker("node")
-        if self.path.name.removesuffix(SUFFIX) in LONG or self.path.is_relative_to(ROOT / "host-example"):
+        if name in LONG or has_fork or is_example:
             item.add_marker("long")
         yield item
 
@@ -33,7 +45,10 @@ class NodeFile(pytest.File):
 class NodeRun(pytest.Item):
     def runtest(self) -> None:
         line = ["node", "--test", "--test-reporter=tap", self.path]
-        done = subprocess.run(line, cwd=ROOT, capture_output=True, encoding="utf-8", errors="replace")
+        with stand_ins.served() if self.name == "forked" else nullcontext({}) as more:
+            done = subprocess.run(
+                line, cwd=ROOT, env=os.environ | more, capture_output=True, encoding="utf-8", errors="replace"
+            )
         passed = re.search(r"^# pass ([1-9]\d*)", done.stdout, re.MULTILINE)
         if done.returncode or not passed:
             pytest.fail(done.stdout + done.stderr, pytrace=False)

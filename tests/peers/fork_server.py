@@ -11,11 +11,15 @@ import pkgutil
 import runpy
 import socket
 import sys
+from contextlib import suppress
 from importlib import import_module
 
 CLONE_NEWNET = 0x40000000
 MAX_REQUEST_BYTES = 1 << 18
 LATE_FOLDERS = {"blobs", "group", "groups", "history", "replication", "room_files", "shared_state"}
+# What nearly every sidecar imports after its start; older releases lack some.
+ON_FIRST_USE = ("cli", "event_loop", "net.file_limit", "rpc.nulls", "terminal.arguments")
+DECODED = ("kukuri_sidecar.node.", "kukuri_sidecar.rpc.")
 
 
 def preload() -> None:
@@ -27,6 +31,28 @@ def preload() -> None:
         for module in pkgutil.walk_packages(layer.__path__, f"{layer.__name__}."):
             if module.name.split(".")[2] in LATE_FOLDERS:
                 import_module(module.name)
+    import_module("ifaddr")
+    import_module("importlib.metadata")
+    for name in ON_FIRST_USE:
+        with suppress(ModuleNotFoundError):
+            import_module(f"kukuri_sidecar.{name}")
+    fill_caches()
+
+
+def fill_caches() -> None:
+    """Resolve the annotations of the structs, which each fork would otherwise do on first use."""
+    import msgspec
+
+    structs = [msgspec.Struct]
+    for struct in structs:
+        structs += struct.__subclasses__()
+        if struct.__module__.startswith(DECODED):
+            with suppress(NameError, TypeError):  # not every struct is meant to be decoded
+                msgspec.json.Decoder(struct)
+            if struct.__module__.endswith(".config.fields") and (
+                nulls := sys.modules.get("kukuri_sidecar.rpc.nulls")
+            ):
+                nulls._fields(struct)
 
 
 def serve(line: socket.socket) -> list[str]:

@@ -21,6 +21,7 @@ from peers.launcher import WRONG_CLOCK, from_source
 PR_SET_CHILD_SUBREAPER = 36
 READ_AT_START = ("PYTHON", "LANG", "LC_", "LOCPATH", "TZ", "OPENSSL_", "SQLITE_", "TMPDIR")
 OTHER_OPTIONS = ("executable", "preexec_fn", "gid", "gids", "uid")
+IS_POSSIBLE = sys.platform == "linux" and not os.environ.get("KUKURI_TEST_REAL_STARTS")
 
 is_on = False
 _servers: dict[tuple, "Server"] = {}
@@ -61,7 +62,7 @@ class Server:
 
 def install() -> None:
     """Patch ``Popen`` itself, because anyio and our Python client also start sidecars through it."""
-    if sys.platform == "linux" and not os.environ.get("KUKURI_TEST_REAL_STARTS"):
+    if IS_POSSIBLE:
         subprocess.Popen._execute_child = _fork_or_execute
 
 

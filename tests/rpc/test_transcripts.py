@@ -16,7 +16,11 @@ def test_the_examples_are_found() -> None:
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_replay(path: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "start",
+    [pytest.param("forked", marks=pytest.mark.forked_start), pytest.param("real", marks=pytest.mark.long)],
+)
+def test_replay(start: str, path: Path, tmp_path: Path) -> None:
     transcript = Transcript(path)
     transcript.names["<Folder>"] = tmp_path.as_posix()
     hosts: dict[str, Host] = {}

@@ -4,7 +4,7 @@ import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 
 import { Sidecar } from "../client.mjs";
-import { command, env, initialize } from "../testing/real_sidecar.mjs";
+import { command, env, initialize, killSidecar } from "../testing/real_sidecar.mjs";
 
 const FILTER = { types: ["topic.state"] };
 const DONE = { value: undefined, done: true };
@@ -33,7 +33,7 @@ async function keep(t, beforeInitialize) {
   const sidecar = Sidecar.keep(prepare, { command, env, firstPauseMs: 1, onDown: () => deaths.emit("down") });
   t.after(() => sidecar.close());
   await sidecar.start();
-  const kill = () => (process.kill(sidecar.pid, "SIGKILL"), once(deaths, "down"));
+  const kill = () => (killSidecar(sidecar.pid), once(deaths, "down"));
   return { sidecar, kill };
 }
 

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
 import { RpcError, Sidecar, SidecarExit } from "../client.mjs";
-import { command, env, initialize } from "../testing/real_sidecar.mjs";
+import { command, env, initialize, killSidecar } from "../testing/real_sidecar.mjs";
 
 const killed = process.platform === "win32" ? "code 1" : "SIGKILL";
 
@@ -27,7 +27,7 @@ test("after a death calls wait for the next process and subscriptions go on", as
   const first = await next(events, "topic.state");
   for (const pauseMs of [10, 20]) {
     const { pid } = sidecar;
-    process.kill(pid, "SIGKILL");
+    killSidecar(pid);
     const again = await next(events, "topic.state");
     assert.equal(again.topic_id, first.topic_id);
     assert.equal((await sidecar.call("topic.list")).topics.length, 1);
@@ -65,7 +65,7 @@ test("while it is down a call has its time-out, and close ends the waiting", asy
   const sidecar = Sidecar.keep(prepare, options);
   const events = sidecar.subscribe({ types: ["topic.*"] });
   await sidecar.start();
-  process.kill(sidecar.pid, "SIGKILL");
+  killSidecar(sidecar.pid);
   await down.promise;
   await assert.rejects(sidecar.call("ping", {}, { timeoutMs: 20 }), { name: "TimeoutError" });
   const [waiting, reading] = [sidecar.call("ping"), events.next()];
@@ -80,7 +80,7 @@ test("a subscription that is refused tells its reader, and holds up no later pro
   await sidecar.start();
   const events = sidecar.subscribe({ topic_ids: ["no id"] });
   await assert.rejects(events.next(), RpcError);
-  process.kill(sidecar.pid, "SIGKILL");
+  killSidecar(sidecar.pid);
   await assert.rejects(sidecar.call("node.ticket"), SidecarExit); // its death is not seen yet
   assert.ok((await sidecar.call("ping")).uptime_ms >= 0);
 });

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 
 import { Kukuri, RpcError, TestNetwork } from "../client.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -84,7 +84,7 @@ test("members ask each other, and send to one alone", LIMIT, async (t) => {
   await heard.return();
   await assert.rejects(ada.send("unread", { to: two.id }), { kind: "not_delivered", details: { reason: "not_listening" } });
 
-  process.kill(two.sidecar.pid, "SIGKILL");
+  killSidecar(two.sidecar.pid);
   await when(ben, "rejoin");
   assert.equal(await ben.request(one.id, "none", null, { timeoutMs: 100_000 }).catch(({ kind }) => kind), "no_handler");
   assert.equal(await ada.request(two.id, "repeat", 2, { timeoutMs: 100_000 }), "xx");
@@ -121,7 +121,7 @@ test("handlers outlive the sidecar, and running ones are aborted", LIMIT, async 
   const { began } = await waiter(room);
   const lost = assert.rejects(room.request(node.id, "wait", null, { timeoutMs: 100_000 }), { name: "SidecarExit" });
   const signal = await began;
-  process.kill(node.sidecar.pid, "SIGKILL");
+  killSidecar(node.sidecar.pid);
   await Promise.all([lost, when(room, "rejoin")]);
   assert.ok(signal.aborted);
   assert.equal(await room.request(node.id, "double", 2), 4);

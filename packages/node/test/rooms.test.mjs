@@ -9,7 +9,7 @@ import { Kukuri, Sidecar, TestNetwork } from "../client.mjs";
 import { decode, encode } from "../payload.mjs";
 import { costOf, MAX_UNREAD_BYTES, Reader } from "../reader.mjs";
 import { MAX_SESSIONS, Seen } from "../seen.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -85,7 +85,7 @@ test("a room survives a killed sidecar, and repeats no message", LIMIT, async (t
   assert.deepEqual(await take(ada.messages(), 2), ["before", "mine"]);
   const id = nodes[1].id;
   const back = when(ben, "rejoin");
-  process.kill(nodes[1].sidecar.pid, "SIGKILL");
+  killSidecar(nodes[1].sidecar.pid);
   await ada.send("meanwhile");
   await back;
   assert.deepEqual(await take(heard, 2), ["mine", "meanwhile"]);

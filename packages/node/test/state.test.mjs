@@ -8,7 +8,7 @@ import { after, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 
 import { Kukuri, TestNetwork } from "../client.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 import { View } from "../watch.mjs";
 
@@ -141,7 +141,7 @@ test("a watch, the order of writes and the limit outlast a restart and a new key
   const [watch, messages] = [room.state.watch(), room.messages()];
   await room.state.set("before", 1);
   await shows(watch, { before: 1 });
-  process.kill(node.sidecar.pid, "SIGKILL");
+  killSidecar(node.sidecar.pid);
   await new Promise((resolve) => (onDown = resolve));
   await Promise.all(range(20).map((count) => room.state.set("count", count)));
   await shows(watch, { before: 1, count: 19 });

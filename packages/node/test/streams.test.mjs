@@ -12,7 +12,7 @@ import { Kukuri } from "../client.mjs";
 import { connect } from "../page.mjs";
 import { SETS } from "../permission_sets.mjs";
 import { until } from "../testing/ports.mjs";
-import { command, env, initialize } from "../testing/real_sidecar.mjs";
+import { command, env, initialize, killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
@@ -86,7 +86,7 @@ test("two rooms expose one name, come back after restarts or report their port, 
 
   const [back, taken] = [when(ben, "rejoin"), when(benToo, "streamFailed")];
   onDown = () => void service(t, () => "another program", { port: lost.port, host: "127.0.0.1" });
-  process.kill(two.sidecar.pid, "SIGKILL");
+  killSidecar(two.sidecar.pid);
   const failure = await taken;
   assert.deepEqual([failure.stream === lost, failure.reason, lost.closed], [true, "address_in_use", true]);
   await back;
@@ -95,7 +95,7 @@ test("two rooms expose one name, come back after restarts or report their port, 
   // In the next process, the second listener has the number that the first one had.
   const isDown = new Promise((resolve) => (onDown = resolve));
   const again = when(adaToo, "rejoin");
-  process.kill(one.sidecar.pid, "SIGKILL");
+  killSidecar(one.sidecar.pid);
   await isDown;
   await Promise.all([web.close(), again]);
   await web.close();

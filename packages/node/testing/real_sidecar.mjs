@@ -1,5 +1,5 @@
 /** How to start the real sidecar from a test: KUKURI_SIDECAR_BIN, this repository's dist/, else its source. */
-import { existsSync } from "node:fs";
+import { existsSync, lstatSync, readlinkSync } from "node:fs";
 import { delimiter } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -25,7 +25,15 @@ export const python =
 
 const frozen = path("dist/kukuri-sidecar/kukuri-sidecar");
 const binary = process.env.KUKURI_SIDECAR_BIN ?? (existsSync(frozen) ? frozen : undefined);
-export const command = binary ? [binary] : [python, "-m", "kukuri_sidecar"];
+const standIn = JSON.parse(process.env.KUKURI_TEST_STAND_IN ?? "null"); // see tests/peers/stand_ins.py
+export const command = standIn ?? (binary ? [binary] : [python, "-m", "kukuri_sidecar"]);
+
+/** Kills a running sidecar. Killing its stand-in instead would leave it a moment in which to answer. */
+export function killSidecar(pid) {
+  const link = standIn && `${standIn.at(-1)}/${pid}`;
+  while (link && !lstatSync(link, { throwIfNoEntry: false })); // It is made right after the fork.
+  process.kill(link ? Number(readlinkSync(link)) : pid, "SIGKILL");
+}
 
 /** Loopback only, nothing on disk. */
 export const initialize = {
