@@ -42,6 +42,7 @@ def test_the_glibc_that_a_library_needs(tmp_path: Path, symbol: str, newest: int
     assert load("oldest_glibc").needs(tmp_path) == {"library.so": newest}
 
 
+@pytest.mark.long
 def test_libraries_of_conda_are_named_with_their_licence(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -77,6 +78,7 @@ def test_libraries_of_conda_are_named_with_their_licence(
     assert "Anthony Green" in (tmp_path / "papers" / "licences" / "libffi.txt").read_text()
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not Path("/usr/share/doc/libssl3/copyright").exists(), reason="needs Debian's OpenSSL")
 def test_the_libraries_of_the_systems_python_are_listed_with_whole_licences(tmp_path, monkeypatch):
     monkeypatch.setattr("sys.base_prefix", "/usr")

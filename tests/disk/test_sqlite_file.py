@@ -48,7 +48,8 @@ def settle(file):
         file.checkpoint()
 
 
-@pytest.mark.parametrize("number", [MAX_OPEN_FILES - 1, MAX_OPEN_FILES, MAX_OPEN_FILES + 1])
+@pytest.mark.repeated
+@pytest.mark.parametrize("number", [MAX_OPEN_FILES + 1, MAX_OPEN_FILES, MAX_OPEN_FILES - 1])
 def test_only_one_connection_of_a_file_can_write_or_checkpoint(writer, monkeypatch, number):
     writable, connect = {}, sqlite3.connect
 

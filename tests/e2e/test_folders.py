@@ -99,6 +99,7 @@ async def test_a_folder_arrives_is_served_on_and_survives_a_restart(tmp_path):
         assert not stored.parents[1].exists()
 
 
+@pytest.mark.long
 async def test_the_requests_of_sendme_are_answered(tmp_path):
     files = FILES | {f"{at:040}": b"" for at in range(520)}  # The hashes and the names then have trees.
     blobs = blobs_of(named(files))

@@ -77,6 +77,7 @@ def test_the_document_is_the_published_one(binary: Path, host: Host) -> None:
     assert answer["schema_hash"] == hashlib.sha256(done.stdout.rstrip()).hexdigest()[:16]
 
 
+@pytest.mark.long
 def test_it_can_check_the_schema(binary: Path) -> None:
     done = run(binary, "schema", "--check", "--directory", str(SCHEMA))
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")

@@ -274,6 +274,7 @@ async def test_a_key_of_the_host_is_written_nowhere(tmp_path: Path) -> None:
 # --- ends -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("reason", REASONS)
 @pytest.mark.alone
 @pytest.mark.real_start

@@ -106,6 +106,7 @@ async def test_a_device_that_is_removed_unawares_or_only_invited_has_the_key_and
         assert web.is_untouched()
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("cause", ["block", "pause", "leave", "offline", "close", "kill"])
 async def test_a_cut_is_a_reset(cause):
     async with node() as ada, node() as ben, local() as web:
@@ -152,6 +153,7 @@ async def has_come(host, peer):
     await until(is_so, "the new address")
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("options", [{}, {"preamble": "hello", "connection_per_stream": True}], ids=len)
 async def test_bytes_and_ends_pass_both_ways_for_listed_peers(options):
     async with node() as ada, node() as ben, node() as eve, local() as web:

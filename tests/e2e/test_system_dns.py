@@ -38,6 +38,7 @@ CONFIG = {
 STRANGER = "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("transport", ["udp", "tcp"])
 @pytest.mark.repeated
 async def test_a_link_local_name_server_is_asked(tmp_path, transport):

@@ -24,6 +24,7 @@ def test_needy(): assert 0
 }
 
 
+@pytest.mark.long
 @pytest.mark.needs("node")
 def test_it_counts_all_and_names_the_reasons(tmp_path):
     for name, text in FILES.items():

@@ -86,6 +86,7 @@ def test_spellings_meet_within_a_row_of_the_manual_only() -> None:
     assert len({folded for _, folded in rows}) == len(rows)
 
 
+@pytest.mark.long
 def test_the_folding_of_every_code_point_is_pinned() -> None:
     """A different digest means that existing topics would get new ids."""
     text = "".join(map(chr, [*range(0xD800), *range(0xE000, sys.maxunicode + 1)]))

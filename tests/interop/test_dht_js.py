@@ -203,6 +203,7 @@ async def test_c12_saved_nodes_are_enough_when_the_bootstrap_is_down(net: JsNet)
         assert await js_get(net, 5, secret.endpoint_id) == (b"after the restart", 1)
 
 
+@pytest.mark.long
 @pytest.mark.alone
 async def test_c14_half_of_the_network_dies() -> None:
     async with js_net(12, "127.187") as net, our_node("127.188.1.1", net.addrs[:3], **SERVER) as ours:

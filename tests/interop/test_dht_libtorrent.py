@@ -224,6 +224,7 @@ async def test_c10_a_read_only_node_enters_no_table(
     assert raw.node_id not in {node.node_id for node in ours.dht.saved()[False].nodes}
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("size", [5, 300, 900])
 async def test_c11_libtorrent_stores_on_a_network_of_ours(size: int) -> None:
     """Includes items larger than three times the query: libtorrent first answers the ping that we require."""

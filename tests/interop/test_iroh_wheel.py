@@ -28,8 +28,8 @@ pytestmark = [pytest.mark.peers, pytest.mark.anyio]
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "tests/peers/iroh_wheel.py"
-VERSIONS = ["1.0.0", "1.1.0", "1.2.0"]
-NEWEST = VERSIONS[-1]
+NEWEST = "1.2.0"
+VERSIONS = [*(pytest.param(one, marks=pytest.mark.long) for one in ("1.0.0", "1.1.0")), NEWEST]
 ALPN = "kukuri-sidecar/interop/0"
 BLOB_BYTES = 200_000
 

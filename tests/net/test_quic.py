@@ -516,6 +516,7 @@ async def test_every_peer_hears_from_us_at_once_when_we_want_it_to() -> None:
         await _wait(lambda: one.endpoint.counters.datagrams_out >= before + 2)
 
 
+@pytest.mark.repeated
 @pytest.mark.alone
 async def test_after_a_stall_of_our_own_peers_are_heard_before_they_are_judged(
     monkeypatch: pytest.MonkeyPatch,

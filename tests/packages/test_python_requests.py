@@ -44,6 +44,7 @@ def kind_of(call, *arguments, **more):
     return caught.value.kind
 
 
+@pytest.mark.long
 def test_python_and_node_ask_each_other_in_one_room(options):
     with Kukuri.open("requests-test", **options) as node:
         room = node.join("shop", key=KEY)

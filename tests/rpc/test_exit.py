@@ -25,6 +25,7 @@ STATES = [
     "request in flight",
     "loop blocked",
 ]
+SHORT_STATES = {"event flood", "loop blocked"}  # one for each exit code
 TRIGGERS = ["stdin closed", "SIGTERM", "host gone", "socketpair half-closed", "parent gone"]
 
 TRANSPORTS = {
@@ -98,7 +99,9 @@ def seconds_to_end(hosts: dict[str, Host], pulled: dict[str, float]) -> dict[str
     return out
 
 
-@pytest.mark.parametrize("state", STATES)
+@pytest.mark.parametrize(
+    "state", [pytest.param(one, marks=[] if one in SHORT_STATES else [pytest.mark.long]) for one in STATES]
+)
 @pytest.mark.parametrize(
     "transport",
     [pytest.param(one, marks=[pytest.mark.long] if at else []) for at, one in enumerate(TRANSPORTS)],

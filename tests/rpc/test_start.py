@@ -42,6 +42,7 @@ def test_nothing_heavy_is_imported_before_the_first_answer() -> None:
     assert not [name for name in modules if name.startswith(OWN_HEAVY)]
 
 
+@pytest.mark.long
 def test_start_to_first_answer_beside_its_floor(record_property: Callable[[str, object], None]) -> None:
     """The time is printed beside that of interpreter and libraries.
 
@@ -80,6 +81,7 @@ def test_the_rest_is_loaded_behind_the_first_answer() -> None:
             assert time.monotonic() < deadline
 
 
+@pytest.mark.long
 def test_the_self_test_imports_everything() -> None:
     run = subprocess.run([*REAL, "--selftest"], capture_output=True, text=True, timeout=60, env=ENV)
     assert run.returncode == 0, run.stderr

@@ -86,6 +86,7 @@ def test_a_thousand_nodes_join_one_by_one() -> None:
     hold_against_targets(look_up(sim, items, 0.2))
 
 
+@pytest.mark.long
 def test_values_too_large_for_strangers_cost_one_round_trip_more() -> None:
     """Serving nodes ping an unverified address before they send it more than three times the query's size."""
     sim, _ = settled(500, SEED)

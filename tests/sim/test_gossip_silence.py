@@ -10,7 +10,7 @@ MOST_MESSAGES_EACH = 1_000
 
 
 @pytest.mark.parametrize("round_trip_s", [0.1, 0.7, 1.4, 3, 6, 12, 20])
-@pytest.mark.parametrize("count", [2, 3, 7, 12, pytest.param(25, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [2, 3, 7, *(pytest.param(one, marks=pytest.mark.long) for one in (12, 25))])
 @pytest.mark.parametrize("spread", [0.0, 0.9])
 def test_a_quiet_swarm_falls_silent(count, round_trip_s, spread):
     sim = GossipSim(count, 0, LinkConfig(((1 - spread) * round_trip_s / 2, round_trip_s / 2)))

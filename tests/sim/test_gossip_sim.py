@@ -91,6 +91,7 @@ def test_jitter_does_no_harm(seed: int) -> None:
     sim.check_invariants()
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("seed", range(3))
 def test_lost_messages_are_repaired(seed: int) -> None:
     """2 % of all messages are lost, as when streams are reset; lazy links repair the losses."""
@@ -203,6 +204,7 @@ def test_a_partition_lasts_if_nobody_probes() -> None:
     assert partition(30, 600.0, seed=0, plain=1.0, limit_s=20.0).healed_after_s is None
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("seed", range(3))
 def test_one_of_five_peers_with_a_probe_heals_the_swarm_for_all(seed: int) -> None:
     """Six of thirty peers probe, each every 20 seconds.

@@ -55,6 +55,7 @@ def test_a_small_room_heals_without_a_word(count, seed):
     assert sim.largest_component() == count
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("count", [8, 13, 25])
 def test_a_larger_room_heals_at_its_first_message(count, seed):

@@ -6,17 +6,16 @@ from kukuri_sidecar.node.history.index import Index
 from sim.timeline import TimelineLife
 from sim.town.town import run
 
-long = pytest.mark.long
 
-
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("is_group", "index"),
     [
         (True, ["channel"]),
-        pytest.param(True, [], marks=long),
-        pytest.param(True, None, marks=long),
-        pytest.param(False, ["channel"], marks=long),
-        pytest.param(False, [], marks=long),
+        (True, []),
+        (True, None),
+        (False, ["channel"]),
+        (False, []),
     ],
     ids=str,
 )
@@ -24,9 +23,16 @@ def test_the_timeline_equals_its_model(seed, monkeypatch, is_group, index):
     """With the index None, the disk has no room for one."""
     if index is None:
         monkeypatch.setattr(Index, "is_working", False)
+    lead_a_life(seed, 90, is_group, index)
 
+
+def test_it_does_in_a_short_life(seed):
+    lead_a_life(seed, 30, True, ["channel"])
+
+
+def lead_a_life(seed, steps, is_group, index):
     async def live(town):
-        life = await TimelineLife(town, is_group=is_group, index=index, has_lists=index is not None).live(90)
+        life = await TimelineLife(town, is_group=is_group, index=index, has_lists=index is not None).live(steps)
         assert life.seen["edited"] + life.seen["reacted"]
 
     run(live, seed)

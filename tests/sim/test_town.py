@@ -23,7 +23,7 @@ async def together(town, laptops, **options):
     return topic_id
 
 
-@pytest.mark.parametrize("number", [1, 2, 14, *(pytest.param(one, marks=long) for one in range(20, 40))])
+@pytest.mark.parametrize("number", [2, *(pytest.param(one, marks=long) for one in (1, 14, *range(20, 40)))])
 def test_a_story_keeps_its_times(number):
     story = stories.tell(number)
     assert not story.late, str(story)
@@ -74,8 +74,8 @@ async def test_without_a_relay_a_new_public_address_is_announced(town):
     assert await town.talk([(topic_id, [ada, ben])]) < SOON_S
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("presence", [{}, None], ids=["presence", "no presence"])
-@pytest.mark.repeated
 @in_town
 async def test_two_offices_that_were_cut_apart_meet_although_nobody_writes(town, presence):
     laptops = [town.laptop(WAYS["no relay"]) for _ in range(8)]
@@ -103,7 +103,7 @@ async def test_of_20_rooms_the_one_with_an_open_invitation_goes_first(town, ways
     assert await town.talk([(oldest, [ada, ben])]) < (AT_ONCE_S if ways != "no relay" else 15)
 
 
-@pytest.mark.parametrize("is_strict", [False, True], ids=["iroh-dns-server", "pkarr-relay"])
+@pytest.mark.parametrize("is_strict", [pytest.param(False, marks=long), True], ids=["iroh-dns-server", "pkarr-relay"])
 @in_town
 async def test_each_of_many_dials_asks_the_pkarr_relay(town, is_strict):
     ada, *friends = [await town.laptop(WAYS["no DHT"]).start() for _ in range(7 if is_strict else 31)]

@@ -4,11 +4,14 @@ import json
 import subprocess
 import sys
 
+import pytest
+
 from terminal.test_commands import ENV, run
 
 SAY = "from kukuri_sidecar.terminal.streams import prepare; prepare(); print('庭 ─ ✔ \\ud800')"
 
 
+@pytest.mark.long
 def test_a_command_prints_where_its_characters_do_not_exist() -> None:
     """This happens in a pipe on Windows, whose encoding is the code page of the language."""
     sick = run("doctor", PYTHONIOENCODING="ascii")

@@ -194,6 +194,7 @@ async def test_a_crash_loses_at_most_the_last_second(village: Village, tmp_path:
     assert restarted.kept[:21] == said[:21]
 
 
+@pytest.mark.long
 async def test_a_live_message_overtakes_a_transfer_of_history(village: Village) -> None:
     a, _, said = await village.talkers(300)
     await anyio.sleep(100)

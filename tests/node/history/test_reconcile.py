@@ -117,6 +117,7 @@ def test_filling_a_gap_takes_no_query_for_each_entry():
     assert 0 < sum("FROM entries" in one for one in statements) < 1_000
 
 
+@pytest.mark.long
 def test_the_cost_follows_the_difference_and_not_the_store(rng):
     costs = []
     for count in (2_000, 20_000):

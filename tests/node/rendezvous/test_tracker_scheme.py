@@ -216,6 +216,7 @@ async def test_a_member_with_neighbors_looks_around_when_it_publishes(member: Me
     assert len(dht.reads) == pytest.approx(2 * len(dht.puts), abs=2)
 
 
+@pytest.mark.long
 async def test_publishes_every_10_to_60_seconds_in_the_minute_of_now(member: Member, dht: FakeDht) -> None:
     await run_for(1_800, member)
     times = [at for at, _ in dht.puts]

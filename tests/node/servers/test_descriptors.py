@@ -81,6 +81,7 @@ async def test_a_relay_raises_the_soft_limit():
                 assert client.recv(1024).startswith(b"HTTP/1.1 101")
 
 
+@pytest.mark.long
 async def test_so_do_a_node_a_keeper_and_a_dht(tmp_path):
     config = tmp_path / "config.json"
     config.write_text(json.dumps(LOOPBACK))
@@ -101,6 +102,7 @@ async def test_at_the_hard_limit_new_clients_of_a_relay_wait(capfd):
             answered_in_turn(clients, b"HTTP/1.1 101")
 
 
+@pytest.mark.long
 async def test_the_record_server_and_its_dns_share_the_limit(capfd):
     async with serving("pkarr-relay", "--dns", "127.0.0.1:0", prefix=HARD) as server:
         with ExitStack() as stack:
@@ -120,6 +122,7 @@ async def test_clients_wait_when_the_system_refuses_a_descriptor(capfd):
             answered_in_turn(clients, b"HTTP/1.1 200")
 
 
+@pytest.mark.long
 async def test_on_windows_no_more_are_accepted_than_select_takes(capfd):
     async with serving("relay", command=(sys.executable, "-c", AS_ON_WINDOWS)) as relay:
         with ExitStack() as stack:

@@ -239,6 +239,7 @@ def test_whatever_happens_time_goes_on(events: list[tuple[float, object]], seed:
     assert node.deadline() < inf
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("is_named", [True, False])
 def test_in_a_crowd_whoever_is_looked_for_answers_first(seed: int, is_named: bool) -> None:
     """With forty nodes and random turns it would take seconds until a given one answers."""
