@@ -60,6 +60,7 @@ def test_live_references_pass(tmp_path: Path) -> None:
     assert check_docs.main(repository(tmp_path, PAGE, text)) == 0
 
 
+@pytest.mark.long
 def test_the_script_exits_with_the_failure(tmp_path: Path) -> None:
     root = repository(tmp_path, PAGE, "`make gone`")
     done = subprocess.run([sys.executable, check_docs.__file__], cwd=root, capture_output=True, text=True)

@@ -171,6 +171,7 @@ def test_a_short_life(host: Host, tmp_path: Path) -> None:
         assert {"level", "message"} <= json.loads(line).keys()
 
 
+@pytest.mark.long
 def test_a_file_is_hashed_without_the_fallback(binary: Path, host: Host, tmp_path: Path) -> None:
     """Each build of blake3 may keep its state elsewhere, and the fallback gives the same result."""
     data = os.urandom(5_000_001)

@@ -98,6 +98,7 @@ async def test_a_used_an_expired_and_a_withdrawn_invitation_each_have_their_erro
         await refused(ada, "mode_mismatch", "group.members", topic_id=plain)
 
 
+@pytest.mark.long
 async def test_a_newcomer_waits_through_a_kill_until_any_member_comes_to_the_keeper(tmp_path):
     async with node(data_dir=str(tmp_path / "keeper")) as keeper:
         async with node() as ada, node(data_dir=str(tmp_path / "ben")) as ben:

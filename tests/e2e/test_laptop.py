@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_lab]
 ALONE = {"net": {"port_mapping": False}, "enable_dht": False}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("interfaces", [[], ["eth0"]])
 @pytest.mark.repeated
 async def test_two_laptops_with_the_same_bridges_meet_nearby(interfaces):

@@ -107,6 +107,7 @@ async def test_after_a_kill_the_port_closes_with_its_lease() -> None:
             print(f"open for {time.monotonic() - began:.1f} s after the kill, the lease was {LEASE_S} s")
 
 
+@pytest.mark.long
 async def test_upnp_where_the_router_knows_nothing_else() -> None:
     with home(enable_natpmp="no") as net:
         async with node(prefix=net.inside.prefix, config=OPEN) as one:

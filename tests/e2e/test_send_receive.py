@@ -33,6 +33,7 @@ def receive(folder, *arguments):
     )
 
 
+@pytest.mark.long
 def test_a_picture_goes_from_one_terminal_to_another(tmp_path):
     source, downloads = random_file(tmp_path / NAME, 2_000_000), tmp_path / "受信"
     downloads.mkdir()

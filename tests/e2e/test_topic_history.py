@@ -158,6 +158,7 @@ async def test_a_process_that_is_killed_while_it_writes_loses_only_that_write(tm
             assert (await kept(host, topic), host.messages(topic)) == (said, said[1:])
 
 
+@pytest.mark.long
 async def test_nothing_is_loaded_or_written_where_history_is_off(tmp_path: Path) -> None:
     topic = new_topic()
     line = from_source("-X", "importtime")

@@ -6,6 +6,9 @@ import ipaddress
 import os
 import sys
 
+SENDING = {"socket.connect", "socket.sendto", "socket.sendmsg"}
+WATCHED = {*SENDING, "socket.getaddrinfo", "socket.gethostbyname"}
+
 
 class NotLoopback(Exception):
     """A test accessed an address outside this machine."""
@@ -20,20 +23,21 @@ class LoopbackGuard:
     def __init__(self) -> None:
         self.is_on = False
         self.seen: list[str] = []
-        sys.addaudithook(self._hook)  # permanent: audit hooks cannot be removed
 
-    def _hook(self, event: str, args: tuple[object, ...]) -> None:
-        if not self.is_on or not event.startswith("socket."):
-            return
-        if event in ("socket.connect", "socket.sendto", "socket.sendmsg"):
+        def hook(event: str, args: tuple[object, ...]) -> None:
+            if event in WATCHED and self.is_on:  # Even ``id`` is audited, so this must be quick.
+                self._check(event, args)
+
+        sys.addaudithook(hook)  # permanent: audit hooks cannot be removed
+
+    def _check(self, event: str, args: tuple[object, ...]) -> None:
+        if event in SENDING:
             target = args[1]
             if not isinstance(target, tuple) or isinstance(target[0], int):
                 return  # a connected socket, a path, netlink
             host = target[0]
-        elif event in ("socket.getaddrinfo", "socket.gethostbyname"):
-            host = args[0]
         else:
-            return
+            host = args[0]
         if not is_loopback(host):
             self.seen.append(f"{event} {host!r}")
             raise NotLoopback(self.seen[-1])

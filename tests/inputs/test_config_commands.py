@@ -47,6 +47,7 @@ async def test_a_command_names_the_mistake_and_stops_before_any_packet(tmp_path:
         assert space.datagrams() == []
 
 
+@pytest.mark.long
 async def test_a_key_that_resembles_no_field_is_printed_and_the_command_runs(tmp_path: Path) -> None:
     (tmp_path / "app.json").write_text(json.dumps({**LOOPBACK, "later": 1}), "utf-16")
     with captured() as space:

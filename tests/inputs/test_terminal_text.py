@@ -151,6 +151,7 @@ def listener() -> Iterator[Listener]:
         yield Listener(process.stdout)
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_utf16_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener) -> None:
     data = "\r\n".join(["", " ", UP, "", *AS_WRITTEN, "a\u202eb\x1bc\u2028d", ""]).encode("utf-16")

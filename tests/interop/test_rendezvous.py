@@ -143,7 +143,9 @@ async def check_meetings(dht: RunningDht, runs: int, profiles: Path, record_prop
 @pytest.mark.alone
 @pytest.mark.repeated
 @pytest.mark.parametrize("runs", [1, 3])
-async def test_two_strangers_meet(network: RunningDht, runs: int, tmp_path: Path, record_property: Record) -> None:
+async def test_two_strangers_meet(
+    network: RunningDht, runs: int, tmp_path: Path, record_property: Record
+) -> None:
     await check_meetings(network, runs, tmp_path, record_property)
 
 

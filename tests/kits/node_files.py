@@ -18,7 +18,18 @@ LONG = {
     *("inspector_page", "timeline"),
 }
 # These fork their sidecars, and run once more with the frozen program among the long tests.
-FORKED = {"diagnose", "feed", "files", "inspector", "keep", "provide", "requests", "rooms", "state", "streams"}
+FORKED = {
+    "diagnose",
+    "feed",
+    "files",
+    "inspector",
+    "keep",
+    "provide",
+    "requests",
+    "rooms",
+    "state",
+    "streams",
+}
 SUFFIX = ".test.mjs"
 
 

@@ -17,6 +17,7 @@ from peers.sidecar import node
 pytestmark = pytest.mark.anyio
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.real_start
 @pytest.mark.needs("proc")

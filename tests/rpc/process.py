@@ -15,15 +15,12 @@ from types import TracebackType
 from typing import Any, Self
 
 from guards import produced
-from peers.launcher import from_source
+from peers.launcher import TOY_SIDECAR, from_source
 
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 30.0  # only failures wait so long
 REAL = tuple(from_source())
-TOY = (
-    sys.executable,
-    str(Path(__file__).parent / "toy_sidecar.py"),
-)  # the real process with some additional methods
+TOY = (sys.executable, TOY_SIDECAR)  # the real process with some additional methods
 
 Json = Any  # any JSON value
 

@@ -3,19 +3,20 @@
 Every response must be the declared result or a declared error, and the process must go on.
 """
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
 import jsonschema
 import pytest
 
-from kukuri_sidecar.rpc.schema.document import openrpc
+from kukuri_sidecar.rpc.schema.document import openrpc_json
 from rpc.process import Host
 from samples.schema_values import Values
 
 Json = Any  # any JSON value
 
-DOCUMENT: Json = openrpc()
+DOCUMENT: Json = json.loads(openrpc_json())
 SHAPES: Json = DOCUMENT["components"]["schemas"]
 METHODS: Json = {method["name"]: method for method in DOCUMENT["methods"]}
 COMMON = {ref["$ref"].rpartition("/")[2] for ref in DOCUMENT["x-common-errors"]}

@@ -1,16 +1,17 @@
 """The API page contains everything from the OpenRPC document, with examples that were executed."""
 
+import json
 import re
 
 import pytest
 
-from kukuri_sidecar.rpc.schema.document import openrpc
+from kukuri_sidecar.rpc.schema.document import openrpc_json
 from kukuri_sidecar.rpc.schema.generated import files
 from kukuri_sidecar.rpc.schema.reference import _pretty
 from rpc.process import ROOT
 
 PAGE = files(ROOT / "rpc-schema")["README.md"].decode()
-DOCUMENT = openrpc()
+DOCUMENT = json.loads(openrpc_json())
 
 
 def section(title: str) -> str:

@@ -70,6 +70,7 @@ def test_every_reference_leads_somewhere() -> None:
             target = target[step]
 
 
+@pytest.mark.long
 def test_every_schema_is_a_schema() -> None:
     for shape in DOCUMENT["components"]["schemas"].values():
         jsonschema.Draft7Validator.check_schema(shape)  # the version that OpenRPC 1.3 requires

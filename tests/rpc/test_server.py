@@ -11,6 +11,8 @@ from kukuri_sidecar import errors
 from kukuri_sidecar.common_types import API_VERSION
 from rpc.process import TOY, Host, line
 
+pytestmark = pytest.mark.forked_start
+
 Json = Any  # any JSON value
 
 PEER = "00" * 32
@@ -41,6 +43,7 @@ WITH_PARAMS: dict[str, Json] = {
 }
 
 
+@pytest.mark.real_start
 def test_what_is_served_before_initialize() -> None:
     from kukuri_sidecar.rpc.methods import METHODS
 
@@ -110,12 +113,14 @@ def test_shutdown_reports_and_ends_with_0() -> None:
         assert host.wait() == 0
 
 
+@pytest.mark.real_start
 def test_shutdown_without_a_node() -> None:
     with Host() as host:
         assert host.result("shutdown")["graceful"] is True
         assert host.wait() == 0
 
 
+@pytest.mark.real_start
 @pytest.mark.parametrize("started", [False, True])
 def test_shutdown_while_initializing(started: bool) -> None:
     with Host(*TOY) as host:
@@ -128,6 +133,7 @@ def test_shutdown_while_initializing(started: bool) -> None:
         assert host.wait() == 0
 
 
+@pytest.mark.real_start
 def test_initialize_can_be_cancelled_and_tried_again() -> None:
     with Host(*TOY) as host:
         host.send(
@@ -139,6 +145,7 @@ def test_initialize_can_be_cancelled_and_tried_again() -> None:
         assert kind(host.call("initialize", api_version=1)) == "ok"
 
 
+@pytest.mark.real_start
 def test_a_ping_overtakes_what_waits_and_does_not_wait_for_imports() -> None:
     with Host(*TOY) as host:
         host.send(line("initialize", 1, api_version=1) + line("ping", 2))

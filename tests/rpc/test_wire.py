@@ -289,6 +289,7 @@ def test_what_waited_for_room_starts_when_the_host_reads() -> None:
         assert sorted(ids[len(fill) + 2 :]) == list(sleepers)
 
 
+@pytest.mark.long
 def test_stderr_that_nobody_reads_stalls_nobody() -> None:
     with Host(*TOY) as host:
         host.result("initialize", api_version=1)

@@ -189,6 +189,7 @@ def test_a_mass_failure_is_survived(count: int, killed: float, at: float, target
     assert failure.largest_part >= 0.95
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.repeated
 def test_a_partition_of_half_an_hour_heals_within_five_seconds(seed: int) -> None:
@@ -231,6 +232,7 @@ def test_churn_of_ten_percent_a_minute_loses_nothing() -> None:
     assert result.isolated == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.repeated
 def test_a_join_flood_does_not_eclipse_a_peer(seed: int) -> None:

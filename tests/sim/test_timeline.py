@@ -32,7 +32,9 @@ def test_it_does_in_a_short_life(seed):
 
 def lead_a_life(seed, steps, is_group, index):
     async def live(town):
-        life = await TimelineLife(town, is_group=is_group, index=index, has_lists=index is not None).live(steps)
+        life = await TimelineLife(town, is_group=is_group, index=index, has_lists=index is not None).live(
+            steps
+        )
         assert life.seen["edited"] + life.seen["reacted"]
 
     run(live, seed)

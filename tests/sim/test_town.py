@@ -74,7 +74,7 @@ async def test_without_a_relay_a_new_public_address_is_announced(town):
     assert await town.talk([(topic_id, [ada, ben])]) < SOON_S
 
 
-@pytest.mark.long
+@long
 @pytest.mark.parametrize("presence", [{}, None], ids=["presence", "no presence"])
 @in_town
 async def test_two_offices_that_were_cut_apart_meet_although_nobody_writes(town, presence):
@@ -88,8 +88,8 @@ async def test_two_offices_that_were_cut_apart_meet_although_nobody_writes(town,
     assert await town.talk([(topic_id, laptops)]) < SOON_S
 
 
+@long
 @pytest.mark.parametrize("ways", ["defaults", "no pkarr", "no relay"])
-@pytest.mark.repeated
 @in_town
 async def test_of_20_rooms_the_one_with_an_open_invitation_goes_first(town, ways):
     ada, ben = await town.laptop(WAYS[ways]).start(), await town.laptop(WAYS[ways]).start()
@@ -103,7 +103,9 @@ async def test_of_20_rooms_the_one_with_an_open_invitation_goes_first(town, ways
     assert await town.talk([(oldest, [ada, ben])]) < (AT_ONCE_S if ways != "no relay" else 15)
 
 
-@pytest.mark.parametrize("is_strict", [pytest.param(False, marks=long), True], ids=["iroh-dns-server", "pkarr-relay"])
+@pytest.mark.parametrize(
+    "is_strict", [pytest.param(False, marks=long), True], ids=["iroh-dns-server", "pkarr-relay"]
+)
 @in_town
 async def test_each_of_many_dials_asks_the_pkarr_relay(town, is_strict):
     ada, *friends = [await town.laptop(WAYS["no DHT"]).start() for _ in range(7 if is_strict else 31)]

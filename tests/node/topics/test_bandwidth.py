@@ -93,6 +93,7 @@ async def test_a_cap_on_receiving_slows_the_sender_down(world: World) -> None:
     assert b.peers.links.traffic.slowed > 10
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("adaptive", [True, False])
 @pytest.mark.repeated
 async def test_what_keeps_the_swarm_together_overtakes_messages(world: World, adaptive: bool) -> None:

@@ -93,6 +93,7 @@ async def apart(village: Village, keys: TopicKeys | None) -> tuple[Member, Membe
     return await restarted(village, a), await restarted(village, b)
 
 
+@pytest.mark.repeated
 @both_kinds
 @pytest.mark.parametrize("alone_s", [0.5, LONG_ALONE_S])
 async def test_after_forty_guests_a_connection_to_a_member_is_enough(
