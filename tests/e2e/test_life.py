@@ -47,11 +47,11 @@ async def end(host: Sidecar, reason: str) -> int:
 # --- the first start ------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "frozen", [False, pytest.param(True, marks=pytest.mark.e2e)], ids=["source", "frozen"]
 )
 @pytest.mark.alone
-@pytest.mark.repeated
 @pytest.mark.real_start
 @pytest.mark.needs("proc")
 async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) -> None:

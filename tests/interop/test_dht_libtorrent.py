@@ -279,6 +279,7 @@ async def test_c13_ipv6() -> None:
             assert found.value == text(b"vi")
 
 
+@pytest.mark.long
 @pytest.mark.alone
 async def test_c14_half_of_the_network_dies() -> None:
     with libtorrent_net([f"127.{80 + i}.1.1" for i in range(12)]) as net:

@@ -40,17 +40,19 @@ def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.Fil
 class NodeFile(pytest.File):
     def collect(self):
         name = self.path.name.removesuffix(SUFFIX)
-        has_fork = name in FORKED and forking.IS_POSSIBLE and not os.environ.get("KUKURI_SIDECAR_BIN")
-        is_example = self.path.is_relative_to(ROOT / "host-example")
-        if has_fork and not is_example:
-            forked = NodeRun.from_parent(self, name="forked")
-            forked.add_marker("node")
-            yield forked
-        item = NodeRun.from_parent(self, name="node")
+        is_long = name in LONG or self.path.is_relative_to(ROOT / "host-example")
+        can_fork = forking.IS_POSSIBLE and not os.environ.get("KUKURI_SIDECAR_BIN")
+        if can_fork and name in FORKED and not is_long:
+            yield self._run("forked", is_long=False)
+            is_long = True
+        yield self._run("node", is_long=is_long)
+
+    def _run(self, name: str, *, is_long: bool) -> pytest.Item:
+        item = NodeRun.from_parent(self, name=name)
         item.add_marker("node")
-        if name in LONG or has_fork or is_example:
+        if is_long:
             item.add_marker("long")
-        yield item
+        return item
 
 
 class NodeRun(pytest.Item):

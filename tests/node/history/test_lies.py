@@ -48,6 +48,7 @@ def lies(liar: Member, author: Member, request: HistoryRequest) -> dict[str, lis
     }
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize(
     ("lie", "valid"),
     [
