@@ -77,6 +77,7 @@ def test_the_document_is_the_published_one(binary: Path, host: Host) -> None:
     assert answer["schema_hash"] == hashlib.sha256(done.stdout.rstrip()).hexdigest()[:16]
 
 
+@pytest.mark.long
 def test_it_can_check_the_schema(binary: Path) -> None:
     done = run(binary, "schema", "--check", "--directory", str(SCHEMA))
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
@@ -170,6 +171,7 @@ def test_a_short_life(host: Host, tmp_path: Path) -> None:
         assert {"level", "message"} <= json.loads(line).keys()
 
 
+@pytest.mark.long
 def test_a_file_is_hashed_without_the_fallback(binary: Path, host: Host, tmp_path: Path) -> None:
     """Each build of blake3 may keep its state elsewhere, and the fallback gives the same result."""
     data = os.urandom(5_000_001)

@@ -47,11 +47,11 @@ async def end(host: Sidecar, reason: str) -> int:
 # --- the first start ------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "frozen", [False, pytest.param(True, marks=pytest.mark.e2e)], ids=["source", "frozen"]
 )
 @pytest.mark.alone
-@pytest.mark.repeated
 @pytest.mark.real_start
 @pytest.mark.needs("proc")
 async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) -> None:
@@ -274,6 +274,7 @@ async def test_a_key_of_the_host_is_written_nowhere(tmp_path: Path) -> None:
 # --- ends -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("reason", REASONS)
 @pytest.mark.alone
 @pytest.mark.real_start

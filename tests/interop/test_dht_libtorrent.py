@@ -224,6 +224,7 @@ async def test_c10_a_read_only_node_enters_no_table(
     assert raw.node_id not in {node.node_id for node in ours.dht.saved()[False].nodes}
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("size", [5, 300, 900])
 async def test_c11_libtorrent_stores_on_a_network_of_ours(size: int) -> None:
     """Includes items larger than three times the query: libtorrent first answers the ping that we require."""
@@ -278,6 +279,7 @@ async def test_c13_ipv6() -> None:
             assert found.value == text(b"vi")
 
 
+@pytest.mark.long
 @pytest.mark.alone
 async def test_c14_half_of_the_network_dies() -> None:
     with libtorrent_net([f"127.{80 + i}.1.1" for i in range(12)]) as net:

@@ -1,11 +1,14 @@
 """A pytest plugin that runs each `*.test.mjs` by Node's test runner, so both languages share the workers."""
 
+import os
 import re
 import subprocess
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
+from peers import forking, stand_ins
 from peers.launcher import ROOT
 
 # These take longer or need `npm ci`, as do the tests of the examples.
@@ -13,6 +16,19 @@ LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
     *("inspector_page", "timeline"),
+}
+# These fork their sidecars, and run once more with the frozen program among the long tests.
+FORKED = {
+    "diagnose",
+    "feed",
+    "files",
+    "inspector",
+    "keep",
+    "provide",
+    "requests",
+    "rooms",
+    "state",
+    "streams",
 }
 SUFFIX = ".test.mjs"
 
@@ -23,17 +39,29 @@ def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.Fil
 
 class NodeFile(pytest.File):
     def collect(self):
-        item = NodeRun.from_parent(self, name="node")
+        name = self.path.name.removesuffix(SUFFIX)
+        is_long = name in LONG or self.path.is_relative_to(ROOT / "host-example")
+        can_fork = forking.IS_POSSIBLE and not os.environ.get("KUKURI_SIDECAR_BIN")
+        if can_fork and name in FORKED and not is_long:
+            yield self._run("forked", is_long=False)
+            is_long = True
+        yield self._run("node", is_long=is_long)
+
+    def _run(self, name: str, *, is_long: bool) -> pytest.Item:
+        item = NodeRun.from_parent(self, name=name)
         item.add_marker("node")
-        if self.path.name.removesuffix(SUFFIX) in LONG or self.path.is_relative_to(ROOT / "host-example"):
+        if is_long:
             item.add_marker("long")
-        yield item
+        return item
 
 
 class NodeRun(pytest.Item):
     def runtest(self) -> None:
         line = ["node", "--test", "--test-reporter=tap", self.path]
-        done = subprocess.run(line, cwd=ROOT, capture_output=True, encoding="utf-8", errors="replace")
+        with stand_ins.served() if self.name == "forked" else nullcontext({}) as more:
+            done = subprocess.run(
+                line, cwd=ROOT, env=os.environ | more, capture_output=True, encoding="utf-8", errors="replace"
+            )
         passed = re.search(r"^# pass ([1-9]\d*)", done.stdout, re.MULTILINE)
         if done.returncode or not passed:
             pytest.fail(done.stdout + done.stderr, pytrace=False)

@@ -91,6 +91,7 @@ def test_jitter_does_no_harm(seed: int) -> None:
     sim.check_invariants()
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("seed", range(3))
 def test_lost_messages_are_repaired(seed: int) -> None:
     """2 % of all messages are lost, as when streams are reset; lazy links repair the losses."""
@@ -188,6 +189,7 @@ def test_a_mass_failure_is_survived(count: int, killed: float, at: float, target
     assert failure.largest_part >= 0.95
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.repeated
 def test_a_partition_of_half_an_hour_heals_within_five_seconds(seed: int) -> None:
@@ -203,6 +205,7 @@ def test_a_partition_lasts_if_nobody_probes() -> None:
     assert partition(30, 600.0, seed=0, plain=1.0, limit_s=20.0).healed_after_s is None
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("seed", range(3))
 def test_one_of_five_peers_with_a_probe_heals_the_swarm_for_all(seed: int) -> None:
     """Six of thirty peers probe, each every 20 seconds.
@@ -229,6 +232,7 @@ def test_churn_of_ten_percent_a_minute_loses_nothing() -> None:
     assert result.isolated == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.repeated
 def test_a_join_flood_does_not_eclipse_a_peer(seed: int) -> None:
