@@ -104,7 +104,6 @@ async def test_a_replay_waits_for_a_slow_host_and_live_messages_wait_behind_it(v
     assert reader.payloads == [*said, b"live"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("excess", [-1, 0, 1])
 @pytest.mark.repeated
 async def test_beyond_the_waiting_bytes_only_stored_messages_wait(village: Village, excess: int) -> None:

@@ -93,7 +93,6 @@ async def publish_all(node: Node, payloads: list[bytes]) -> None:
 # --- slowing down -------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("count", [2, pytest.param(4, marks=pytest.mark.long)])
 async def test_a_slow_host_holds_the_publisher_back_over_any_hops(world: World, count: int) -> None:
     """It reads 2 MB a second, and 40 MB are more than any log holds."""
