@@ -36,9 +36,9 @@ MAX_WAIT_S = 90.0
 # Released sidecars take 50 signed messages a second of an author, in bursts of 200. We send bursts of half
 # that, because network delay can make two arrive together.
 RELEASED_PER_S, RELEASED_BURST = 50.0, 100.0
-# Small signed messages that follow each other within ``BUSY_S`` leave in batches, for which they wait at most
-# ``BATCH_S``. That saves both sides a wake-up per message, which costs more than the signature.
-BUSY_S, BATCH_S, BATCHED_BYTES = 0.0015, 0.0025, 4_096
+# Small signed messages that follow each other this closely leave in batches at this interval. That saves
+# both sides a wake-up per message, which costs more than the signature.
+BATCH_S, BATCHED_BYTES = 0.0015, 4_096
 MAX_SENT_AT_ONCE = 128  # A long queue leaves in portions, so that it does not block the event loop.
 
 
@@ -278,9 +278,9 @@ class Publisher:
         if envelope:
             topic.part(Delivery).published(envelope, content, now, neighbors_only=neighbors_only)
         broadcast = Broadcast(topic.topic_id, content, name, neighbors_only)
-        gap_s, self._sent_at = now - self._sent_at, now
-        if topic.settings.mode is Mode.SIGNED and gap_s < BUSY_S and len(content) <= BATCHED_BYTES:
-            self._swarm.handle_by(broadcast, now + BATCH_S, next_at=now + gap_s)
+        is_busy, self._sent_at = now < self._sent_at + BATCH_S, now
+        if topic.settings.mode is Mode.SIGNED and is_busy and len(content) <= BATCHED_BYTES:
+            self._swarm.handle_by(broadcast, now + BATCH_S)
         else:
             self._swarm.handle(broadcast)
 

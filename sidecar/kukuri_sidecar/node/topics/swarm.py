@@ -106,7 +106,7 @@ class Swarm(StreamHandler):
         self._watch = LinkWatch(peers.links, self)
         self._floods: WeakKeyDictionary[Link, _Flood] = WeakKeyDictionary()
         self._inbox: deque[GossipInput] = deque()
-        self._armed = self._batch_until = inf
+        self._armed = inf
         peers.links.serve(None, self)
 
     # --- methods called by the topic service -----------------------------------------------------------
@@ -123,18 +123,11 @@ class Swarm(StreamHandler):
         self._inbox.append(event)
         self.pump()
 
-    def handle_by(self, event: GossipInput, deadline: float, *, next_at: float) -> None:
-        """Queue an event for a ``pump`` that runs by ``deadline``. Another event is expected at ``next_at``.
-
-        A batch that the next event would miss leaves at once, which saves a wait and a wake-up.
-        """
+    def handle_by(self, event: GossipInput, deadline: float) -> None:
+        """Queue an event for the next ``pump``, and see to it that one runs by ``deadline``."""
         if not self._inbox:
-            self._batch_until = deadline
             self._timer_queue.set("gossip batch", deadline, lambda _: self.pump())
         self._inbox.append(event)
-        if next_at > self._batch_until:
-            self._timer_queue.cancel("gossip batch")
-            self.pump()
 
     def post(self, event: GossipInput) -> None:
         """Queue an event for the next ``pump``, which the caller must see to."""
