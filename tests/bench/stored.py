@@ -29,21 +29,32 @@ from peers import released
 from peers.launcher import from_source
 
 SLOW_CLOCK = ROOT / "tests/peers/slow_clock.py"
-FILL_PER_S = 100  # Valgrind keeps up with this while it does not count.
 MOST_COST = 0.8
 JOIN = {"mode": "signed", "history": {}}
 
 
-class CountedPair(SidecarPair):
-    """Fills the histories, and then slows the clocks down and starts to count."""
+class FullPair(SidecarPair):
+    """Fills both histories first."""
+
+    fill_per_s = 500
 
     def start(self) -> tuple[Host, Host]:
         hosts = super().start()
-        for serial in range(DEFAULT_LIMITS.max_messages + FILL_PER_S):
+        for serial in range(DEFAULT_LIMITS.max_messages):
             hosts[0].write(self.publish(base64.b64encode(os.urandom(MESSAGE_BYTES)).decode(), serial))
-            _drain(hosts, 1 / FILL_PER_S)
-        while _drain(hosts, 1.0):
+            _drain(hosts, 1 / self.fill_per_s)
+        while _drain(hosts, 0.5):
             pass
+        return hosts
+
+
+class CountedPair(FullPair):
+    """Then slows the clocks down, and starts to count."""
+
+    fill_per_s = 100  # Valgrind keeps up with this while it does not count.
+
+    def start(self) -> tuple[Host, Host]:
+        hosts = super().start()
         for host in hosts:
             os.kill(host.pid, signal.SIGUSR1)
             _control(host, "--instr=on")
@@ -81,7 +92,7 @@ def times(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
     for turn in range(options.turns):
         for name in list(runs)[:: (1, -1)[turn % 2]]:
             program, *arguments = *sources(name), *from_source()
-            pair = SidecarPair(Path(program), HERE, *arguments, join=JOIN, profiles=profiles)
+            pair = FullPair(Path(program), HERE, *arguments, join=JOIN, profiles=profiles)
             runs[name].append(
                 exchange(pair, rate=RATE, size=MESSAGE_BYTES, seconds=options.seconds, late_s=LATE_S)
             )
