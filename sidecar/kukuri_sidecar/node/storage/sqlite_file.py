@@ -212,7 +212,6 @@ class SqliteFile:
         sql = _connect(
             _uri(self._path, "rw") if self._profile else ":memory:",
             f"PRAGMA locking_mode = {'EXCLUSIVE' if is_shared else 'NORMAL'}; PRAGMA secure_delete = ON;"
-            f"PRAGMA cache_size = -{WRITE_CACHE_KIB};"
             "PRAGMA synchronous = NORMAL; PRAGMA checkpoint_fullfsync = ON",
         )
         try:
@@ -225,6 +224,8 @@ class SqliteFile:
                 self.is_dirty = True
             else:  # A copy, such as one by VACUUM INTO, is in rollback mode. The read opens the log.
                 sql.executescript("PRAGMA journal_mode = WAL; PRAGMA user_version")
+            # Set earlier, the cache would have as many pages as fit at the default size of a page.
+            sql.executescript(f"PRAGMA cache_size = -{WRITE_CACHE_KIB}")
             sql.executescript(f"PRAGMA wal_autocheckpoint = {_scaled(sql, LOG_PAGES)}")
             # Opened later, the reader could get files that have replaced those of this connection.
             if self._profile and not (is_shared or self._reading):
