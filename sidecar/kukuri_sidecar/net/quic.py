@@ -31,6 +31,7 @@ from kukuri_sidecar.net.datagram_transports import DatagramTransports
 from kukuri_sidecar.net.movable_timer import MovableTimer
 from kukuri_sidecar.net.offline import SWITCHED_OFF
 from kukuri_sidecar.net.relay_paths import RelayPaths
+from kukuri_sidecar.net.soon import Soon, loop_time
 from kukuri_sidecar.net.udp import FORBIDS_FRAGMENTS, Datagram, UdpCounters, UdpSockets
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.demux import Kind, classify
@@ -159,7 +160,7 @@ class QuicEndpoint:
         self._dials: dict[ConnectionCore, _Dial] = {}
         self._unread: list[Datagram] = []
         self._diverted: dict[tuple[str, int], Callable[[bytes], None]] = {}
-        self._work = anyio.Event()  # Setting this event makes ``_flush_loop`` transmit pending data.
+        self._flush = Soon()
         self._alarm = MovableTimer()
         self._batcher = SendBatcher()
         self._is_pumping = False
@@ -206,7 +207,7 @@ class QuicEndpoint:
         try:
             async with anyio.create_task_group() as group:
                 self._carriers.serve(group)
-                group.start_soon(self._flush_loop)
+                group.start_soon(self._flush.serve, lambda: self._receive([], loop_time()))
                 group.start_soon(self._alarm.serve, self._wakes_at, self._on_time)
                 task_status.started()
         finally:
@@ -413,10 +414,10 @@ class QuicEndpoint:
     def wake(self) -> None:
         """Schedule a flush for the end of this event loop iteration, unless a flush is already pending."""
         if not self._is_pumping and not self._batcher.is_on:
-            self._work.set()
+            self._flush.ask()
 
     def _on_batch(self, batch: list[Datagram]) -> None:
-        self._take(batch, anyio.current_time())
+        self._take(batch, loop_time())
 
     def _take(self, batch: list[Datagram], now: float, turn_s: float = TURN_S) -> None:
         if self._diverted:
@@ -442,17 +443,11 @@ class QuicEndpoint:
                 done, now = end, anyio.current_time()
                 if now > turn_ends_at and len(unread) - done <= MAX_UNREAD:
                     self._unread = unread[done:]
-                    self._work.set()
+                    self._flush.ask()
                     break
         else:
             self._core.receive(unread[done:], now)
         self._pump(now)
-
-    async def _flush_loop(self) -> None:
-        while True:
-            await self._work.wait()
-            self._work = anyio.Event()
-            self._receive([], anyio.current_time())
 
     def _wakes_at(self) -> float:
         return self._batcher.at if self._batcher.is_on else self._core.deadline()

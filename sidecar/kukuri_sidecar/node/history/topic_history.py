@@ -12,6 +12,7 @@ import anyio
 
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicRetractedEvent
+from kukuri_sidecar.net.soon import loop_time
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.history.files import DUE, HAS_EDITED, MAX_UNSAVED_BYTES
 from kukuri_sidecar.node.history.folding import attachment_of
@@ -397,7 +398,7 @@ class TopicHistory(LocalCopy):
     # --- saving --------------------------------------------------------------------------------------------
 
     def _add(self, kind: int, envelope: Envelope, content: bytes, flags: int) -> Row | None:
-        return self._add_at(kind, position_of(envelope), content, flags, anyio.current_time())
+        return self._add_at(kind, position_of(envelope), content, flags, loop_time())
 
     def _add_at(self, kind: int, position: bytes, content: bytes, flags: int, now: float) -> Row | None:
         row = self.store.add(kind, position, content, flags)

@@ -17,6 +17,7 @@ from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
+from kukuri_sidecar.net.soon import loop_time
 from kukuri_sidecar.node.peers.bandwidth import Bandwidth
 from kukuri_sidecar.node.peers.held_payloads import HeldPayload, HeldPayloads, Receipt
 from kukuri_sidecar.node.peers.receive_rate_limit import CREDIT_INTERVAL_S, ReceiveRateLimit
@@ -353,7 +354,7 @@ class Link:
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
         """Split ``data`` into frames and pass them on, or buffer them if the peer exceeds its rate."""
-        self.heard_at = self._read_at[stream_id] = now = anyio.current_time()
+        self.heard_at = self._read_at[stream_id] = now = loop_time()
         self._owner.traffic.bytes_in += len(data)
         reader = self._readers.get(stream_id)
         if reader is None:

@@ -6,12 +6,12 @@ from functools import partial
 from math import inf
 from typing import Literal
 
-import anyio
 from msgspec import Struct
 
 from kukuri_sidecar.errors import DuplicateMessage, MessageTooLarge, NoNeighbors, RateLimited
 from kukuri_sidecar.events import TopicPublishedEvent
 from kukuri_sidecar.net.clock import Instants
+from kukuri_sidecar.net.soon import loop_time
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.dates import MAX_LEAD_MS
@@ -96,7 +96,7 @@ class Publisher:
 
     def publish(self, topic: Topic, message: Outgoing) -> Published:
         """Send or queue a message. ``Topics.publish`` documents the result and the errors."""
-        now, payload = anyio.current_time(), message.payload
+        now, payload = loop_time(), message.payload
         check_size(topic, payload)
         topic.access.require_writer()
         if message.to_person is not None:
@@ -258,7 +258,7 @@ class Publisher:
 
     def _date(self, topic: Topic) -> int:
         """The first two releases judge a date by their own clock, so that limits how far we raise it."""
-        date_ms, now_ms = topic.dates.take(topic.recorder), self._context.wall_ms()
+        date_ms, now_ms = topic.dates.take(topic.recorder), topic.dates.taken_at_ms
         for peer in filter(self._streams.is_released, topic.join.neighbors) if date_ms > now_ms else ():
             its_ms = topic.part(Delivery).driver.clock_ms(peer) or 0
             date_ms = min(date_ms, max(now_ms, its_ms + MAX_LEAD_MS))

@@ -16,6 +16,7 @@ from msgspec import Struct
 from kukuri_sidecar.errors import DecodeError, SidecarError
 from kukuri_sidecar.net.movable_timer import SLACK_S
 from kukuri_sidecar.net.quic import ConnectionLost
+from kukuri_sidecar.net.soon import loop_time
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.held_payloads import HeldPayload
 from kukuri_sidecar.node.peers.link import Frame, Link
@@ -295,7 +296,7 @@ class Swarm(StreamHandler):
         if self.streams.is_corked:
             return
         self.streams.is_corked = True
-        now = anyio.current_time()  # All events and timers in this run see the same time.
+        now = loop_time()  # All events and timers in this run see the same time.
         core, inbox = self._core, self._inbox
         try:
             while True:

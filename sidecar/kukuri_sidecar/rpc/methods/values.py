@@ -69,18 +69,23 @@ def read_endpoint_id(text: str) -> EndpointId:
 
 
 @lru_cache(maxsize=64)  # Parsing takes a thirtieth of a publish.
-def read_topic_id(text: str, path: str) -> TopicId:
-    """Parse a hex topic id. Raises InvalidParams, which names ``path`` as the invalid param."""
+@lru_cache(maxsize=128)  # Nearly every request names one of a few topics.
+def _topic_id(text: str) -> TopicId:
     from kukuri_sidecar.wire.ids import TopicId
 
+    return TopicId.from_hex(text)
+
+
+def read_topic_id(text: str, path: str) -> TopicId:
+    """Parse a hex topic id. Raises InvalidParams, which names ``path`` as the invalid param."""
     try:
-        return TopicId.from_hex(text)
+        return _topic_id(text)
     except DecodeError:
         # The text may contain copy-and-paste artefacts. We load the cleanup code only after a failure, to
         # keep `topic.publish` fast.
         from kukuri_sidecar.wire.pasted import clean_id
     try:
-        return TopicId.from_hex(clean_id(text))
+        return _topic_id(clean_id(text))
     except DecodeError:
         raise invalid(
             path, "64 hex digits expected: copy all of it from the result of `topic.join`"
