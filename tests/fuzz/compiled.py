@@ -1,16 +1,17 @@
-"""Targets that use compiled code: msgspec in the RPC, cryptography below aioquic, BLAKE3 in backups."""
+"""Targets that use compiled code: msgspec, cryptography below aioquic, BLAKE3 in backups."""
 
 from __future__ import annotations
 
 import tarfile
 from contextlib import suppress
 from pathlib import PurePath
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from aioquic import tls
 from aioquic.buffer import Buffer, BufferReadError
 from aioquic.quic.packet import pull_quic_header, pull_quic_transport_parameters
 
+from fuzz.parsers import Target, _decoder
 from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, InvalidParams, ParseError
 from kukuri_sidecar.node.backup.archive import unpacked
 from kukuri_sidecar.proto.quic.admission import CID_BYTES
@@ -18,9 +19,7 @@ from kukuri_sidecar.rpc.framing import Framer
 from kukuri_sidecar.rpc.messages import classify, failure, id_of, parse, parse_request
 from kukuri_sidecar.rpc.methods import METHODS
 from kukuri_sidecar.rpc.registry import Method
-
-if TYPE_CHECKING:
-    from fuzz.parsers import Target
+from kukuri_sidecar.wire import room_files
 
 
 def _rpc_line(data: bytes) -> None:
@@ -99,6 +98,9 @@ def _backup(data: bytes) -> None:
 
 COMPILED: dict[str, Target] = {
     "backup": _backup,
+    "room_files_frame": _decoder(room_files.decode_frame),
+    "room_files_question": _decoder(room_files.decode_question),
+    "room_files_tickets": _decoder(room_files.tickets_in),
     "rpc_line": _rpc_line,
     "quic_header": _quic_header,
     "transport_parameters": _transport_parameters,

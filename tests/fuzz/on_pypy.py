@@ -13,7 +13,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import NoReturn
 
-LIBRARIES = ("blake3", "cryptography", "nacl")
+LIBRARIES = ("blake3", "cryptography", "msgspec", "nacl")
 CPYTHON = "FUZZ_CPYTHON"  # the environment variable with the path of CPython
 
 
@@ -45,3 +45,13 @@ class _Finder(MetaPathFinder, Loader):
 def prepare() -> None:
     """Return stand-ins for the compiled libraries from now on."""
     sys.meta_path.insert(0, _Finder())
+    import msgspec
+
+    class Struct:
+        """Modules declare structs when they are imported, but only msgspec can make one."""
+
+        def __init_subclass__(cls, **_: object) -> None: ...
+
+        __new__ = StandIn("msgspec.Struct")
+
+    vars(msgspec).update(Struct=Struct, Meta=lambda **_: None)

@@ -12,7 +12,7 @@ from functools import cache
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded
-from kukuri_sidecar.wire import bencode, hpke, room_files
+from kukuri_sidecar.wire import bencode, hpke
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
@@ -108,9 +108,6 @@ PARSERS: dict[str, Target] = {
         "history": _decoder(decode_history),
         "reconcile": _decoder(decode_reconcile),
         "state": _decoder(_state),
-        "room_files_frame": _decoder(room_files.decode_frame),
-        "room_files_question": _decoder(room_files.decode_question),
-        "room_files_tickets": _decoder(room_files.tickets_in),
         "pkarr_roster": _decoder(decode_slots),
         "roster": _decoder(_roster),
         # Mutated ciphertext never decrypts, so this target encrypts its input to reach the parser of the ids.

@@ -12,6 +12,8 @@ CODE = """
 from fuzz import on_pypy
 on_pypy.prepare()
 from fuzz.parsers import PARSERS
+import msgspec
+assert isinstance(msgspec, on_pypy.StandIn)
 PARSERS["envelope"](b"unsigned")
 print("so far", flush=True)
 PARSERS["pkarr"](bytes(200))
