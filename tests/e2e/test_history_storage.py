@@ -136,7 +136,8 @@ async def test_a_full_disk_shows_in_health_and_in_shutdown(tmp_path: Path) -> No
         assert ("disk is full" in failed["detail"], failed["last_error"]) == (True, "storage_error")
         (inside / "ballast").unlink()
         await storage(host, "ok")
-        assert [b"secondsecond" in file.read_bytes() for file in files(inside)] == [True]
+        # The log is read first, as a checkpoint may move the messages from there into the file.
+        assert any(b"secondsecond" in file.read_bytes() for file in reversed(files(inside, logs=True)))
         await fill_and_publish(b"third", 250)
         assert await stop(host) == failed["detail"]
 
