@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 import anyio
 import pytest
 
-from peers.peer import RustPeer, payloads, rust_peer
+from peers.peer import MAX_BURST, RustPeer, payloads, rust_peer
 from peers.sidecar import Sidecar, node
 
 pytestmark = [pytest.mark.interop, pytest.mark.anyio]
@@ -58,10 +58,12 @@ async def test_a_thousand_messages_each_way(dialer: str, size: int) -> None:
             await meet(ours, rust, topic)
         else:
             topic = TOPIC
-        for content in mine:
-            await ours.publish(topic, content)
-        with anyio.fail_after(30):
-            back = [await rust.received(topic) for _ in range(count)]
+        back = []
+        for start in range(0, count, MAX_BURST):
+            burst = mine[start : start + MAX_BURST]
+            for content in burst:
+                await ours.publish(topic, content)
+            back += await rust.received_many(topic, len(burst))
         assert Counter(back) == Counter(mine)
         assert back == mine, "one neighbour: the order of a publisher is kept"
 

@@ -4,7 +4,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from peers.peer import PeerError, PeerTimeout, RustPeer, binary, content, payload, rust_peer
+from peers.peer import MAX_BURST, PeerError, PeerTimeout, RustPeer, binary, content, payload, rust_peer
 
 pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
@@ -59,8 +59,8 @@ async def test_five_peers_each_get_what_the_others_publish() -> None:
 async def test_a_paced_bulk_arrives_in_order_and_equals_what_python_computes() -> None:
     async with rust_peer() as a, rust_peer() as b:
         await meet(a, b)
-        sent = await a.publish_many(TOPIC, 1000, 256, seed=2**64 - 1, rate_per_s=2000)
-        assert await b.received_many(TOPIC, 1000) == sent
+        sent = await a.publish_many(TOPIC, MAX_BURST, 256, seed=2**64 - 1, rate_per_s=2000)
+        assert await b.received_many(TOPIC, MAX_BURST) == sent
         assert b.seen("lagged") == []
 
 

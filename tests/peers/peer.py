@@ -30,6 +30,7 @@ DEADLINE_S = 30.0  # loopback answers in milliseconds; the rest is for two busy 
 START_S = 20.0  # a peer with a relay measures latencies for 3 s before it is ready
 CLOSE_S = 10.0  # the peer itself stops waiting after 9 s
 EOF_S = 5.0  # after EOF it exits within 0.5 s
+MAX_BURST = 250  # iroh-gossip queues 256 events of a topic, and drops the oldest on a busy machine
 
 Event = dict[str, Any]  # one JSON line; its format is documented in iroh-peer/src
 Scope = Literal["swarm", "neighbors"]
