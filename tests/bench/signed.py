@@ -80,21 +80,16 @@ def measure(
             pairs["rust"] = RustPair(rust, HERE, "--signed")
         elif "rust" in parts:
             yield Row("rust", "not measured: run tests/peers/build_rust_peers.sh --release")
-        order = (
-            "unsigned",
-            "rust",
-            "signed",
-            "private",
-            "history",
-        )  # a variant's rows need those that it is compared with
+        # The two variants of each budgeted ratio are neighbours, as a machine's speed drifts within minutes.
+        order = ("rust", "private", "signed", "unsigned", "history")
         runs: dict[str, list[Run]] = {name: [] for name in order if name in pairs and name in parts}
-        for turn in range(1, turns + 1):
+        for _ in range(turns):
             for name, own in runs.items():
                 own.append(
                     exchange(pairs[name], rate=RATE, size=MESSAGE_BYTES, seconds=seconds, late_s=LATE_S)
                 )
-                if turn == turns:
-                    yield from _rows(name, runs)
+        for name in runs:
+            yield from _rows(name, runs)
     if "rate" in parts:
         pair = SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}, limits=NO_LIMITS)
         rate = highest_rate(lambda rate: _carries(pair, rate, min(seconds, STEP_S)))
