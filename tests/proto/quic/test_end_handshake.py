@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
 from aioquic import tls
 from aioquic.buffer import BufferWriter
+from aioquic.quic.packet import QuicErrorCode, QuicFrameType
 
 from kits.quic_net import QuicNet
+from kits.quic_packets import sealed
 from kukuri_sidecar.proto.quic import bounded
 
 
@@ -33,14 +34,23 @@ def test_late_packets_of_the_handshake_change_nothing() -> None:
 
 
 def test_a_client_reads_tickets_and_a_server_refuses_everything() -> None:
-    """Rust servers send two session tickets after the handshake, which we do not use."""
+    """Rust servers send two session tickets, which we do not use. After a loss they arrive late."""
     net = QuicNet()
-    dialled, inbound = net.connect(*net.pair())
+    client, server = net.pair()
+    dialled, inbound = net.connect(client, server)
     net.run(1)
     buffer = BufferWriter()
     ticket = tls.NewSessionTicket(ticket_lifetime=60, ticket_age_add=1, ticket_nonce=b"n", ticket=b"t")
     tls.push_new_session_ticket(buffer, ticket)
-    dialled._quic.tls.handle_message(bytes(buffer), {})
+    frame = bytes([QuicFrameType.CRYPTO, 0, len(bytes(buffer))]) + bytes(buffer)
+
+    client.core.receive([(sealed(inbound, frame), server.address)], net.now)
+    client.pump()
+    assert not dialled.is_closed
     assert dialled._quic.proven_peer == dialled.peer
-    with pytest.raises(tls.AlertUnexpectedMessage):
-        inbound._quic.tls.handle_message(bytes(buffer), {})
+
+    server.core.receive([(sealed(dialled, frame), client.address)], net.now)
+    server.pump()
+    alert = QuicErrorCode.CRYPTO_ERROR + tls.AlertDescription.unexpected_message
+    assert inbound._quic.close_event.error_code == alert
+    assert client.core.counters.library_errors == server.core.counters.library_errors == 0

@@ -73,8 +73,8 @@ class RawPublicKey:
 
 _LASTING = (
     *("state", "alpn_negotiated", "found_peer", "_peer_certificate", "binding"),
-    # aioquic reads these two attributes when a session ticket arrives after the handshake.
-    *("_receive_buffer", "new_session_ticket_cb"),
+    # aioquic reads these attributes when a session ticket arrives after the handshake.
+    *("_receive_buffer", "new_session_ticket_cb", "_hello_retry_request"),
 )
 
 
