@@ -12,6 +12,7 @@ from kits.quic_net import Host, QuicNet
 from kits.quic_packets import cids, client_initial, initial, sealed
 from kits.quic_twin import connected, state, twin
 from kukuri_sidecar.proto.quic.bounded import BoundedConnection
+from kukuri_sidecar.proto.quic.fast_receive import LONE_PACKETS
 from kukuri_sidecar.wire.addr import SocketAddr
 
 STRANGER = SocketAddr("203.0.113.5", 5)
@@ -105,6 +106,11 @@ class ShortWays:
             self.now += 0.001 * (kind >> 4)
             for quic in (self.fast, self.stock):
                 quic.receive_datagram(last, address, self.now)
+            # With so many packets waiting, the fast path may acknowledge at once or earlier than aioquic.
+            ours, theirs = self.fast._space, self.stock._space
+            if self.fast._unanswered > LONE_PACKETS and ours.ack_at and theirs.ack_at:
+                assert ours.ack_at <= max(theirs.ack_at, self.now)
+                theirs.ack_at = ours.ack_at
             assert state(self.fast) == state(self.stock)
         if self.fast.close_event is not None:
             self.__init__()  # type: ignore[misc]
