@@ -112,8 +112,11 @@ async def test_a_reloaded_page_hears_again_what_it_has_forgotten() -> None:
         assert again == {"subscription": 1, "warnings": []}
         await host.call("topic.leave", topic_id=topic)
         await host.wait("topic.state", topic_id=topic, state="left")
-        assert host.events[: last_seq - 1] == before[1:]
-        assert [event["seq"] for event in host.events] == list(range(2, host.last_seq + 1))
+        # New events may have been on their way when the host subscribed again.
+        seqs = [event["seq"] for event in host.events]
+        early = len(seqs) - (host.last_seq - 1)
+        assert seqs == [*range(last_seq + 1, last_seq + 1 + early), *range(2, host.last_seq + 1)]
+        assert host.events[early : early + last_seq - 1] == before[1:]
 
         for params, path in (
             ({"after_seq": 1}, "after_seq"),

@@ -84,13 +84,13 @@ async def test_one_connection_serves_several_questions(client: Client) -> None:
 @pytest.mark.parametrize("count", [MAX_CONNECTIONS - 1, MAX_CONNECTIONS, MAX_CONNECTIONS + 1])
 async def test_so_many_questions_at_a_time(client: Client, count: int) -> None:
     """A further request waits for a free connection instead of opening a new one."""
-    connections, asked, everybody = [], [], anyio.Event()
+    connections, asked, everybody = set(), [], anyio.Event()
 
     async def talk(stream: SocketStream) -> None:
-        connections.append(stream)
         with suppress(anyio.EndOfStream):
             while True:
                 asked.append(await head(stream))
+                connections.add(stream)  # A slow attempt is raced by another, and the loser stays unused.
                 if len(asked) >= min(count, MAX_CONNECTIONS):
                     everybody.set()
                 await everybody.wait()
