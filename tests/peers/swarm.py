@@ -115,7 +115,8 @@ class Member:
         match event["type"]:
             case "topic.message":
                 return Delivered(at, self.name, base64.b64decode(event["payload_b64"]))
-            case "topic.published" if event["state"] == "acked":
+            # A test may publish past this member; such messages can be acked too, but are not judged.
+            case "topic.published" if event["state"] == "acked" and event["message_id"] in self._contents:
                 return Acked(at, self.name, self._contents[event["message_id"]])
             case "topic.neighbor_up":
                 return Up(at, self.name, event["endpoint_id"][:NAME_DIGITS])
