@@ -34,7 +34,7 @@ def test_late_packets_of_the_handshake_change_nothing() -> None:
 
 
 def test_a_client_reads_tickets_and_a_server_refuses_everything() -> None:
-    """Rust servers send two session tickets, which we do not use. After a loss they arrive late."""
+    """We ask for no session tickets, and Rust servers then send none. Another server still may."""
     net = QuicNet()
     client, server = net.pair()
     dialled, inbound = net.connect(client, server)
