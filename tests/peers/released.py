@@ -31,6 +31,7 @@ THIRD = "e5cf3de50e676e499b88121c9a0724d9a07417db"  # the first with private top
 FOURTH = "fc595bdc05d6f378a73bd7bc10df9fd19283688a"  # 0.2.0, the first with state and groups
 FIFTH = "62985e8cfc97a4f099d948ac18b57572c7121528"  # 0.3.0, the first with backups
 SIXTH = "95503a679722ad9cd952bb1a39664591c9e0c693"  # 0.4.0, the first with private messages
+SEVENTH = "796073f7a2d74dd8ff69a449ca45f167f0cbf8ee"  # 0.5.0, the first with edits and streams
 COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
 WITH_GROUPS = (FOURTH, FIFTH)
 WITHOUT_GROUPS = (FIRST, SECOND, THIRD)  # and without shared state
@@ -110,5 +111,5 @@ def _unpack(commit: str, folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    for one in (*COMMITS, SIXTH):
+    for one in (*COMMITS, SIXTH, SEVENTH):
         print(shlex.join(command("--frozen" in sys.argv, one)))
