@@ -13,10 +13,10 @@ import sys
 from collections import defaultdict
 from statistics import median
 
-from sim.town import stories, traffic
+from sim.town import bad_lines, stories, traffic
 from sim.town.system import OURS, released_program
 
-PARTS = ("stories", "traffic")
+PARTS = ("stories", "lines", "traffic")
 
 
 def tell(seed):
@@ -40,6 +40,23 @@ def report_stories(pool, seeds, is_verbose):
         print(f"{ways}: {len(took_s)} meetings, median {median(took_s):.1f} s, at most {max(took_s):.1f} s")
     print(f"{len(seeds) - late} of {len(seeds)} stories keep their times")
     return not late
+
+
+def tell_on_bad_lines(seed):
+    story = bad_lines.tell(seed)
+    return f"seed {seed}: {story}", story.broken, story.meetings_s
+
+
+def report_bad_lines(pool, seeds, is_verbose):
+    took_s, failed = [], 0
+    for text, broken, meetings_s in pool.imap_unordered(tell_on_bad_lines, seeds):
+        failed += bool(broken)
+        took_s += meetings_s
+        if broken or is_verbose:
+            print(text, flush=True)
+    print(f"bad lines: {len(took_s)} meetings, median {median(took_s):.1f} s, at most {max(took_s):.1f} s")
+    print(f"{len(seeds) - failed} of {len(seeds)} stories on bad lines keep their promises")
+    return not failed
 
 
 def report_traffic(pool, names, is_released):
@@ -67,12 +84,12 @@ def main():
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
     released_program()
-    results = []
+    results, seeds = [], range(options.first, options.first + options.seeds)
     with multiprocessing.get_context("fork").Pool(options.workers) as pool:
         if "stories" in options.only:
-            results.append(
-                report_stories(pool, range(options.first, options.first + options.seeds), options.v)
-            )
+            results.append(report_stories(pool, seeds, options.v))
+        if "lines" in options.only:
+            results.append(report_bad_lines(pool, seeds, options.v))
         if "traffic" in options.only:
             names = [name for name in traffic.LIVES if re.search(options.match, name)]
             results.append(report_traffic(pool, names, options.released))

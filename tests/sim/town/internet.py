@@ -2,12 +2,35 @@
 
 from collections import Counter
 from dataclasses import dataclass
+from math import inf
+from random import Random
 
+from lab.line import Way
 from lab.metered import STREAM_AFTER_S, STREAM_S
 from lab.nat import UNANSWERED_S
 
 HOP_S = 0.02  # as in the lab of `make day`
 UDP_HEADER_BYTES = 28
+
+
+@dataclass(frozen=True)
+class Line:
+    """What lies between a router and the internet."""
+
+    up_kbit: float = inf
+    down_kbit: float = inf
+    buffer_s: float = 0.5
+    round_trip_s: float = 0.0
+    jitter_s: float = 0.0
+    loss: float = 0.0  # in each direction
+    mtu_bytes: float = inf
+
+    def __str__(self):
+        changed = (f"{name} {value:g}" for name, value in vars(self).items() if value != getattr(Line, name))
+        return f"({', '.join(changed) or 'unlimited'})"
+
+
+UNLIMITED = Line()
 
 
 @dataclass(slots=True)
@@ -24,13 +47,21 @@ class Router:
     everybody in, and ``no UDP`` passes only TCP.
     """
 
-    def __init__(self, internet, kind):
+    def __init__(self, internet, kind, line=UNLIMITED):
         self.internet, self.kind = internet, kind
         self.is_up = True
         self.ip = None
         self.bytes = Counter()  # by cause
         self.restart()
         self.lan = f"192.168.{internet.count % 256}"
+        self.up, self.down = Way(internet.rng), Way(internet.rng)
+        self.set_line(line)
+
+    def set_line(self, line):
+        self.line, self.is_unlimited = line, line == UNLIMITED
+        for way, kbit in ((self.up, line.up_kbit), (self.down, line.down_kbit)):
+            way.bits_per_s, way.buffer_s, way.delay_s = 1000 * kbit, line.buffer_s, line.round_trip_s / 2
+            way.jitter_s, way.loss, way.mtu_bytes = line.jitter_s, line.loss, line.mtu_bytes
 
     def restart(self):
         """Come back with another public address and an empty table."""
@@ -51,9 +82,20 @@ class Router:
                 port = self._ports.setdefault((port, to), 1024 + len(self._ports))
             self._sockets[port] = socket
             self._passes(port, to, is_out=True)
-            self.internet.carry(self, data, (self.ip, port), to)
+            if not to[0].startswith("192.168."):
+                self._cross(self.up, self.internet.carry, data, self, (self.ip, port), to)
 
     def receive(self, data, source, port, cause):
+        self._cross(self.down, self._let_in, data, source, port, cause)
+
+    def _cross(self, way, action, data, *arguments):
+        loop = self.internet.loop
+        if self.is_unlimited:
+            action(data, *arguments)
+        elif (arrival := way.carry(UDP_HEADER_BYTES + len(data), loop.now)) is not None:
+            loop.later(arrival - loop.now, action, data, *arguments)
+
+    def _let_in(self, data, source, port, cause):
         if self.is_up and self.kind != "no UDP":
             self.bytes[cause] += UDP_HEADER_BYTES + len(data)
             socket = self._sockets.get(port)
@@ -73,8 +115,8 @@ class Router:
 
 
 class Internet:
-    def __init__(self, loop, dht):
-        self.loop, self.dht = loop, dht
+    def __init__(self, loop, dht, seed):
+        self.loop, self.dht, self.rng = loop, dht, Random(seed)
         self.routers = {}  # by public address
         self.count = 0
         self.cut_off = set()  # These routers exchange datagrams only with each other and with the DHT.
@@ -85,9 +127,7 @@ class Internet:
         self.routers[ip := f"12.{self.count // 256}.{self.count % 256}.2"] = router
         return ip
 
-    def carry(self, sender, data, source, to):
-        if to[0].startswith("192.168."):
-            return
+    def carry(self, data, sender, source, to):
         cause = "peers"
         if self.dht.has(to):
             cause, answer = self.dht.ask(data, source, to)

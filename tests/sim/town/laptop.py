@@ -111,7 +111,7 @@ class Laptop:
 
     def move(self):
         """Go to another network of the same kind."""
-        self.router = Router(self.town.internet, self.router.kind)
+        self.router = Router(self.town.internet, self.router.kind, self.router.line)
 
     def wipe(self):
         """Take an empty profile. The host still has the key."""
@@ -137,8 +137,10 @@ class Laptop:
         """Return the params with which a guest joins."""
         return {"invitation": (await self.call("topic.invite", topic_id=topic_id))["invitation"]}
 
-    async def say(self, topic_id, payload):
-        await self.call("topic.publish", topic_id=topic_id, payload_b64=b64encode(payload).decode())
+    async def say(self, topic_id, payload, **options):
+        await self.call(
+            "topic.publish", topic_id=topic_id, payload_b64=b64encode(payload).decode(), **options
+        )
 
     def neighbors(self, topic_id):
         """Return their ids without a call, as a call of the host may end a back-off."""

@@ -1,7 +1,6 @@
 """The town's DHT, relay and pkarr relay. The two relays are the cores of `kukuri-sidecar serve`."""
 
 import socket
-from asyncio import sleep
 from functools import cache
 from hashlib import sha1
 from http import HTTPStatus
@@ -17,10 +16,12 @@ from kukuri_sidecar.wire import bencode
 from kukuri_sidecar.wire.relay_frames import SUBPROTOCOL_V2
 from lab.wide_dht import DEAD, NODES, PORT, WideDht
 from sim.town.internet import HOP_S
+from sim.town.tcp import Pipe
 
 RELAY_URL, PKARR_URL = "http://11.0.0.1/", "http://11.0.0.3/pkarr"
 # What the wire adds to the payloads, with TCP's headers and acknowledgements. `make day` checks the sums.
 TCP_SEGMENT_BYTES, WEBSOCKET_FRAME_BYTES, HTTP_EXCHANGE_BYTES = 80, 4, 800
+HTTP_HEAD_BYTES = 250
 # Requests a second and burst of one IP address, by method, as the two servers have them by default.
 IROH_DNS_SERVER = {"PUT": (0.25, 2)}
 PKARR_RELAY = dict.fromkeys(("GET", "PUT"), (2.0, 2))
@@ -77,10 +78,12 @@ class RelayConnection:
         self._router = process.laptop.router
         self._ip, self.local_ip = self._router.ip, process.laptop.ip
         self._inbox, self._bell = [], anyio.Event()
+        self.up, self.down = Pipe(self._router, is_up=True), Pipe(self._router, is_up=False)
 
     async def send(self, messages):
         if self._passes(messages := list(messages)):
-            self._relay.loop.later(HOP_S, self._relay.receive, self, messages)
+            for one in messages:
+                self.up.write(WEBSOCKET_FRAME_BYTES + len(one), self._relay.receive, self, one)
 
     async def receive(self):
         await self._bell.wait()
@@ -109,17 +112,18 @@ class Relay:
         self._perform(self._table.opened(connection := RelayConnection(self, process)))
         return connection
 
-    def receive(self, connection, messages):
-        for message in messages:
-            self._perform(self._table.receive(connection, message))
+    def receive(self, connection, message):
+        self._perform(self._table.receive(connection, message))
 
     def close(self, connection):
-        self.loop.later(2 * HOP_S, lambda: self._perform(self._table.closed(connection)))
+        connection.up.write(1, self.loop.later, HOP_S, lambda: self._perform(self._table.closed(connection)))
 
     def _perform(self, effects):
         for effect in effects:
             if isinstance(effect, SendToClient):
-                self.loop.later(HOP_S, effect.to.arrive, effect.message)
+                effect.to.down.write(
+                    WEBSOCKET_FRAME_BYTES + len(effect.message), effect.to.arrive, effect.message
+                )
 
 
 class Pkarr:
@@ -139,7 +143,7 @@ class Pkarr:
         self.store = PacketStore(None, lambda: 0)
 
     async def exchange(self, router, method, path, body):
-        await sleep(HOP_S)
+        await Pipe(router, is_up=True).carry(HTTP_HEAD_BYTES + len(body))
         bucket = self._buckets[method].of(router.ip) if method in self._buckets else None
         if bucket and not bucket.take(self._loop.now):
             self.refusals += 1
@@ -149,6 +153,6 @@ class Pkarr:
             reply = await PkarrRelay(self.store, 0).answer(
                 HttpRequest(method, f"/{path}", {}, body, router.ip)
             )
-        await sleep(HOP_S)
+        await Pipe(router, is_up=False).carry(HTTP_HEAD_BYTES + len(reply.body))
         router.bytes["pkarr"] += HTTP_EXCHANGE_BYTES + len(body) + len(reply.body)
         return reply

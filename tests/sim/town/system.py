@@ -21,8 +21,9 @@ from types import SimpleNamespace
 import anyio
 
 from peers import released
-from sim.town.internet import HOP_S
 from sim.town.loop import RUNNING
+from sim.town.servers import HTTP_HEAD_BYTES
+from sim.town.tcp import round_trip
 
 SYN_PAUSES_S = (1, 2, 2)  # Linux repeats an unanswered SYN like this, until the program gives up after 5 s.
 
@@ -101,7 +102,8 @@ def install(patch, town, program):
     errors, http, interfaces = map(program.module, ("errors", "net.http", "net.interfaces"))
 
     async def handshake(url):
-        for pause_s in (2 * HOP_S, *SYN_PAUSES_S):
+        await round_trip(RUNNING.get().laptop.router)
+        for pause_s in (0, *SYN_PAUSES_S):
             await sleep(pause_s)
             if RUNNING.get().is_online:
                 return
@@ -110,7 +112,7 @@ def install(patch, town, program):
     @asynccontextmanager
     async def connect(url, *protocols, **options):
         await handshake(url)
-        await sleep(2 * HOP_S)
+        await round_trip(RUNNING.get().laptop.router, HTTP_HEAD_BYTES, HTTP_HEAD_BYTES)
         connection = town.relay.open(RUNNING.get())
         try:
             yield connection
@@ -124,7 +126,7 @@ def install(patch, town, program):
 
     async def getaddrinfo(name, family):
         RUNNING.get().laptop.resolved.append(name)
-        await sleep(2 * HOP_S)
+        await round_trip(RUNNING.get().laptop.router)
         if name not in town.names:
             raise socket.gaierror(socket.EAI_NONAME, "unknown name")
         return [town.names[name]]

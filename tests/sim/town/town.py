@@ -16,7 +16,7 @@ import pytest
 
 from kukuri_sidecar.wire.rendezvous_key import EPOCH_S
 from sim.town import system
-from sim.town.internet import Internet
+from sim.town.internet import UNLIMITED, Internet
 from sim.town.laptop import Laptop
 from sim.town.loop import VirtualLoop
 from sim.town.servers import PKARR_URL, RELAY_URL, Dht, Pkarr, Relay
@@ -29,7 +29,7 @@ class Town:
     def __init__(self, loop, seed, patch, folder):
         self.loop, self.rng = loop, Random(seed)
         self.dht, self.relay, self.pkarr = Dht(loop, self.rng), Relay(loop, self.rng), Pkarr(loop)
-        self.internet = Internet(loop, self.dht)
+        self.internet = Internet(loop, self.dht, seed)
         self.names = {}  # IP addresses by host name
         self.laptops = []
         self.tasks = None
@@ -49,7 +49,7 @@ class Town:
         """Set all clocks to so many hours after a change of the rooms' keys."""
         self._began_s = EPOCH * EPOCH_S + 3600 * hours - self.now
 
-    def laptop(self, config=None, *, router="cone", ahead_s=0.0, program=system.OURS):
+    def laptop(self, config=None, *, router="cone", line=UNLIMITED, ahead_s=0.0, program=system.OURS):
         """``config`` changes the defaults, in which only the servers are the town's."""
         if program not in self._programs:
             self._programs.append(program)
@@ -65,6 +65,7 @@ class Town:
         for name, value in (config or {}).items():
             merged[name] = merged.get(name, {}) | value if isinstance(value, dict) else value
         self.laptops.append(laptop := Laptop(self, program, merged, router, ahead_s))
+        laptop.router.set_line(line)
         return laptop
 
     def new_room(self):

@@ -1,0 +1,12 @@
+"""The one rule by which a wait for the network grows on a slow line."""
+
+from __future__ import annotations
+
+# Ours: a line of 2.5 s with a full buffer. A peer controls its own round trip, so more does not count.
+MOST_RTT_S = 6.0
+ANSWER_ROUND_TRIPS = 4.0  # One for the answer, and three to notice and repair a lost packet.
+
+
+def patience_s(least_s: float, rtt_s: float | None, round_trips: float = ANSWER_ROUND_TRIPS) -> float:
+    """Return ``least_s``, or so many round trips if they take longer. ``rtt_s`` is None until measured."""
+    return max(least_s, round_trips * min(rtt_s or 0.0, MOST_RTT_S))
