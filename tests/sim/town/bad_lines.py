@@ -126,7 +126,7 @@ class Friends:
         missing = {b64encode(self.town.rng.randbytes(600)).decode(): None for _ in range(count)}
         for payload in missing:
             await sleep(1)
-            await author.say(self.topic_id, b64decode(payload), if_busy="wait", if_isolated="store")
+            await author.say(self.topic_id, b64decode(payload), if_busy="wait", if_isolated="queue")
         await laptop.start()
         await self.meet()
         with anyio.move_on_after(PATIENCE_S):
