@@ -16,6 +16,7 @@ from kukuri_sidecar.proto.quic.events import Closed, DialFailed, Established, Qu
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
+from lab.line import Way
 
 ALPN = "/test/1"
 Filter = Callable[[bytes, SocketAddr, SocketAddr], bool]
@@ -93,8 +94,19 @@ class Host:
         self.pump()
 
 
+def _both_ways(field: str) -> property:
+    def change(net: QuicNet, value: float) -> None:
+        setattr(net.up, field, value)
+        setattr(net.down, field, value)
+
+    return property(lambda net: getattr(net.up, field), change)
+
+
 class QuicNet:
     """The network and the clock."""
+
+    latency_s = _both_ways("delay_s")
+    loss = _both_ways("loss")
 
     def __init__(
         self,
@@ -105,14 +117,9 @@ class QuicNet:
         bandwidth_bps: float = inf,
         queue_s: float = 0.1,
     ) -> None:
-        """``bandwidth_bps`` is one bottleneck per direction (towards 192.0.2/24, or away); tail drop."""
+        """All hosts share one line: ``down`` leads to 192.0.2/24, and ``up`` everywhere else."""
         self.rng = random.Random(seed)
-        self.latency_s = latency_s
-        self.loss = loss
-        self.bandwidth_bps = bandwidth_bps
-        self.queue_s = queue_s
-        self.queue_drops = 0
-        self._free = {False: 0.0, True: 0.0}
+        self.up, self.down = (Way(self.rng, latency_s, bandwidth_bps, queue_s, loss) for _ in range(2))
         self.now = 1000.0
         self.steps = 0
         self.hosts: dict[SocketAddr, Host] = {}
@@ -142,18 +149,10 @@ class QuicNet:
     def send(self, data: bytes, source: SocketAddr, target: SocketAddr) -> None:
         if self.is_recording:
             self.sent.append((self.now, source, target, data))
-        if self.rng.random() < self.loss or not self.passes(data, source, target):
-            return
-        left = self.now
-        if self.bandwidth_bps != inf:
-            way = target.host.startswith("192.0.2.")
-            start = max(self.now, self._free[way])
-            if start - self.now > self.queue_s:
-                self.queue_drops += 1
-                return
-            left = self._free[way] = start + len(data) * 8 / self.bandwidth_bps
-        self._serial += 1
-        heapq.heappush(self._wire, (left + self.latency_s, self._serial, data, source, target))
+        way = self.down if target.host.startswith("192.0.2.") else self.up
+        if self.passes(data, source, target) and (arrival := way.carry(len(data), self.now)) is not None:
+            self._serial += 1
+            heapq.heappush(self._wire, (arrival, self._serial, data, source, target))
 
     def next_time(self) -> float:
         timers = min((host.core.deadline() for host in self.hosts.values()), default=inf)

@@ -70,7 +70,7 @@ def rates(*controllers: str, queue_s: float = 0.1, loss: float = 0.0) -> tuple[l
         for data in server.received.values():
             data.clear()
     packets = sum(client.core.counters.datagrams_out for client, _, _ in flows) - packets
-    return [dialled.acked(up) * 8 / 3e6 for _, dialled, up in flows], net.queue_drops / packets
+    return [dialled.acked(up) * 8 / 3e6 for _, dialled, up in flows], net.up.overflows / packets
 
 
 def _fill(client: Host, dialled, up: int) -> None:

@@ -10,6 +10,9 @@
 The window also gets an allowance for ACK aggregation, because on a very short path a whole window may be
 acknowledged at once.
 
+On a slow line the allowances alone are seconds of queue, and they overflow a shallow buffer. So a round in
+which every packet was queued caps the window at ``delivery rate * (minimum RTT + tolerated queue)``.
+
 With 1 % loss, a 50 ms RTT and 1,000 messages/s, the 99th percentile of delivery times is 0.1 s, against 8.7 s
 with Reno. Competing with Cubic, this controller takes half of the bandwidth if the bottleneck has a 100 ms
 queue, and most of the bandwidth with a 20 ms queue (tests/proto/quic/test_congestion.py). It has not been
@@ -23,6 +26,8 @@ from math import inf, sqrt
 from typing import TYPE_CHECKING
 
 from aioquic.quic.congestion.base import QuicCongestionControl, register_congestion_control
+
+from kukuri_sidecar.proto.quic.min_rtt import MinRtt
 
 if TYPE_CHECKING:
     from aioquic.quic.packet_builder import QuicSentPacket
@@ -64,12 +69,17 @@ OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
 # After a queue overflow we cap the window at ``OVERRUN_CUT * window``, as in BBRv2. Each round trip then
 # multiplies the cap by CEILING_GROWTH and adds one packet, so the window recovers within 20 round trips.
 OVERRUN_CUT, CEILING_GROWTH = 0.7, 1.02
-FLOOR_PACKETS = 16  # Minimum congestion window, so that a burst of losses cannot stall a slow sender.
+FLOOR_PACKETS = 16  # Minimum window without a queue, so that a burst of losses cannot stall a slow sender.
+LEAST_PACKETS = 2.5  # Minimum window behind a queue. It holds two packets of the largest size.
 HEADROOM_PACKETS = 4
 PERSISTENT_CONGESTION_PACKETS = 4
-MIN_RTT_LIFETIME_S = 10.0
+TOLERATED_QUEUE_S = 0.15  # More than an ordinary buffer holds, so that we do not yield to Cubic there.
+# Above this loss rate over about so many packets, we tolerate no queue. If the buffer overflows, that ends the
+# loss. If the loss is random, it costs little, because a queue means that the line is full.
+HEAVY_LOSS, HEAVY_LOSS_PACKETS = 0.07, 200
+QUEUE_CAP_GROWTH = 1.125  # For each round that fills the window and sees no queue.
+DRAIN_GAIN = 0.5  # As in BBRv2's ProbeRTT.
 DEFAULT_RTT_S = 0.1
-RTT_FLOOR_S = 0.001  # Lower bound on the RTT estimate, equal to aioquic's timer granularity.
 # The ACK delay that we assume for the peer. It equals our default ``ack_delay_s``; iroh's delay is shorter.
 ACK_DELAY_S = 0.005
 # The sender counts as application-limited if the window exceeds the bytes in flight by this factor.
@@ -83,8 +93,12 @@ class BandwidthModel(QuicCongestionControl):
         super().__init__(max_datagram_size=max_datagram_size)
         self._packet = max_datagram_size
         self.large_losses = 0  # Counts the lost packets that only a probed path MTU allows.
-        self._min_rtt: float | None = None
-        self._min_rtt_at = 0.0
+        self._min_rtt = MinRtt()
+        self._round_rtt_s = inf  # The lowest sample of this round.
+        self._queue_cap = inf
+        self._mean_loss = 0.0
+        self._undrained_window = 0  # The window to return to after a drain.
+        self._was_full = False  # Whether the window limited us at any time in this round.
         self._round_start = -inf
         self._acked = 0
         self._lost = 0
@@ -119,17 +133,35 @@ class BandwidthModel(QuicCongestionControl):
 
     def on_persistent_congestion(self) -> None:
         """Start over with a small window (RFC 9002 section 7.6)."""
-        self.congestion_window = PERSISTENT_CONGESTION_PACKETS * self._packet
+        self.congestion_window = self._undrained_window = PERSISTENT_CONGESTION_PACKETS * self._packet
         # The samples describe a path that no longer exists, and would restore its window with the next ACK.
         self._bandwidths, self._bursts, self._losses = [], [], []
         self._round_start, self._acked, self._lost, self._most_at_once = -inf, 0, 0, 0
         self._is_startup, self._plateau_rounds, self._plateau_bandwidth = True, 0, 0.0
 
+    def path_changed(self) -> None:
+        """Forget the old path's delays, or a longer path would look like a queue."""
+        if self._min_rtt.is_draining:
+            self.congestion_window = self._undrained_window
+        self._min_rtt, self._round_rtt_s, self._queue_cap = MinRtt(), inf, inf
+
     def on_rtt_measurement(self, *, now: float, rtt: float) -> None:
-        """Update the minimum RTT. A minimum older than ``MIN_RTT_LIFETIME_S`` is replaced by ``rtt``."""
-        if self._min_rtt is None or rtt < self._min_rtt or now >= self._min_rtt_at + MIN_RTT_LIFETIME_S:
-            self._min_rtt = max(rtt, RTT_FLOOR_S)
-            self._min_rtt_at = now
+        """Update the minimum RTT, and shrink the window while that needs a drained queue."""
+        if rtt < self._round_rtt_s:
+            self._round_rtt_s = rtt
+        minimum = self._min_rtt
+        was_draining, before_s = minimum.is_draining, minimum.value_s
+        minimum.sample(rtt, now, is_window_full=self._was_full)
+        if minimum.is_draining:
+            if not was_draining:
+                self._undrained_window = self.congestion_window
+                unqueued = self.congestion_window * min(1.0, (before_s or rtt) / rtt)
+                self.congestion_window = int(max(LEAST_PACKETS * self._packet, DRAIN_GAIN * unqueued))
+            if self.bytes_in_flight <= self.congestion_window:
+                minimum.drained(now)
+        elif was_draining:
+            self.congestion_window = self._undrained_window
+            self._start_round(now)
 
     def on_packet_acked(self, *, now: float, packet: QuicSentPacket) -> None:
         """Record one acknowledged packet, and recompute the window if a round trip has passed."""
@@ -141,8 +173,10 @@ class BandwidthModel(QuicCongestionControl):
         # ACK reduces the bytes in flight, so a later check would mistake a full window for an underused one.
         if now != self._acked_at:
             self._acked_at, self._burst = now, 0
-            if self.bytes_in_flight * APP_LIMITED_FILL < self.congestion_window:
+            if (self.bytes_in_flight + self._packet) * APP_LIMITED_FILL < self.congestion_window:
                 self._app_limited = True
+            else:
+                self._was_full = True
         self.bytes_in_flight -= size
         self._acked += size
         self._burst += size
@@ -150,13 +184,16 @@ class BandwidthModel(QuicCongestionControl):
             self._most_at_once = self._burst
         if self._round_start == -inf:  # The very first ACK only starts the rate measurement.
             self._round_start, self._acked = now, 0
-        elif now >= self._round_start + self.rtt_s:
-            self._end_round(now)
+        elif now >= self._round_start + self.rtt_s and not self._min_rtt.is_draining:
+            # Behind a long queue, a part of a round trip would show the rate of the line, not our share of it.
+            is_queued = self.rtt_s + TOLERATED_QUEUE_S < self._round_rtt_s < inf
+            if not is_queued or now >= self._round_start + self._round_rtt_s:
+                self._end_round(now)
 
     @property
     def rtt_s(self) -> float:
         """The RTT used to size the window: the minimum RTT plus the peer's assumed ACK delay."""
-        return (self._min_rtt or DEFAULT_RTT_S) + ACK_DELAY_S
+        return (self._min_rtt.value_s or DEFAULT_RTT_S) + ACK_DELAY_S
 
     def _end_round(self, now: float) -> None:
         sample = self._lost + self._acked
@@ -195,8 +232,27 @@ class BandwidthModel(QuicCongestionControl):
         target = max(FLOOR_PACKETS * self._packet, min(target, self._ceiling))
         if not (is_idle and target < self.congestion_window):
             self.congestion_window = int(target)
-        self._round_start, self._acked, self._lost, self._app_limited = now, 0, 0, False
-        self._most_at_once = 0
+        self._mean_loss += (loss - self._mean_loss) * min(1.0, sample / self._packet / HEAVY_LOSS_PACKETS)
+        if self._was_full and self._round_rtt_s < inf:
+            self._cap_queue(best)
+        self.congestion_window = int(min(self.congestion_window, self._queue_cap))
+        self._start_round(now)
+
+    def _cap_queue(self, best: float) -> None:
+        if self._round_rtt_s > self.rtt_s + TOLERATED_QUEUE_S:
+            cap = self._bandwidths[-1] * (self.rtt_s + TOLERATED_QUEUE_S)
+            self._is_startup = False
+        elif self._mean_loss > HEAVY_LOSS and self._round_rtt_s > self.rtt_s:
+            cap = best * self.rtt_s
+        else:
+            cap = QUEUE_CAP_GROWTH * self._queue_cap
+        # The same addition for every flow evens out their shares.
+        self._queue_cap = max(LEAST_PACKETS * self._packet, cap + self._packet)
+
+    def _start_round(self, now: float) -> None:
+        self._round_start, self._round_rtt_s = now, inf
+        self._acked = self._lost = self._most_at_once = 0
+        self._app_limited = self._was_full = False
 
 
 def register() -> None:

@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Any
 
 from aioquic.quic.packet import QuicPacketType
 from aioquic.quic.packet_builder import QuicDeliveryState
-from aioquic.quic.recovery import QuicPacketRecovery, QuicPacketSpace
 from aioquic.tls import Epoch
 
 from kukuri_sidecar.proto.quic.congestion import BandwidthModel
+from kukuri_sidecar.proto.quic.reordering import ReorderingRecovery
 
 if TYPE_CHECKING:
     from aioquic.quic.rangeset import RangeSet
+    from aioquic.quic.recovery import QuicPacketSpace
     from aioquic.quic.stream import QuicStream
 
     from kukuri_sidecar.proto.quic.bounded import BoundedConnection
@@ -81,7 +82,7 @@ class SentPacket:
         return handlers
 
 
-class FastRecovery(QuicPacketRecovery):
+class FastRecovery(ReorderingRecovery):
     """aioquic's loss recovery, extended to process acknowledged packets in batches."""
 
     def on_ack_received(
@@ -91,6 +92,8 @@ class FastRecovery(QuicPacketRecovery):
 
         Each range's highest-numbered packet is left to aioquic, for RTT estimation and loss detection.
         """
+        if self._given_up and space.is_application_data:
+            self._find_spurious_losses(ack_rangeset, now)
         sent = space.sent_packets
         if len(sent) > 2:
             numbers = list(sent)

@@ -181,7 +181,9 @@ class FastConnection(FastReceive):
         return timer
 
     def path_changed(self) -> None:
-        """Fall back to the minimum datagram size, because the new path may have a smaller MTU."""
+        """Fall back to the minimum datagram size and measure the RTT afresh, as the new path may differ."""
+        if isinstance(self._loss._cc, BandwidthModel):
+            self._loss._cc.path_changed()
         self._mtu.doubt()
         self._use_mtu()
 
