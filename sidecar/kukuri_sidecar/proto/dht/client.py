@@ -326,14 +326,15 @@ class DhtClient:
         """
         if not operation.task.is_writing or candidate.is_repeated or candidate.state is not QueryState.SLOW:
             return
-        if self._claim(candidate.addr.host, now) <= now:
+        if now >= self.inflight.pace.next_at and self._claim(candidate.addr.host, now) <= now:
             candidate.is_repeated = True
             question = operation.task.question()
             self._send(candidate.addr, candidate.info, question, Asked(operation, candidate), now)
 
     def _advance(self, operation: Operation, now: float) -> None:
         def claim(host: str) -> float:
-            return self._claim(host, now)
+            paced_at = self.inflight.pace.next_at
+            return paced_at if now < paced_at else self._claim(host, now)
 
         lookup = operation.lookup
         if operation.writes is None:
@@ -428,6 +429,7 @@ class DhtClient:
         at = self.limits.query_at(host, now)
         if at <= now:
             self.limits.count_query(host, now)
+            self.inflight.pace.sent(now)
             self._claimed += 1
         return at
 

@@ -47,6 +47,7 @@ from kukuri_sidecar.proto.dht.events import (
 )
 from kukuri_sidecar.proto.dht.inflight import MAX_TRANSACTIONS
 from kukuri_sidecar.proto.dht.limits import MAX_HOSTS
+from kukuri_sidecar.proto.dht.line_pace import LinePace
 from kukuri_sidecar.proto.dht.lookup import Goal
 from kukuri_sidecar.proto.dht.mode import MAX_CONTACTED, ModeKeeper
 from kukuri_sidecar.proto.dht.outbox import EngineOutbox, Outgoing, SendMessage
@@ -423,6 +424,7 @@ class Engine:
     def _network_changed(self, now: float) -> None:
         self._vote = AddressVote()
         self._client.inflight.rtt.reset()
+        self._client.inflight.pace = LinePace()
         self._client.cache.clear()
         self._upkeep.restart(now)
         self._mode_changed(self._mode.restart(now))

@@ -11,13 +11,16 @@ from enum import Enum, auto
 from math import inf
 
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.dht.rtt import RttEstimator
+from kukuri_sidecar.proto.dht.line_pace import LinePace
+from kukuri_sidecar.proto.dht.rtt import MAX_TIMEOUT_S, RttEstimator
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.krpc import TID_BYTES
 
 # A query is given up after this time; libtorrent waits 15 s, the Rust crate mainline 2 s.
 DEAD_S = 3.0
+SLOW_ROUND_TRIPS, DEAD_ROUND_TRIPS = 1.5, 3.0  # Ours: on a slow line, neither timeout comes sooner.
 # Hard limit on the number of unanswered queries. With the default rate limit it is never reached.
 MAX_TRANSACTIONS = 512
 
@@ -51,7 +54,7 @@ class Transaction:
 class InFlight:
     """Tracks the queries that we have sent and that still await a response."""
 
-    __slots__ = ("_active", "_due", "_open", "_rng", "_serial", "rtt")
+    __slots__ = ("_active", "_due", "_open", "_rng", "_serial", "pace", "rtt")
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
@@ -60,6 +63,7 @@ class InFlight:
         self._serial = 0
         self._active = 0
         self.rtt = RttEstimator()
+        self.pace = LinePace()
 
     def __len__(self) -> int:
         return len(self._open)
@@ -78,7 +82,7 @@ class InFlight:
             pass
         transaction = self._open[tid] = Transaction(tid, to, expected, purpose, now)
         self._active += 1
-        self._set(transaction, now + self.rtt.timeout_s)
+        self._set(transaction, now + self._slow_after_s())
         return transaction
 
     def take(self, tid: bytes, sender: SocketAddr, now: float) -> Transaction | None:
@@ -88,6 +92,7 @@ class InFlight:
             return None
         self._close(transaction)
         self.rtt.observe(now - transaction.sent_at)
+        self.pace.answered(transaction.sent_at, now)
         return transaction
 
     def deadline(self) -> float:
@@ -111,7 +116,8 @@ class InFlight:
             else:
                 transaction.is_slow = True
                 self._active -= 1
-                self._set(transaction, max(now, transaction.sent_at + DEAD_S))
+                dead_s = patience_s(DEAD_S, self.rtt.smoothed_s, DEAD_ROUND_TRIPS)
+                self._set(transaction, max(now, transaction.sent_at + dead_s))
                 found.append((transaction, Fate.SLOW))
         return found
 
@@ -123,6 +129,10 @@ class InFlight:
         for transaction in self._open.values():
             transaction.sent_at += lag_s
         self._due = [(at + lag_s + grace_s, serial, transaction) for at, serial, transaction in self._due]
+
+    def _slow_after_s(self) -> float:
+        line_s = patience_s(0.0, self.pace.least_rtt_s, SLOW_ROUND_TRIPS)
+        return line_s if line_s > MAX_TIMEOUT_S else self.rtt.timeout_s
 
     def _set(self, transaction: Transaction, at: float) -> None:
         self._serial += 1

@@ -45,6 +45,11 @@ class RttEstimator:
         self._rtt_s += (sample_s - self._rtt_s) / self._samples
 
     @property
+    def smoothed_s(self) -> float:
+        """The mean round-trip time, or 0 before the first answer."""
+        return self._rtt_s
+
+    @property
     def timeout_s(self) -> float:
         """How long to wait for an answer before querying another node as well."""
         if not self._samples:
