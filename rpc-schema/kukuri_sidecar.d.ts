@@ -454,13 +454,13 @@ export interface ConfigSetResult {
 
 /** Timeouts and retries of connections, in milliseconds. */
 export interface ConnectConfig {
-  /** Time limit of one connection attempt, which tries all addresses of the peer. Default: 10000. */
+  /** Time limit of one connection attempt, which tries all addresses of the peer. Unless it is set, it grows on a slow line. Default: 10000. */
   timeout_ms?: number;
-  /** Time limit of an inbound QUIC handshake. Default: 5000. */
+  /** Time limit of an inbound QUIC handshake. Unless it is set, it grows on a slow line. Default: 5000. */
   handshake_timeout_ms?: number;
   /** Interval of keep-alive packets on an idle connection; the default is that of iroh. Default: 5000. */
   keepalive_interval_ms?: number;
-  /** A peer that has sent nothing for so long counts as disconnected. Default: 15000. */
+  /** A peer that has sent nothing for so long counts as disconnected. Unless it is set, it grows on a slow line. Default: 15000. */
   dead_after_ms?: number;
   /** QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections. Default: 30000. */
   idle_timeout_ms?: number;
@@ -625,7 +625,7 @@ export interface DnsConfig {
   servers?: Array<string>;
   /** Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. Not used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off. Default: true. */
   public_fallback?: boolean;
-  /** Time limit of one DNS query, in milliseconds. Default: 3000. */
+  /** Time limit of one DNS query, in milliseconds. Unless it is set, it grows on a slow line. Default: 3000. */
   timeout_ms?: number;
 }
 
@@ -1746,7 +1746,7 @@ export interface PkarrConfig {
   relays?: Array<string>;
   /** Interval at which this node publishes its addresses there again, in milliseconds, or up to 10 % sooner; the default is that of iroh. Default: 300000. */
   republish_interval_ms?: number;
-  /** Time limit of one request, in milliseconds. Default: 10000. */
+  /** Time limit of one request, in milliseconds. Unless it is set, it grows on a slow line. Default: 10000. */
   timeout_ms?: number;
 }
 

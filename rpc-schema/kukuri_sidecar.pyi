@@ -436,13 +436,13 @@ class ConfigSetResult(TypedDict, total=False):
 class ConnectConfig(TypedDict, total=False):
     """Timeouts and retries of connections, in milliseconds."""
     timeout_ms: int
-    """Time limit of one connection attempt, which tries all addresses of the peer."""
+    """Time limit of one connection attempt, which tries all addresses of the peer. Unless it is set, it grows on a slow line."""
     handshake_timeout_ms: int
-    """Time limit of an inbound QUIC handshake."""
+    """Time limit of an inbound QUIC handshake. Unless it is set, it grows on a slow line."""
     keepalive_interval_ms: int
     """Interval of keep-alive packets on an idle connection; the default is that of iroh."""
     dead_after_ms: int
-    """A peer that has sent nothing for so long counts as disconnected."""
+    """A peer that has sent nothing for so long counts as disconnected. Unless it is set, it grows on a slow line."""
     idle_timeout_ms: int
     """QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections."""
     backoff_min_ms: int
@@ -594,7 +594,7 @@ class DnsConfig(TypedDict, total=False):
     public_fallback: bool
     """Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. Not used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off."""
     timeout_ms: int
-    """Time limit of one DNS query, in milliseconds."""
+    """Time limit of one DNS query, in milliseconds. Unless it is set, it grows on a slow line."""
 
 class ErrorData(TypedDict, total=False):
     """The `error.data` member of every JSON-RPC error response."""
@@ -1616,7 +1616,7 @@ class PkarrConfig(TypedDict, total=False):
     republish_interval_ms: int
     """Interval at which this node publishes its addresses there again, in milliseconds, or up to 10 % sooner; the default is that of iroh."""
     timeout_ms: int
-    """Time limit of one request, in milliseconds."""
+    """Time limit of one request, in milliseconds. Unless it is set, it grows on a slow line."""
 
 class PresenceParams(TypedDict, total=False):
     """What the other members of a topic see of this node."""

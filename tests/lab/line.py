@@ -7,7 +7,7 @@ from random import Random
 
 @dataclass
 class Way:
-    """One direction: a bottleneck with a tail-drop buffer, and then the distance. Any field may be changed."""
+    """One direction: a bottleneck with a tail-drop buffer, and then the distance. Any field may change."""
 
     rng: Random
     delay_s: float = 0.0

@@ -44,7 +44,7 @@ class SimConnection:
         self.is_iroh = other.is_iroh
         self.dialled_at = -inf
         self.heard_at = inf
-        self.is_closed = False
+        self.is_closed = self.is_narrow = False
         self.reads = True  # False: sent data is never acknowledged, as if the peer's window were full
         self.peer_ack_delay_s = 0.0
         self.twin: SimConnection

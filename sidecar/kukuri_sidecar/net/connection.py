@@ -134,6 +134,11 @@ class Connection:
         return self._core.rtt_s
 
     @property
+    def is_narrow(self) -> bool:
+        """Whether the path has stopped carrying full-size packets."""
+        return self._core.is_narrow
+
+    @property
     def is_waiting_for_ack(self) -> bool:
         """Return whether a packet is in flight that the peer must acknowledge."""
         return self._core.is_waiting_for_ack

@@ -15,6 +15,7 @@ import anyio
 from anyio import to_thread
 
 from kukuri_sidecar.errors import DecodeError, DnsFailure
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.dns_message import FLAG_RESPONSE, TYPE_A, TYPE_AAAA, TYPE_TXT, DnsMessage
@@ -66,7 +67,7 @@ async def look_up_ips(name: str, servers: Sequence[Address], *, timeout_s: float
     """Resolve ``name`` to IP addresses, IPv4 first. On timeout, return the addresses found so far."""
     await _load_library()
     look_ups = [_LookUp(name, type_, servers, timeout_s, rng, Tally()) for type_ in (TYPE_A, TYPE_AAAA)]
-    with anyio.move_on_after(timeout_s):
+    with own_line().move_on_after(timeout_s):
         async with anyio.create_task_group() as tasks:
             for look_up in look_ups:
                 tasks.start_soon(partial(look_up.run, until_first=True))
@@ -129,7 +130,7 @@ class _LookUp:
         if server in self._final:
             return
         try:
-            with anyio.fail_after(self._timeout_s):
+            with own_line().fail_after(self._timeout_s):
                 exchange = await self._exchange(server, by_tcp=start_s >= TCP_FROM_S and not self._has_udp)
         except TimeoutError:
             self.failures[server[0]] = "timeout"

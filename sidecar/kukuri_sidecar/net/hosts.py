@@ -20,6 +20,7 @@ from anyio.lowlevel import RunVar
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.dns import look_up_ips
 from kukuri_sidecar.net.offline import GATE
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, parse_ip
 
 # Ours: above the 5 s after which glibc gives up on a dead server, and below the 10 s of a dial or a request.
@@ -108,11 +109,11 @@ async def _first_answer(name: str) -> list[str]:
             await anyio.sleep(SLOW_S)
         settle(ips)
 
-    with anyio.move_on_after(RESOLVE_TIMEOUT_S):
+    with own_line().move_on_after(RESOLVE_TIMEOUT_S, REQUEST_ROUND_TRIPS):
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(ask_system)
             tasks.start_soon(make_do)
-            with anyio.move_on_after(FALLBACK_AFTER_S):
+            with own_line().move_on_after(FALLBACK_AFTER_S):
                 await failed.wait()
             if not answers:
                 if not (found := await _ask_fallback(name)):

@@ -14,12 +14,12 @@ from http import HTTPStatus
 from math import inf
 from typing import TYPE_CHECKING
 
-import anyio
 from anyio import to_thread
 
 from kukuri_sidecar.errors import RelayUnavailable
 from kukuri_sidecar.net.obstacles import Obstacle
 from kukuri_sidecar.net.offline import GATE
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.net.proxies import parse_proxy
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ class HttpClient:
         reasons = (httpcore.NetworkError, httpcore.TimeoutException, httpcore.ProtocolError)
         try:
             if self._has_idle():
-                with anyio.move_on_after(REUSE_PATIENCE_S if method == "GET" else inf):
+                with own_line().move_on_after(REUSE_PATIENCE_S if method == "GET" else inf):
                     try:
                         return await self._exchange(method, path, body, headers)
                     except reasons:

@@ -11,6 +11,7 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
+from math import inf
 from typing import Any, cast
 
 import anyio
@@ -18,6 +19,7 @@ import httpcore
 from httpcore._backends.anyio import AnyIOStream
 
 from kukuri_sidecar.net.obstacles import Obstacle
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.net.proxies import Proxy, parse_proxy, unusable_settings
 from kukuri_sidecar.net.socks import open_tunnel
 from kukuri_sidecar.net.tcp import connect_tcp
@@ -32,7 +34,7 @@ class _Stream(AnyIOStream):
 
     async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:  # noqa: ASYNC109 - inherited
         with _translated():
-            return await super().read(max_bytes, timeout)
+            return await super().read(max_bytes, timeout and own_line().patience_s(timeout))
 
     async def write(self, buffer: bytes, timeout: float | None = None) -> None:  # noqa: ASYNC109 - inherited
         with _translated():
@@ -45,7 +47,7 @@ class _Stream(AnyIOStream):
         timeout: float | None = None,  # noqa: ASYNC109 - httpcore dictates this parameter
     ) -> httpcore.AsyncNetworkStream:
         try:
-            with _translated(), anyio.fail_after(timeout):
+            with _translated(), own_line().fail_after(timeout or inf, REQUEST_ROUND_TRIPS):
                 return _Stream(await start_tls(self._stream, ssl_context, server_hostname or ""))
         except BaseException:
             await anyio.aclose_forcefully(self._stream)
@@ -84,7 +86,7 @@ class Backend(httpcore.AnyIOBackend):
         except BROKEN as exc:
             raise httpcore.ProxyError(f"{Obstacle.PROXY_DEAD} ({exc})") from exc
         try:
-            with _translated(), anyio.fail_after(timeout):
+            with _translated(), own_line().fail_after(timeout or inf, REQUEST_ROUND_TRIPS):
                 if proxy.scheme.startswith("socks"):
                     await open_tunnel(stream, HostPort(host, port), proxy.login)
                     return stream

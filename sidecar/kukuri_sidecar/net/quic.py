@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import (
     Cancelled,
+    DialTimeout,
     LocalProtocolError,
     NoAddresses,
     Offline,
@@ -30,6 +31,7 @@ from kukuri_sidecar.net.connection import NOBODY, Connection, ConnectionUser
 from kukuri_sidecar.net.datagram_transports import DatagramTransports
 from kukuri_sidecar.net.movable_timer import MovableTimer
 from kukuri_sidecar.net.offline import SWITCHED_OFF
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.net.relay_paths import RelayPaths
 from kukuri_sidecar.net.soon import Soon, loop_time
 from kukuri_sidecar.net.udp import FORBIDS_FRAGMENTS, Datagram, UdpCounters, UdpSockets
@@ -149,13 +151,16 @@ class QuicEndpoint:
         self.dials = DialCounters()
         # Called when an iroh peer announces a new address of its own.
         self.on_announced: Callable[[Connection], None] = lambda _: None
+        self.on_silent_dial: Callable[[Sequence[SocketAddr]], None] = lambda _: None
         self._config = config
         self._accept = accept
         self._other_datagrams = other_datagrams
         self._carriers = DatagramTransports(relays, self._on_batch)
         self._moved = moved
         self._noted = noted
-        self._core = EndpointCore(secret, alpns=alpns, limits=_feasible(config.limits), rng=rng)
+        self._core = EndpointCore(
+            secret, alpns=alpns, limits=_feasible(config.limits), rng=rng, line_rtt_s=lambda: own_line().rtt_s
+        )
         self._connections: dict[ConnectionCore, Connection] = {}
         self._dials: dict[ConnectionCore, _Dial] = {}
         self._unread: list[Datagram] = []
@@ -324,6 +329,8 @@ class QuicEndpoint:
             )
             if isinstance(error, Offline) and self.udp_counters.send_denied > denied:
                 error = UdpBlocked("a firewall on this machine lets no UDP out")
+            if isinstance(error, DialTimeout) and not core.is_answered:
+                self.on_silent_dial([SocketAddr(*one) for one in core.tried])
             self.dials.failed(error.kind)
             raise error
         self.dials.successes.add(dial.connection.established_at - now)

@@ -12,6 +12,7 @@ from urllib.parse import urljoin
 import anyio
 
 from kukuri_sidecar.errors import DecodeError, RelayUnavailable
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded, connect
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.relay.client import (
@@ -132,8 +133,9 @@ class RelayLink:
 
     async def _live(self, core: RelayClient) -> NoReturn:
         async with AsyncExitStack() as stack:
-            with anyio.fail_after(CONNECT_S):
+            with own_line().fail_after(CONNECT_S, REQUEST_ROUND_TRIPS):
                 websocket, url = await self._open(stack)
+            core.opened(anyio.current_time(), own_line().rtt_s)
             if websocket.protocol == SUBPROTOCOL_V3:
                 core.signed_url = url
             self.local_ip = websocket.local_ip
@@ -209,6 +211,7 @@ class RelayLink:
                     self._work.set()
                     self._changed(self)
                 case Answered():
+                    own_line().observe(effect.latency_s)
                     self.latency_s, self.error = effect.latency_s, None
                     self._changed(self)
                 case Troubled():
@@ -224,7 +227,7 @@ class RelayLink:
             self._work = anyio.Event()
             if not core.is_served:
                 continue
-            late = anyio.current_time() - MAX_AGE_S
+            late = anyio.current_time() - own_line().patience_s(MAX_AGE_S, 2)
             frames = [frame for frame, since in self._waiting if since > late]
             self._waiting.clear()
             if frames:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 
 import anyio
 from anyio.abc import SocketStream
 
 from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
 HEAD_START_S = 0.25  # delay before the next address is tried (RFC 8305 section 5)
@@ -28,7 +30,7 @@ async def connect_tcp(
         addresses = tuple(address for address in addresses if allows(address.host))
         if not addresses:
             raise OSError(None, f"{host.host} leads into a private network, and only a stranger has named it")
-    with anyio.fail_after(timeout_s):
+    with own_line().fail_after(timeout_s or inf):
         return await _race(host, addresses)
 
 
@@ -37,12 +39,15 @@ async def _race(host: HostPort, addresses: tuple[SocketAddr, ...]) -> SocketStre
     errors = [OSError(None, f"{host.host} has no address")]
 
     async def connect(address: SocketAddr, failed: anyio.Event) -> None:
+        began_at = anyio.current_time()
         try:
             stream = await anyio.connect_tcp(*address)
         except OSError as exc:
             errors.append(exc)
             failed.set()
             return
+        if not connected:
+            own_line().observe(anyio.current_time() - began_at)
         connected.append(stream)
         tasks.cancel_scope.cancel()
 

@@ -29,7 +29,8 @@ MAX_SMALL_FRAMES = 64
 # and has at least 50 bytes.
 LEAST_FRAME_BYTES = 32
 SWITCHING_PROTOCOLS = 101
-SEND_S = 5.0  # the connection counts as dead if a write blocks for this long
+SEND_S = 15.0  # The connection counts as dead if a write blocks for this long, as in iroh.
+WRITE_BYTES = 32_768  # Each piece of this size gets that time, which is enough at 20 kbit/s.
 CLOSE_S = 1.0  # timeout for sending the close frame
 
 
@@ -86,7 +87,7 @@ class WebSocket:
         return messages
 
     async def send(self, messages: Iterable[bytes]) -> None:
-        """Send messages with one write."""
+        """Send messages together."""
         from wsproto.events import BytesMessage
         from wsproto.utilities import LocalProtocolError
 
@@ -96,7 +97,9 @@ class WebSocket:
             raise WebSocketEnded("closed") from None
         with anyio.move_on_after(SEND_S) as patience:
             async with self._writing:
-                await self._write(data)
+                for start in range(0, len(data), WRITE_BYTES):
+                    await self._write(data[start : start + WRITE_BYTES])
+                    patience.deadline = anyio.current_time() + SEND_S
         if patience.cancelled_caught:
             raise WebSocketEnded("takes nothing any more")
 

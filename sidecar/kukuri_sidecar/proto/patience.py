@@ -7,6 +7,12 @@ MOST_RTT_S = 6.0
 ANSWER_ROUND_TRIPS = 4.0  # One for the answer, and three to notice and repair a lost packet.
 
 
+class Fixed(float):
+    """Seconds that the host has chosen as a limit, which therefore never grows."""
+
+
 def patience_s(least_s: float, rtt_s: float | None, round_trips: float = ANSWER_ROUND_TRIPS) -> float:
     """Return ``least_s``, or so many round trips if they take longer. ``rtt_s`` is None until measured."""
+    if isinstance(least_s, Fixed):
+        return least_s
     return max(least_s, round_trips * min(rtt_s or 0.0, MOST_RTT_S))

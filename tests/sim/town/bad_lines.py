@@ -129,12 +129,13 @@ class Friends:
             await author.say(self.topic_id, b64decode(payload), if_busy="wait", if_isolated="queue")
         await laptop.start()
         await self.meet()
+        older = {}
         with anyio.move_on_after(PATIENCE_S):
             while missing:
                 await sleep(2)
-                for one in (await laptop.call("topic.history", topic_id=self.topic_id, limit=200))[
-                    "messages"
-                ]:
+                page = await laptop.call("topic.history", topic_id=self.topic_id, limit=64, **older)
+                older = {"before": page["messages"][0]["position"]} if len(page["messages"]) == 64 else {}
+                for one in page["messages"]:
                     missing.pop(one["payload_b64"], None)
         if missing:
             raise Broken(f"the history lacks {len(missing)} messages")

@@ -13,6 +13,7 @@ import tempfile
 from asyncio import sleep
 from contextlib import asynccontextmanager, suppress
 from functools import cache
+from importlib.util import find_spec
 from ipaddress import ip_interface
 from pathlib import Path
 from random import Random
@@ -100,9 +101,14 @@ class Socket:
 def install(patch, town, program):
     """Put ``program`` on the town's machines, until ``patch``, a MonkeyPatch, is undone."""
     errors, http, interfaces = map(program.module, ("errors", "net.http", "net.interfaces"))
+    if has_own_line := find_spec(f"{program.package}.net.own_line"):
+        patch.setattr(f"{program.package}.net.own_line._LINE", _PerProcess())
 
     async def handshake(url):
+        began = town.now
         await round_trip(RUNNING.get().laptop.router)
+        if has_own_line:
+            program.module("net.own_line").own_line().observe(town.now - began)
         for pause_s in (0, *SYN_PAUSES_S):
             await sleep(pause_s)
             if RUNNING.get().is_online:

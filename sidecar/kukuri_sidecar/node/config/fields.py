@@ -79,11 +79,17 @@ class ConnectConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         Meta(
             ge=100,
             le=120_000,
-            description="Time limit of one connection attempt, which tries all addresses of the peer.",
+            description="Time limit of one connection attempt, which tries all addresses of the peer. "
+            "Unless it is set, it grows on a slow line.",
         ),
     ] = 10_000
     handshake_timeout_ms: Annotated[
-        int, Meta(ge=100, le=60_000, description="Time limit of an inbound QUIC handshake.")
+        int,
+        Meta(
+            ge=100,
+            le=60_000,
+            description="Time limit of an inbound QUIC handshake. Unless it is set, it grows on a slow line.",
+        ),
     ] = 5_000
     keepalive_interval_ms: Annotated[
         int,
@@ -98,7 +104,8 @@ class ConnectConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         Meta(
             ge=1_000,
             le=600_000,
-            description="A peer that has sent nothing for so long counts as disconnected.",
+            description="A peer that has sent nothing for so long counts as disconnected. "
+            "Unless it is set, it grows on a slow line.",
         ),
     ] = 15_000
     idle_timeout_ms: Annotated[
@@ -347,7 +354,13 @@ class DnsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         ),
     ] = True
     timeout_ms: Annotated[
-        int, Meta(ge=100, le=30_000, description="Time limit of one DNS query, in milliseconds.")
+        int,
+        Meta(
+            ge=100,
+            le=30_000,
+            description="Time limit of one DNS query, in milliseconds. "
+            "Unless it is set, it grows on a slow line.",
+        ),
     ] = 3_000
 
 
@@ -372,7 +385,13 @@ class PkarrConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         ),
     ] = 300_000
     timeout_ms: Annotated[
-        int, Meta(ge=100, le=60_000, description="Time limit of one request, in milliseconds.")
+        int,
+        Meta(
+            ge=100,
+            le=60_000,
+            description="Time limit of one request, in milliseconds. "
+            "Unless it is set, it grows on a slow line.",
+        ),
     ] = 10_000
 
 

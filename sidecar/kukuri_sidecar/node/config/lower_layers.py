@@ -9,10 +9,12 @@ from msgspec.structs import replace
 from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.net.proxies import proxy_for
 from kukuri_sidecar.net.quic import QuicLimits
+from kukuri_sidecar.node.config.chosen import is_chosen, limit_s
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.meaning import bind_address
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig
+from kukuri_sidecar.proto.quic.limits import LONGEST_DIAL_S
 from kukuri_sidecar.wire.addr import SocketAddr
 
 DHT_SHARE = 0.1  # Responses to other nodes' DHT queries may use this fraction of the upload limit.
@@ -43,9 +45,12 @@ def quic_limits(config: Config) -> QuicLimits:
         max_connections=2 * most_connections(config),
         handshakes_per_s=limits.handshakes_per_s,
         handshake_burst=2 * limits.handshakes_per_s,
-        handshake_deadline_s=connect.handshake_timeout_ms / 1000,
+        handshake_deadline_s=limit_s(config, "connect.handshake_timeout_ms"),
+        longest_dial_s=connect.timeout_ms / 1000
+        if is_chosen(config, "connect.timeout_ms")
+        else LONGEST_DIAL_S,
         idle_s=connect.idle_timeout_ms / 1000,
-        dead_after_s=connect.dead_after_ms / 1000,
+        dead_after_s=limit_s(config, "connect.dead_after_ms"),
         keep_alive_s=keep_alive_s(config),
         max_stream_backlog_bytes=MAX_STREAM_BACKLOG_BYTES,
         # Allow two streams per topic, because a peer may close a topic's stream and open a replacement.

@@ -6,9 +6,10 @@ from collections.abc import Mapping
 
 import msgspec
 from msgspec import Struct
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from kukuri_sidecar.errors import EnvLocked, StorageError
+from kukuri_sidecar.node.config.chosen import RunningConfig
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, replace_target
 from kukuri_sidecar.node.config.layers import Effective, Layer, changes_of, resolve, value_of, with_changes
@@ -54,7 +55,7 @@ class Settings:
     @property
     def config(self) -> Config:
         """The configuration in force, in which ``offline`` turns off every use of a server or the router."""
-        config = self.effective.config
+        config = RunningConfig(**asdict(self.effective.config), chosen=frozenset(self.effective.origins))
         if not config.offline:
             return config
         return replace(

@@ -52,6 +52,10 @@ TEXTS = {  # code: (message, remedy)
         "Members are known or have been here lately, but none of them answers.",
         "Ask one to open the app. If it is open, a firewall is in the way: check `relay.urls` on both sides.",
     ),
+    "mtu_too_small": (
+        "Small packets reach a peer, but full-size ones do not: the MTU is too small, or QUIC is filtered.",
+        "Use a relay, or raise the MTU of the VPN or router to at least 1,280 bytes.",
+    ),
     "listing_delayed": (
         "The pkarr relay takes only a few writes a minute, and this device is not listed there yet.",
         "Wait, or join by an invitation.",

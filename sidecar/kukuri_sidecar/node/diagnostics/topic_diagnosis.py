@@ -28,6 +28,7 @@ from kukuri_sidecar.node.diagnostics.topic_data import copies_of, data_findings,
 from kukuri_sidecar.node.diagnostics.topic_meeting import meeting_findings, of_advice
 from kukuri_sidecar.node.insight.insight import Insight, NodeView
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 
 ANSWER_S = 4.0  # Neighbours get this long to answer, which exceeds the wait for their offers.
@@ -93,6 +94,10 @@ class TopicDiagnosis:
                 of_advice(one.advice_id) for one in self._checks if one.advice_id and one.status == "fail"
             )
             yield finding("neighbors_silent", topic.join.neighbors)
+        if narrow := [
+            peer for peer in topic.join.neighbors if (one := node.peers.connection(peer)) and one.is_narrow
+        ]:
+            yield finding("mtu_too_small", narrow)
         yield from data_findings(node, topic)
         found = Found(look(self._around, self._insight))
         for check in (checks.identity_unique, checks.messages, checks.clock_skew):
@@ -130,7 +135,9 @@ class TopicDiagnosis:
             )
 
         node.endpoint.ping_all()
-        silent_at = anyio.current_time() + ANSWER_S
+        connections = filter(None, map(node.peers.connection, topic.join.neighbors))
+        rtt_s = min((one.rtt_s or 0.0 for one in connections), default=None)
+        silent_at = anyio.current_time() + patience_s(ANSWER_S, rtt_s)
         await _until(has_settled, min(deadline, silent_at))
         self._was_silent = anyio.current_time() >= silent_at and not self._is_heard()
 

@@ -89,6 +89,8 @@ def meeting_findings(
 
     if not topic.keys and settings.name and node.topics.traces.has_private(settings.name):
         yield finding("password_left_out")
+    if not answered and node.peers.narrow_paths.is_found():
+        yield finding("mtu_too_small")
     yield from (of_advice(one.advice_id) for one in checks if one.advice_id and one.id in leading)
     if not (searches or topic.join.candidates):
         yield finding("no_way_to_meet")

@@ -13,6 +13,7 @@ import anyio
 
 from kukuri_sidecar.errors import DecodeError, LimitReached, Offline, Refused
 from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.provider import MAX_RELAYS, Disclosure, Discovered, worth_a_dial
@@ -92,7 +93,7 @@ class DhtRecords:
         The lookup ends when the closest nodes have responded. Raises Offline if no node responds, and
         LimitReached if too many lookups are running.
         """
-        patient_until = anyio.current_time() + BOOTSTRAP_PATIENCE_S
+        patient_until = anyio.current_time() + own_line().patience_s(BOOTSTRAP_PATIENCE_S)
         while True:
             reports: list[LookupReport] = []
             async with self._dht.lookup(partial(_get, endpoint_id)) as findings:

@@ -16,6 +16,7 @@ import anyio
 from kukuri_sidecar.errors import DecodeError, RateLimited, Refused, RelayUnavailable, SidecarError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.net.http import HttpAnswer, HttpClient
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.parallel import as_answered
 from kukuri_sidecar.node.discovery.pkarr_pace import pace_of
@@ -257,7 +258,7 @@ class RelayClient:
     async def _exchange(self, method: str, key: EndpointId, body: bytes) -> HttpAnswer:
         """Send one request. Raises RateLimited on status 429, RelayUnavailable on 5xx or no response."""
         try:
-            with anyio.fail_after(self._timeout_s):
+            with own_line().fail_after(self._timeout_s, REQUEST_ROUND_TRIPS):
                 answer = await self._client.request(method, encode_zbase32(key), body)
         except TimeoutError:
             raise self._unavailable("timeout") from None

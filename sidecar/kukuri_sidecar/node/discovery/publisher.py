@@ -17,6 +17,7 @@ from kukuri_sidecar.common_types import Sink as SinkName
 from kukuri_sidecar.errors import DialTimeout, InternalError, LimitReached, NoAddresses, Offline, SidecarError
 from kukuri_sidecar.events import Emit, PublishedEvent
 from kukuri_sidecar.net.clock import Instants
+from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.provider import Policy, Sink, disclosure_of, policy_of
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
@@ -231,7 +232,7 @@ class RecordPublisher:
 
     async def _try_to_send(self, data: EndpointData) -> tuple[int, str | None]:
         try:
-            with anyio.fail_after(PUBLISH_TIMEOUT_S):
+            with own_line().fail_after(PUBLISH_TIMEOUT_S, 2 * LOOKUP_ROUND_TRIPS):
                 return await self._sink.publish(data), None
         except SidecarError as exc:
             _log.info("our record was not published (%s): %s", self.name, exc.message)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 import anyio
 
 from kukuri_sidecar.errors import DialTimeout, InternalError, NoAddresses, SidecarError
+from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -49,7 +50,7 @@ class Race:
         ``until_first``, the first result cancels the other providers, and they get no error.
         """
         self._started_at = anyio.current_time()
-        with anyio.move_on_after(timeout_s) as limit:
+        with own_line().move_on_after(timeout_s, LOOKUP_ROUND_TRIPS) as limit:
             async with anyio.create_task_group() as tasks:
                 for provider in self._providers:
                     tasks.start_soon(self._ask, provider, found, tasks.cancel_scope if until_first else None)

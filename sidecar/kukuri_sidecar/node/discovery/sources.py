@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.config.chosen import limit_s
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import proxy_of, uses_dht
 from kukuri_sidecar.node.config.public_servers import fallback_resolvers
@@ -84,7 +85,7 @@ def _dns(config: Config, node: SourceContext) -> Iterable[Source]:
         node.own_addresses,
         node.rng,
         node.tallies["dns"],
-        timeout_s=config.dns.timeout_ms / 1000,
+        timeout_s=limit_s(config, "dns.timeout_ms"),
         fallback=fallback_resolvers(config),
     )
     return (Source(records),)
@@ -101,7 +102,7 @@ def _pkarr(config: Config, node: SourceContext) -> Iterable[Source]:
         node.freshness,
         node.own_addresses,
         node.tallies["pkarr"],
-        timeout_s=config.pkarr.timeout_ms / 1000,
+        timeout_s=limit_s(config, "pkarr.timeout_ms"),
         ttl_s=config.publish.record_ttl_s,
         wall_ms=node.wall_ms,
     )

@@ -60,6 +60,7 @@ class Facts(Struct, frozen=True):
     local: LocalFacts | None = None
     udp: Udp = Udp.UNKNOWN
     is_udp_shut_here: bool = False  # True if a firewall on this machine, not the network, blocks UDP.
+    has_narrow_path: bool = False
     datagrams_sent: int = 0
     datagrams_refused: int = 0  # Counts datagrams that our own operating system refused to send.
     datagrams_received: int = 0
@@ -304,6 +305,11 @@ def _udp(facts: Facts, times: _Times, now: float) -> HealthVerdict:
         return HealthVerdict("failed", f"{where} lets no UDP through", UdpBlocked.kind, is_certain=True)
     if facts.datagrams_refused - times.refused_from >= MIN_EVIDENCE:
         return HealthVerdict("failed", "there is no way out of this machine", "offline")
+    if facts.has_narrow_path:
+        detail = (
+            "small datagrams reach a peer, but full-size ones do not: use a relay, or raise the MTU to 1,280"
+        )
+        return HealthVerdict("degraded", detail, "dial_timeout")
     if not facts.datagrams_sent:
         return HealthVerdict("idle", "nothing had to be sent yet")
     if times.unanswered is not None:

@@ -209,6 +209,7 @@ class Insight(Service):
             datagrams_sent=udp.sent,
             datagrams_refused=udp.send_failed,
             udp=services.udp.udp,
+            has_narrow_path=services.peers.narrow_paths.is_found(),
             is_udp_shut_here=services.udp.is_local,
             datagrams_received=udp.received,
             dials_failed=sum(dials.failures.values()),

@@ -44,7 +44,7 @@ MEET_TIMEOUT_S = 3.0
 # here. One topic takes at most half of them.
 MAX_MEET_DIALS = 64
 # Ours: a dial of a peer that is away ends early, as each repetition of its first packet takes 1,200 bytes.
-ROUTINE_TIMEOUT_S = 2.5
+ROUTINE_TIMEOUT_S = 2.9
 # Of the peers in ``roll_call``, this many are dialled at once, each for ROLL_CALL_S, and this many wait.
 MAX_ROLL_CALL_DIALS = 32
 MAX_ROLL_CALLED = 1_024

@@ -66,7 +66,7 @@ class HolePuncher:
             punching = self._punching(connection)
             now = anyio.current_time()
             if not connection.is_iroh:
-                self._take(connection, punching.begin(now))
+                self._take(connection, punching.begin(now, connection.rtt_s))
             elif connection.announced:
                 connection.probe(self._allowed(connection.announced, now), own=self._ours())
 

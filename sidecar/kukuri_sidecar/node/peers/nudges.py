@@ -90,6 +90,10 @@ class Nudges:
         """Stop waiting for anybody else."""
         self._waits = {address: wait for address, wait in self._waits.items() if wait.peer in peers}
 
+    def send(self, addresses: Iterable[Place]) -> None:
+        """Nudge these IP addresses once."""
+        self._send([(self._noise(NUDGE_BYTES), address) for address in addresses])
+
     def received(self, batch: Iterable[Datagram]) -> None:
         """Handle nudges and their answers."""
         now = anyio.current_time()
@@ -122,13 +126,13 @@ class Nudges:
             elif self.tasks:
                 self.tasks.start_soon(self._nudge_name, host)
         if addresses:
-            self._send([(self._noise(NUDGE_BYTES), address) for address in addresses])
+            self.send(addresses)
 
     async def _nudge_name(self, name: HostPort) -> None:
         """Look the name up each time, as it may only exist while its machine runs."""
         addresses = [*filter(self._may_use, await resolve_host(name))]
         self._names |= dict.fromkeys(addresses, name)
-        self._send([(self._noise(NUDGE_BYTES), address) for address in addresses])
+        self.send(addresses)
 
     def _noise(self, size: int) -> bytes:
         """Return random bytes that begin with the bits 010: a QUIC short header, but never KRPC's 'd'."""

@@ -15,6 +15,7 @@ from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.proto.quic.connection import KEEP_ALIVE_JITTER
 from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
@@ -108,7 +109,10 @@ class PathUpgrades:
             self._replace(endpoint_id, peer, connection, now)
             return
         wanted = "relay" if mode == "prefer" else "direct"
-        if now < connection.heard_at + keep_alive_s(self._config) * (1 + KEEP_ALIVE_JITTER) + ANSWER_S:
+        quiet_s = keep_alive_s(self._config) * (1 + KEEP_ALIVE_JITTER) + patience_s(
+            ANSWER_S, connection.rtt_s, 2
+        )
+        if now < connection.heard_at + quiet_s and not connection.is_narrow:
             if connection.path == wanted:
                 peer.looks = 0
                 return

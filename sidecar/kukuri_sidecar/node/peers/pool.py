@@ -37,6 +37,7 @@ from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerStatus, describe, 
 from kukuri_sidecar.node.peers.leases import HOST, Leases
 from kukuri_sidecar.node.peers.link import CLOSE_GOODBYE
 from kukuri_sidecar.node.peers.links import Links
+from kukuri_sidecar.node.peers.narrow_paths import NarrowPaths
 from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
 from kukuri_sidecar.node.peers.path_upgrades import PathUpgrades
 from kukuri_sidecar.node.peers.protocols import AlpnHandler
@@ -112,6 +113,7 @@ class PeerPool(Service):
         )
         self._searches = PeerSearches(config=config, learn=self.learn)
         self.absences = Absences(context, self._peers, book, transport.endpoint)
+        self.narrow_paths = NarrowPaths(transport.endpoint, self.absences.nudges.send)
         self.waiters = Waiters(self.absences, lambda peer: bool(self._eviction.known_in(peer)))
         self._dials = DialScheduler(
             own_id=self.own_id,
@@ -154,6 +156,8 @@ class PeerPool(Service):
         transport.accept = self.accepted
         transport.connection_moved.connect(self.moved)
         transport.nudged.connect(self.absences.nudges.received)
+        transport.nudged.connect(self.narrow_paths.received)
+        transport.endpoint.on_silent_dial = self.narrow_paths.silent
         transport.note_received.connect(self.noted)
 
     def serve(self, alpn: str, handler: AlpnHandler, per_peer: int = 1 + MAX_SPARE_CONNECTIONS) -> None:
@@ -448,6 +452,8 @@ class PeerPool(Service):
 
     def network_changed(self, change: NetworkChange) -> None:
         """Recover from a network change: ping all peers, redial if a local IP is gone, and probe paths."""
+        if NetworkChange.MOVED in change:
+            self.narrow_paths.clear()
         if change & REACHES_MORE:
             self.absences.end_all()
         if change & (NetworkChange.MOVED | NetworkChange.ADDRESSES):
@@ -683,6 +689,7 @@ class PeerPool(Service):
         address = connection.address
         if origin:
             self.book.learn(endpoint_id, [address] if address else [], origin)
+        self.narrow_paths.clear()
         if address:
             self.book.prove(endpoint_id, address, self._wall_ms())
         if connection.inbound:

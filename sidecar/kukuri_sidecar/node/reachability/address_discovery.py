@@ -11,6 +11,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import proxy_of
@@ -95,7 +96,12 @@ class AddressDiscovery(Service):
                 sender.send_nowait(datagram)
 
         try:
-            with sender, receiver, self._endpoint.diverting(relay, arrived), anyio.move_on_after(QUERY_S):
+            with (
+                sender,
+                receiver,
+                self._endpoint.diverting(relay, arrived),
+                own_line().move_on_after(QUERY_S),
+            ):
                 query = AddressQuery(relay, name, anyio.current_time())
                 while True:
                     self._endpoint.send_datagrams(

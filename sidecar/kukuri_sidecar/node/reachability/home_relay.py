@@ -8,6 +8,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import RelayUnavailable
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.config.fields import PUBLIC_RELAYS, Config
 from kukuri_sidecar.node.config.public_servers import home_relays
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
@@ -104,7 +105,7 @@ class HomeRelay(Service):
             self._paths.kept = self._urls
             for url in self._urls:
                 self._paths.link(url)
-            with anyio.move_on_after(PATIENCE_S):
+            with own_line().move_on_after(PATIENCE_S, REQUEST_ROUND_TRIPS):
                 await self._until(self._is_any_measured)
             if not (self._must_reselect or self._is_any_measured()):
                 self._move(None)  # No relay responded in time, so stop advertising the previous home relay.
@@ -131,7 +132,7 @@ class HomeRelay(Service):
         """
         while not self._must_reselect:
             await self._until(lambda: not self._is_measured(home))
-            with anyio.move_on_after(PATIENCE_S):
+            with own_line().move_on_after(PATIENCE_S, REQUEST_ROUND_TRIPS):
                 await self._until(lambda: self._is_measured(home))
             if not self._must_reselect and not self._is_measured(home):
                 self._move(None)

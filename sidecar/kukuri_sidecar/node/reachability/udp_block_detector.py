@@ -13,6 +13,7 @@ from math import inf
 from msgspec import Struct
 
 from kukuri_sidecar.node.states import Udp
+from kukuri_sidecar.proto.patience import patience_s
 
 # Start probing for blocked UDP after this long without a response. Good networks respond faster.
 DOUBT_S = 0.9
@@ -48,6 +49,7 @@ class Seen(Struct, frozen=True):
     silent_hosts: int = 0
     are_all_peers: bool = False  # True if none of the silent hosts is one that a probe asks.
     is_dialling: bool = False
+    rtt_s: float = 0.0  # of our line, as TCP has measured it
     tcp_answered_at: float | None = None  # When a server last responded over TCP, in monotonic seconds.
 
 
@@ -132,11 +134,12 @@ class UdpBlockDetector:
         online_at = -inf if seen.tcp_answered_at is None else seen.tcp_answered_at
         if online_at < max(self._silent_since, self._asked_hosts_at - TOGETHER_S):
             return self._ask_server(now)
-        if online_at > self._asked_hosts_at + TOGETHER_S:
+        probe_s = patience_s(PROBE_S, seen.rtt_s)
+        if online_at > self._asked_hosts_at + probe_s + TOGETHER_S - PROBE_S:
             return self._ask_hosts(now, TOGETHER_S)
-        if waited_s >= PROBE_S and seen.are_all_peers:
+        if waited_s >= probe_s and seen.are_all_peers:
             self.is_suspected = True
-        elif waited_s >= PROBE_S:
+        elif waited_s >= probe_s:
             self.udp, self.is_local = Udp.BLOCKED, False
         return Wish.NOTHING
 

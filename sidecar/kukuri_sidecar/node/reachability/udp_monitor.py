@@ -9,6 +9,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DialTimeout, SidecarError, UdpBlocked
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery import Discovery
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
@@ -112,7 +113,7 @@ class UdpMonitor(Service):
                 # With pkarr disabled we have no HTTP server to probe. Traffic from iroh relays can still show
                 # that TCP works.
                 continue
-            with anyio.move_on_after(ASK_S), suppress(SidecarError):
+            with own_line().move_on_after(ASK_S, REQUEST_ROUND_TRIPS), suppress(SidecarError):
                 async with aclosing(pkarr.resolve(self._own_id)) as records:  # type: ignore[type-var]
                     async for _ in records:
                         break
@@ -124,6 +125,7 @@ class UdpMonitor(Service):
             self._dials, self._dialled_at = dials, now
         return Seen(
             is_dialling=now < self._dialled_at + PAUSE_S,
+            rtt_s=own_line().rtt_s,
             sent=udp.sent,
             received=udp.received,
             denied=udp.send_denied,

@@ -13,6 +13,7 @@ from anyio.abc import TaskGroup
 
 from kukuri_sidecar.errors import DecodeError, RateLimited, SidecarError
 from kukuri_sidecar.events import PeerFoundEvent
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.pkarr import RelayClient
 from kukuri_sidecar.node.discovery.pkarr_pace import pace_of
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -271,7 +272,7 @@ class RelayRounds:
             peers.absences.end(peer, roster.joined_at)  # The join is news, but reading an entry again is not.
             if peers.want(peer):
                 self._gets.bucket.charge(anyio.current_time(), 1)  # The dial may look up the peer's record.
-        is_met, deadline = False, anyio.current_time() + CALL_S
+        is_met, deadline = False, anyio.current_time() + own_line().patience_s(CALL_S, REQUEST_ROUND_TRIPS)
         while anyio.current_time() < deadline and self._rosters.get(search.topic_id) is roster:
             if not is_met and peers.connection(peer):
                 is_met = True

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.node.config.chosen import limit_s
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import proxy_of
 from kukuri_sidecar.node.config.public_servers import rendezvous_relays
@@ -117,7 +118,7 @@ class PkarrRendezvous(Service):
     def configure(self, config: Config) -> None:
         """Apply a changed configuration or system proxy."""
         urls = rendezvous_relays(config, has_listed_schemes=self._has_listed_schemes())
-        routes = {url: (proxy_of(config, url), config.pkarr.timeout_ms / 1000) for url in urls}
+        routes = {url: (proxy_of(config, url), limit_s(config, "pkarr.timeout_ms")) for url in urls}
         if routes != self._routes:
             self._routes = routes
             self._scope.cancel()

@@ -22,6 +22,7 @@ import anyio
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.pace import Pace
@@ -153,7 +154,7 @@ class TrackerScheme:
         """
         command = partial(_get, slot)
         self._counters.lookups += 1
-        with anyio.move_on_after(GET_TIMEOUT_S):
+        with own_line().move_on_after(GET_TIMEOUT_S, LOOKUP_ROUND_TRIPS):
             async with self._dht.lookup(command) as findings:
                 async for finding in findings:
                     if not isinstance(finding, ItemFound) or len(records) >= MAX_READ_RECORDS:
@@ -192,7 +193,7 @@ class TrackerScheme:
         randomness = self._rng.getrandbits(8 * SEAL_RANDOM_BYTES).to_bytes(SEAL_RANDOM_BYTES, "big")
         command = partial(_put, record_item(slot, seal_record(slot, record, randomness)))
         is_there = False
-        with anyio.move_on_after(PUT_TIMEOUT_S):
+        with own_line().move_on_after(PUT_TIMEOUT_S, LOOKUP_ROUND_TRIPS):
             async with self._dht.lookup(command) as findings:
                 async for finding in findings:
                     if isinstance(finding, LookupFinished) and finding.report.write:

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Sequence
+from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -30,12 +31,14 @@ from aioquic.quic.connection import (
 )
 from aioquic.quic.crypto import CryptoPair, NoCallback
 from aioquic.quic.events import StopSendingReceived, StreamDataReceived
-from aioquic.quic.packet import QuicErrorCode
+from aioquic.quic.packet import QuicErrorCode, pull_ack_frame
 from aioquic.quic.recovery import QuicPacketSpace
 from aioquic.quic.stream import QuicStream
 from aioquic.tls import Epoch
 
 from kukuri_sidecar.errors import LimitReached, LocalProtocolError
+from kukuri_sidecar.proto.patience import patience_s
+from kukuri_sidecar.proto.quic.full_packets import FullPackets
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.proto.quic.packet_window import PacketWindow
 from kukuri_sidecar.proto.quic.rpk import RawKeyContext
@@ -54,6 +57,8 @@ MAX_CRYPTO_BYTES = 64 << 10
 MAX_CRYPTO_RANGES = 64
 TOKEN_BYTES = 16  # Length of a stateless reset token (RFC 9000 section 10.3).
 STREAM_END = 0x01  # RFC 9000 section 19.8: the FIN bit in the type of a STREAM frame
+MAX_FLIGHTS = 32
+EXPECTED_SHARE = 0.625  # aioquic first repeats after twice its initial RTT, so after 1.25 expected ones.
 MAX_SIZES = 64  # We remember the acknowledged byte count of this many ended streams.
 
 
@@ -95,6 +100,10 @@ class BoundedConnection(QuicConnection):
         self.acks_arrived = False
         # Our estimate of how long the peer held back its latest ACK.
         self.peer_ack_delay_s = 0.0
+        self.full = FullPackets(limits.max_datagram_bytes)
+        self._flights: list[
+            tuple[int, float]
+        ] = []  # The packet number after each early flight, and its time.
         self._limits = limits
         self._expected_peer = expected_peer
         self._reset_key = reset_key
@@ -247,6 +256,30 @@ class BoundedConnection(QuicConnection):
     def rtt_s(self) -> float | None:
         """Smoothed round-trip time in seconds, None before the first sample."""
         return self._loss._rtt_smoothed if self._loss._rtt_initialized else None
+
+    @property
+    def recent_rtt_s(self) -> float:
+        """The smoothed or the latest round-trip time, whichever is longer."""
+        return max(self._loss._rtt_smoothed, self._loss._rtt_latest)
+
+    def expect_rtt(self, rtt_s: float) -> None:
+        """Repeat the first flight no sooner than a line of this round trip can answer."""
+        self._loss._rtt_initial = patience_s(self._loss._rtt_initial, rtt_s, EXPECTED_SHARE)
+
+    def note_flight(self, now: float) -> None:
+        """Remember when the latest packets of the handshake left."""
+        flights = self._flights
+        if len(flights) < MAX_FLIGHTS and (not flights or flights[-1][0] < self._packet_number):
+            flights.append((self._packet_number, now))
+
+    def _measure_first(self, number: int, now: float) -> None:
+        """aioquic forgets the packets that it repeats, so on a slow line it would go on without an RTT."""
+        loss, sent_at = self._loss, next((at for end, at in self._flights if number < end), now)
+        if not loss._rtt_initialized and sent_at < now:
+            loss._rtt_latest = loss._rtt_min = loss._rtt_smoothed = now - sent_at
+            loss._rtt_variance = (now - sent_at) / 4
+            loss._rtt_initialized, loss._rtt_first_sample_time, loss._pto_count = True, now, 0
+        self._flights = []
 
     @property
     def packets_sent(self) -> int:
@@ -543,8 +576,14 @@ class BoundedConnection(QuicConnection):
         if largest in sent:
             delay_s += sent[largest].sent_time - next(iter(sent.values())).sent_time
         self.peer_ack_delay_s = min(delay_s, self._loss.max_ack_delay)
+        if self.full.is_watching and context.epoch is Epoch.ONE_RTT:
+            buf.seek(start)
+            with suppress(ValueError):  # aioquic reports the malformed frame.
+                self.full.acknowledged(pull_ack_frame(buf)[0], sent, context.time)
         buf.seek(start)
         super()._handle_ack_frame(context, frame_type, buf)
+        if self._flights:
+            self._measure_first(largest, context.time)
 
     # Acknowledge a PING at once: on an idle connection, delaying the ACK only adds a timer wake-up.
     def _handle_ping_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:

@@ -24,6 +24,7 @@ from kukuri_sidecar.errors import (
     Refused,
     SidecarError,
 )
+from kukuri_sidecar.proto.patience import Fixed, patience_s
 from kukuri_sidecar.proto.quic.events import (
     AddressesAnnounced,
     ConnectionLost,
@@ -57,7 +58,8 @@ PING_AT_PURE_ACKS = 64
 # After a network change we ping the peer, and close the connection if no reply arrives within this time. We
 # aim to recover from a network change in 3 s, so this leaves half of that time for reconnecting.
 PROOF_S = 1.5
-PROOF_RTTS = 5.0  # On a slow path the ping timeout is this many RTTs, to allow for a retransmission.
+# On a slow path, a ping or a handshake gets this many round trips, which allows for two retransmissions.
+PROOF_RTTS = 10.0
 # Close reasons are truncated to this length, so that a peer gets the same text whatever the datagram size.
 MAX_REASON_BYTES = 200
 MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
@@ -93,6 +95,7 @@ class ConnectionCore:
         "_shown_address",
         "_table",
         "alpn",
+        "began_at",
         "binding",
         "cids",
         "dialled_at",
@@ -118,7 +121,7 @@ class ConnectionCore:
         self.alpn = alpn
         self.binding = b""
         self.phase = Phase.HANDSHAKING
-        self.dialled_at = -inf
+        self.began_at = self.dialled_at = -inf
         self.established_at = inf
         self.due = inf
         self.cids: dict[bytes, None] = {}
@@ -165,6 +168,8 @@ class ConnectionCore:
             paths.migration.received(address, now)
         elif may_move and quic.newest_packet > newest:  # A forged packet cannot advance ``newest_packet``.
             paths.follow(address)
+        if quic.full.proven:
+            paths.take_proven()
 
     def collect(self, now: float) -> None:
         """Convert aioquic's events into our own event types and queue them for the application."""
@@ -215,9 +220,11 @@ class ConnectionCore:
         quic = self._quic
         if self.phase is Phase.HANDSHAKING:
             if now >= self._deadline:
+                self._deadline = self._slow_deadline()
+            if now >= self._deadline:
                 self._is_late = True
                 self._close_transport(QuicErrorCode.INTERNAL_ERROR, "handshake timed out")
-            elif now >= self._paths.stalls_at(self._table.limits.dial_stall_s):
+            elif now >= self._stalls_at:
                 self._close_transport(QuicErrorCode.INTERNAL_ERROR, "no progress")
         elif now >= self._dead_at:
             # The peer has not answered our pings, so close without waiting for QUIC's longer idle timeout.
@@ -255,9 +262,8 @@ class ConnectionCore:
             if migration is not None and now >= migration.due and quic.close_event is None:
                 probes = migration.transmit(now)
             flight = quic.datagrams_to_send(now)
-            for address in self._paths.take_pings() if quic.close_event is None else ():
-                quic.send_trial()
-                trials += [(data, address) for data, _ in quic.datagrams_to_send(now)]
+            if quic.close_event is None:
+                trials = self._paths.trials(now)
             timer = quic.get_timer()
             if timer is not None and timer <= now:  # The timer has already expired, so handle it right away.
                 quic.handle_timer(now + TIMER_NUDGE_S)
@@ -275,7 +281,8 @@ class ConnectionCore:
             self._table.counters.timer_spins += timer <= now
             timer = now + MIN_TIMER_S
         if self.phase is Phase.HANDSHAKING:
-            self.due = min(timer, self._deadline, self._paths.stalls_at(self._table.limits.dial_stall_s))
+            self.due = min(timer, self._deadline, self._stalls_at)
+            quic.note_flight(now)
         else:
             # ``_liveness_due`` is a cached lower bound on the next keep-alive or dead-peer timeout. Recompute
             # it only if it would be the next timer to fire.
@@ -291,9 +298,9 @@ class ConnectionCore:
         return flight + trials if dial is None else [*probes, *dial.route(flight), *trials]
 
     @property
-    def handshake_ends_at(self) -> float:
-        """The time at which the handshake times out."""
-        return self._deadline
+    def tried(self) -> Sequence[Address]:
+        """The addresses that we have dialled."""
+        return self._paths.dial.tried if self._paths.dial else ()
 
     @property
     def is_over(self) -> bool:
@@ -514,6 +521,11 @@ class ConnectionCore:
             self._touch()
 
     @property
+    def is_narrow(self) -> bool:
+        """Whether the path has stopped carrying full-size packets."""
+        return self._quic.full.is_narrow
+
+    @property
     def is_waiting_for_ack(self) -> bool:
         """Return whether a packet is in flight that the peer must acknowledge."""
         return self._quic.is_waiting_for_ack
@@ -636,7 +648,7 @@ class ConnectionCore:
 
     def _attempt_error(self) -> SidecarError:
         if self._is_late:
-            tried = [SocketAddr(*address) for address in self._paths.dial.tried] if self._paths.dial else []
+            tried = [SocketAddr(*address) for address in self.tried]
             return DialTimeout("no address of the peer answered in time", tried=tried)
         found = self._quic.found_peer
         if found is not None and self.peer is not None and found != self.peer:
@@ -652,6 +664,22 @@ class ConnectionCore:
             f"{who} ended the handshake: {code} {lost.reason}", reason=lost.reason, code=lost.code
         )
 
+    def _slow_deadline(self) -> float:
+        """Return when a handshake ends that has used up its usual time."""
+        limits = self._table.limits
+        if not self.inbound:
+            ends_at = self._paths.answered_at + patience_s(0.0, self.rtt_s, PROOF_RTTS)
+            return min(ends_at, self.began_at + limits.longest_dial_s) if ends_at < inf else -inf
+        # The client controls its round trip, so only free places count.
+        is_crowded = len(self._table.half_open) >= limits.retry_at_half_open
+        if is_crowded or isinstance(limits.handshake_deadline_s, Fixed):
+            return -inf
+        return self.began_at + limits.slow_handshake_s
+
+    @property
+    def _stalls_at(self) -> float:
+        return self._paths.stalls_at(patience_s(self._table.limits.dial_stall_s, self.rtt_s, PROOF_RTTS))
+
     @property
     def _is_unheard(self) -> bool:
         """Return whether the dial timed out without an answer from any address."""
@@ -665,10 +693,11 @@ class ConnectionCore:
     @property
     def _dead_at(self) -> float:
         heard_at = max(self._quic.last_received, self.established_at)
-        dead_at = heard_at + self._table.limits.dead_after_s
+        rtt_s = self._quic.recent_rtt_s
+        dead_at = heard_at + patience_s(self._table.limits.dead_after_s, rtt_s, 2 * PROOF_RTTS)
         if heard_at > self._doubted_at:
             return dead_at
-        return min(dead_at, self._doubted_at + max(PROOF_S, PROOF_RTTS * (self.rtt_s or 0.0)))
+        return min(dead_at, self._doubted_at + patience_s(PROOF_S, rtt_s, PROOF_RTTS))
 
     def _jittered_keep_alive(self) -> float:
         spread = KEEP_ALIVE_JITTER * (2 * self._table.rng.random() - 1)

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import hmac
 import logging
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import inf
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.demux import CID_BYTES
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.proto.quic import congestion, rpk
 from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, HandshakeAdmission, is_loopback
 from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES
@@ -52,6 +53,7 @@ class EndpointCore:
         limits: QuicLimits,
         rng: Rng,
         counters: QuicCounters | None = None,
+        line_rtt_s: Callable[[], float] = float,
     ) -> None:
         """Create an endpoint that accepts the protocols in ``alpns``; an empty list refuses all clients."""
         # aioquic logs several lines per packet, some with peer-controlled text.
@@ -69,7 +71,7 @@ class EndpointCore:
         self._farewells: dict[int, ClosedConnection] = {}
         self._farewell_serial = 0
         self._events: list[QuicEvent[ConnectionCore]] = []
-        self._table = Table(limits, rng, self.counters, self._events, {}, {})
+        self._table = Table(limits, rng, self.counters, self._events, {}, {}, line_rtt_s=line_rtt_s)
         self._admission = HandshakeAdmission(limits, self._reset_key, rng, self.counters)
         self._server = rpk.configuration(secret, self._alpns, limits, is_client=False)
         # Cache of client configurations, keyed by ALPN. It stays small because we dial only a few protocols.
@@ -173,8 +175,9 @@ class EndpointCore:
     ) -> ConnectionCore:
         """Start a handshake with all ``candidates`` addresses at once, and return the new connection.
 
-        An Established or DialFailed event reports the result by ``deadline``. If ``peer`` is None, any
-        authenticated endpoint is accepted. Raises LimitReached if too many dials or connections are open.
+        An Established or DialFailed event reports the result by ``deadline``, or on a slow line within
+        ``longest_dial_s``. If ``peer`` is None, any authenticated endpoint is accepted. Raises LimitReached
+        if too many dials or connections are open.
         """
         limits = self._limits
         if len(self._table.dials) >= limits.max_dials:
@@ -185,8 +188,9 @@ class EndpointCore:
             raise too_many_connections(limits)
         paths = DialPaths(candidates, limits.max_candidates)
         quic = self._client(peer, alpn, now)
+        deadline = max(deadline, now + min(limits.longest_dial_s, patience_s(0.0, self._likely_rtt_s(peer))))
         connection = ConnectionCore(self._table, quic, deadline=deadline, peer=peer, alpn=alpn, paths=paths)
-        connection.dialled_at = now
+        connection.began_at = connection.dialled_at = now
         connection.add_cid(quic.host_cid)
         self.connections[connection] = None
         self._table.dials[connection] = None
@@ -311,6 +315,8 @@ class EndpointCore:
             retry_source_connection_id=admitted.destination_cid if admitted.is_retried else None,
         )
         connection = ConnectionCore(self._table, quic, deadline=now + self._limits.handshake_deadline_s)
+        connection.began_at = now
+        quic.expect_rtt(self._table.line_rtt_s())
         connection.add_cid(quic.host_cid)
         # Also register the connection id that the client chose, because retransmitted Initials still use it.
         connection.add_cid(admitted.destination_cid)
@@ -330,13 +336,13 @@ class EndpointCore:
         is_crowded = hosts.count(host) >= limits.max_half_open_per_ip and not is_loopback(host)
         if len(half_open) < limits.max_half_open and not is_crowded:
             return True, None
-        began_by = now + limits.handshake_deadline_s - limits.handshake_grace_s
+        began_by = now - limits.handshake_grace_s
         fair = inf if is_crowded else hosts.count(host) + 2
         slow = [
             connection
             for connection, address in half_open.items()
             if hosts.count(address[0]) >= fair
-            or (connection.handshake_ends_at <= began_by and (address[0] == host or not is_crowded))
+            or (connection.began_at <= began_by and (address[0] == host or not is_crowded))
         ]
         if not slow:
             return False, None
@@ -351,8 +357,13 @@ class EndpointCore:
         quic = self._connection_class(
             configuration=configuration, limits=self._limits, expected_peer=peer, reset_key=self._reset_key
         )
+        quic.expect_rtt(self._likely_rtt_s(peer))
         quic.connect(VIRTUAL, now)
         return quic
+
+    def _likely_rtt_s(self, peer: EndpointId | None) -> float:
+        known = (one.rtt_s for one in self.live if one.peer == peer and one.rtt_s)
+        return min(known, default=self._table.line_rtt_s())
 
     def _finish(self, connection: ConnectionCore, flight: list[Datagram], now: float) -> None:
         self._say_farewell(connection, flight, now)

@@ -14,6 +14,7 @@ from aioquic.quic.packet_builder import QuicDeliveryState
 from aioquic.tls import Epoch
 
 from kukuri_sidecar.proto.quic.congestion import BandwidthModel
+from kukuri_sidecar.proto.quic.full_packets import FullPackets
 from kukuri_sidecar.proto.quic.reordering import ReorderingRecovery
 
 if TYPE_CHECKING:
@@ -85,6 +86,8 @@ class SentPacket:
 class FastRecovery(ReorderingRecovery):
     """aioquic's loss recovery, extended to process acknowledged packets in batches."""
 
+    full: FullPackets
+
     def on_ack_received(
         self, *, ack_rangeset: RangeSet, ack_delay: float, now: float, space: QuicPacketSpace
     ) -> None:
@@ -106,6 +109,11 @@ class FastRecovery(ReorderingRecovery):
         pure_acks = space.non_ack_eliciting
         while pure_acks and pure_acks[0] not in sent:
             pure_acks.popleft()
+
+    def _on_packets_lost(self, *, now: float, packets: Any, space: QuicPacketSpace, **how: Any) -> None:
+        if space.is_application_data:
+            self.full.lost(packets, now)
+        super()._on_packets_lost(now=now, packets=packets, space=space, **how)
 
     def _settle(self, numbers: list[int], space: QuicPacketSpace, now: float) -> None:
         sent = space.sent_packets

@@ -19,6 +19,7 @@ from aioquic.tls import Epoch
 from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 from kukuri_sidecar.proto.quic.fast_acks import FastRecovery, Piece, SentPacket
 from kukuri_sidecar.proto.quic.fast_receive import CONNECTED, MASK_BYTES, FastReceive, header_masks
+from kukuri_sidecar.proto.quic.full_packets import SMALL_BYTES
 from kukuri_sidecar.proto.quic.pacing import Pacer
 from kukuri_sidecar.proto.quic.path_mtu import PathMtu
 
@@ -60,13 +61,14 @@ class FastConnection(FastReceive):
     def __init__(self, **arguments: Any) -> None:
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
-        self._loss = FastRecovery(
+        self._loss = recovery = FastRecovery(
             congestion_control_algorithm=self.configuration.congestion_control_algorithm,
             initial_rtt=self.configuration.initial_rtt,
             max_datagram_size=self._max_datagram_size,
             peer_completed_address_validation=not self._is_client,
             send_probe=self._send_probe,
         )
+        recovery.full = self.full
         self._pacer = Pacer(self._loss._cc, max_datagram_size=self._max_datagram_size)
         # The cast is needed because our Pacer replaces aioquic's pacer without subclassing it.
         self._loss._pacer = cast("Any", self._pacer)
@@ -136,6 +138,8 @@ class FastConnection(FastReceive):
         if self._loss._pto_count >= self._mtu.black_hole_at or len(self._network_paths) > 1:
             self._mtu.doubt()
             self._use_mtu()
+        if self.full.is_shrunk or self._max_datagram_size == SMALL_BYTES:
+            self._use_mtu()
         if (
             armed is None
             or self._close_pending
@@ -184,8 +188,13 @@ class FastConnection(FastReceive):
         """Fall back to the minimum datagram size and measure the RTT afresh, as the new path may differ."""
         if isinstance(self._loss._cc, BandwidthModel):
             self._loss._cc.path_changed()
+        self.full.restart()
         self._mtu.doubt()
         self._use_mtu()
+
+    def _promote_network_path(self, network_path: QuicNetworkPath) -> None:
+        super()._promote_network_path(network_path)
+        self.full.try_soon()
 
     def _replenish_connection_ids(self) -> None:
         super()._replenish_connection_ids()
@@ -230,7 +239,8 @@ class FastConnection(FastReceive):
         self._use_mtu()
 
     def _use_mtu(self) -> None:
-        self._max_datagram_size = self._pacer.max_datagram_size = self._mtu.size
+        size = SMALL_BYTES if self.full.is_shrunk else self._mtu.size
+        self._max_datagram_size = self._pacer.max_datagram_size = size
 
     def _header_start(self, pair: Any) -> bytes:
         first = 0x40 | self._spin_bit << 5 | pair.key_phase << 2 | NUMBER_BYTES - 1

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 KIB = 1 << 10
 MIB = 1 << 20
+LONGEST_DIAL_S = 30.0  # Ours: a handshake takes two round trips, and each lost packet costs three more.
 
 
 class QuicLimits(Struct, frozen=True):
@@ -30,9 +31,11 @@ class QuicLimits(Struct, frozen=True):
     retry_at_initials_per_s: float = 20.0
     # An inbound handshake is aborted this long after it began, even if packets keep arriving.
     handshake_deadline_s: float = 5.0
+    slow_handshake_s: float = 10.0  # It gets this long instead while few others are unfinished.
     handshake_grace_s: float = 1.0  # When all slots are taken, a handshake older than this may be evicted.
     # Once a dialled address has answered, it has this long to complete the handshake.
     dial_stall_s: float = 2.0
+    longest_dial_s: float = LONGEST_DIAL_S  # A slow line stretches no dial beyond this.
 
     idle_s: float = 30.0  # The max_idle_timeout transport parameter that we send; iroh uses the same value.
     # A connection is closed if the peer is silent for this long (three keep-alives, like iroh's

@@ -20,6 +20,7 @@ from math import inf
 
 from msgspec import Struct, field
 
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.proto.quic.multipath import CHALLENGE_BYTES, MultipathConnection
 from kukuri_sidecar.proto.quic.paths import Address, Datagram, DialPaths
 from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
@@ -77,13 +78,14 @@ class Migration:
         for address in addresses:
             if address != self._address and (address in self._probes or len(self._probes) < MAX_PROBED):
                 self._probes[address] = [now + after_s for after_s in PROBES_AT_S]
-                self._listens_until, self.due = now + LISTEN_S, now
+                self._listen(now)
+                self.due = now
 
     def invite(self, own: Sequence[SocketAddr], now: float) -> None:
         """Ask the server to probe our addresses (``own``), so that its NAT lets our packets in."""
         self._quic.reach_out(own)
         self._is_invited = True
-        self._listens_until = now + LISTEN_S
+        self._listen(now)
 
     def stop_probing(self) -> None:
         """Cancel pending probes and hole punching requests, and ignore responses to probes already sent."""
@@ -135,6 +137,9 @@ class Migration:
             self.due = min(self.due, self._move.send_at, self._move.ends_at)
         return out
 
+    def _listen(self, now: float) -> None:
+        self._listens_until = now + patience_s(LISTEN_S, self._quic.rtt_s)
+
     def _continue_move(self, now: float) -> list[Datagram]:
         if self._move and self._quic.newest_acked >= self._move.first_packet:
             self._move = None
@@ -148,7 +153,7 @@ class Migration:
         move = self._move
         if move is None or now < move.send_at:
             return []
-        move.send_at = now + REPEAT_S
+        move.send_at = now + patience_s(REPEAT_S, self._quic.rtt_s, 0.5)
         frames = PING + b"".join(PATH_RESPONSE + challenge for challenge in move.challenges)
         return [(self._quic.untracked_packet(frames, is_padded=True), self._address)]
 

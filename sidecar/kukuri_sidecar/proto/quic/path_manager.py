@@ -10,16 +10,16 @@ from math import inf
 from typing import cast
 
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.quic.migration import Migration
+from kukuri_sidecar.proto.quic.migration import PING, Migration
 from kukuri_sidecar.proto.quic.multipath import MultipathConnection
-from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, Address, DialPaths
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, Address, Datagram, DialPaths
+from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 
 
 class PathManager:
     """Path selection and migration for one connection. ``dial`` is None if we are the server."""
 
-    __slots__ = ("_answered_at", "_nat_pings", "_quic", "dial", "migration", "responder")
+    __slots__ = ("_nat_pings", "_quic", "answered_at", "dial", "migration", "responder")
 
     def __init__(self, quic: MultipathConnection, dial: DialPaths | None) -> None:
         self._quic = quic
@@ -27,7 +27,7 @@ class PathManager:
         # Migrates an outbound connection to another address of an iroh peer. None until first needed.
         self.migration: Migration | None = None
         self.responder: Address | None = None  # The first address that answered the current handshake.
-        self._answered_at = inf
+        self.answered_at = inf
         self._nat_pings: list[Address] = []  # Client addresses that we still have to ping for hole punching.
 
     @property
@@ -53,7 +53,7 @@ class PathManager:
         if dial is None:
             return
         if self.responder is None and quic.is_answered:
-            self.responder, self._answered_at = address, now
+            self.responder, self.answered_at = address, now
         if dial.selected is None and quic.is_handshake_complete:
             dial.selected = address
         if self.responder is None and quic.close_event is not None:
@@ -66,7 +66,7 @@ class PathManager:
         """
         if self.dial is None or len(self.dial.candidates) < 2:
             return inf
-        return self._answered_at + timeout_s
+        return self.answered_at + timeout_s
 
     def drop_responder(self) -> bool:
         """Stop dialling the address whose handshake failed; return whether to retry with other addresses."""
@@ -76,9 +76,24 @@ class PathManager:
         return self.responder is not None and self.dial.drop(self.responder)
 
     def follow(self, address: Address) -> None:
-        """Handle a packet from another ``address`` of the peer: migrate there if we are probing that path."""
-        if self.dial is not None and self.dial.move(address):
-            self._quic.path_changed()
+        """Handle a packet from another ``address`` of the peer. A direct path has to pass a padded trial."""
+        if self.dial is None or not self.dial.is_sought(address):
+            return
+        if is_mapped(address[0]):
+            self._move(self.dial, address)
+        else:
+            self.dial.answered(address)
+
+    def take_proven(self) -> None:
+        """Migrate to the address whose padded trial has arrived."""
+        address, self._quic.full.proven = self._quic.full.proven, None
+        if self.dial is not None and address and self.dial.is_sought(address):
+            self._move(self.dial, address)
+
+    def _move(self, dial: DialPaths, address: Address) -> None:
+        dial.select(address)
+        self._quic.path_changed()
+        self._quic.send_trial()  # Its ACK shows at once what the old path has lost.
 
     def try_out(self, addresses: Iterable[Address], *, is_mutual: bool) -> None:
         """Schedule a ping to each of ``addresses``, to find another path to the peer.
@@ -91,12 +106,22 @@ class PathManager:
         elif is_mutual:
             self._nat_pings = [one for one in dict.fromkeys(addresses) if one != self.address][:MAX_TRIALS]
 
-    def take_pings(self) -> list[Address]:
-        """Return the addresses that have not been pinged yet, and mark them as pinged."""
-        if self.dial is not None:
-            return self.dial.take_pings()
-        pings, self._nat_pings = self._nat_pings, []
-        return pings
+    def trials(self, now: float) -> list[Datagram]:
+        """Return the pings that are due. They are small until an address answers, as most never do."""
+        quic, dial = self._quic, self.dial
+        datagrams = [(self._padded(None, now), self.address)] if quic.full.wants_trial else []
+        pings, self._nat_pings = dial.take_pings() if dial else self._nat_pings, []
+        for address in pings:
+            if dial and address in dial.answering:
+                datagrams.append((self._padded(address, now), address))
+            else:
+                datagrams.append((quic.untracked_packet(PING, is_padded=False), address))
+        return datagrams
+
+    def _padded(self, address: Address | None, now: float) -> bytes:
+        quic = self._quic
+        quic.full.tried(quic.packets_sent, address, now, quic.recent_rtt_s)
+        return quic.untracked_packet(PING, is_padded=True)
 
     def probe(self, addresses: Iterable[Address], own: Sequence[SocketAddr], rng: Rng, now: float) -> bool:
         """Probe the peer's ``addresses``, and ask the peer to probe our ``own`` addresses.

@@ -21,13 +21,23 @@ MAX_TRIALS = 8  # Limit on the alternative addresses that are pinged at once; ea
 class DialPaths:
     """Candidate addresses of one dial, in the order in which they were added."""
 
-    __slots__ = ("_bound", "_last_flight", "_trials", "candidates", "is_open", "selected", "tried")
+    __slots__ = (
+        "_bound",
+        "_last_flight",
+        "_trials",
+        "answering",
+        "candidates",
+        "is_open",
+        "selected",
+        "tried",
+    )
 
     def __init__(self, candidates: Iterable[Address], bound: int) -> None:
         self._bound = bound
         self._last_flight: Sequence[bytes] = ()
         # Key: an alternative address of the peer. Value: True once we have pinged it.
         self._trials: dict[Address, bool] = {}
+        self.answering: set[Address] = set()  # Those of them that have answered.
         self.candidates: list[Address] = []
         self.tried: list[Address] = []
         self.selected: Address | None = None
@@ -65,6 +75,7 @@ class DialPaths:
         """
         others = [address for address in dict.fromkeys(addresses) if address != self.selected]
         self._trials = dict.fromkeys(others[:MAX_TRIALS], False)
+        self.answering = set()
         self.is_open = is_open
 
     def take_pings(self) -> list[Address]:
@@ -75,16 +86,16 @@ class DialPaths:
         self._trials |= dict.fromkeys(fresh, True)
         return fresh
 
-    def move(self, address: Address) -> bool:
-        """Migrate to ``address``, the source of the peer's latest packet; return whether we migrated.
-
-        Normally the address must be one that we are probing. During hole punching, any new address qualifies.
-        """
+    def is_sought(self, address: Address) -> bool:
+        """Return whether we are probing ``address``. During hole punching, any new address qualifies."""
         is_new = self.is_open and address != self.selected and address not in self.candidates
-        if not is_new and address not in self._trials:
-            return False
-        self.select(address)
-        return True
+        return is_new or address in self._trials
+
+    def answered(self, address: Address) -> None:
+        """Schedule a second ping to an address from which a packet has come."""
+        if address not in self.answering and len(self.answering) < MAX_TRIALS:
+            self.answering.add(address)
+            self._trials[address] = False
 
     def select(self, address: Address) -> None:
         """Send to ``address`` from now on."""

@@ -18,6 +18,7 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.addr import SocketAddr
 
 # We ping the peer at these offsets from the start of hole punching. One ping is not enough, because it may be
@@ -58,6 +59,7 @@ class Punching:
 
     __slots__ = (
         "_addresses",
+        "_again_s",
         "_ask_at",
         "_asked",
         "_asks",
@@ -71,19 +73,25 @@ class Punching:
     def __init__(self) -> None:
         self.is_mutual = False  # True once the peer has shown that it supports hole punching.
         self._asked = TokenBucket(ASKED_PER_S, ASKED_BURST)
+        self._again_s = ASK_AGAIN_S
         self._number = 0
         self._asks = self._pings = 0
         self._unanswered = 0
         self._ask_at = self._ping_at = inf
         self._addresses: tuple[SocketAddr, ...] = ()
 
-    def begin(self, now: float) -> list[Step]:
+    def begin(self, now: float, rtt_s: float | None = None) -> list[Step]:
         """Start hole punching by requesting the peer's addresses.
 
         Does nothing if the peer has ignored too many earlier attempts.
         """
         if self._unanswered >= MAX_UNANSWERED:
             return []
+        if (
+            self._again_s > ASK_AGAIN_S and self._ask_at < inf
+        ):  # A new number would void the answer on its way.
+            return []
+        self._again_s = patience_s(ASK_AGAIN_S, rtt_s, 1.5)
         self._unanswered += 1
         self._number = self._number % MAX_NUMBER + 1
         self._asks = 0
@@ -126,7 +134,7 @@ class Punching:
             self._ask_at = inf
             return []
         self._asks += 1
-        self._ask_at = now + ASK_AGAIN_S
+        self._ask_at = now + self._again_s
         return [SendAddresses(self._number, is_answer=False)]
 
     def _begin_pings(self, addresses: Sequence[SocketAddr], now: float) -> list[Step]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Generic
 
 from msgspec import Struct, field
@@ -38,6 +39,7 @@ class Table(Struct, Generic[C]):
     half_open: dict[C, Address] = field(default_factory=dict)
     dials: dict[C, None] = field(default_factory=dict)
     live: int = 0
+    line_rtt_s: Callable[[], float] = float  # What is known of our own line without any connection.
 
     def has_room(self, *, inbound: bool) -> bool:
         """Return whether one more connection is allowed.

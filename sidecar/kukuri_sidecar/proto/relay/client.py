@@ -11,6 +11,7 @@ from msgspec import Struct
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
@@ -68,6 +69,13 @@ class RelayClient:
         self._ping: bytes | None = None  # The payload of our unanswered ping; None if there is none.
         self._pinged_at = now
         self._restart_s: float | None = None
+        self._rtt_s = 0.0
+        self._is_alive = False  # True if any frame has come since the latest ping.
+
+    def opened(self, now: float, rtt_s: float) -> None:
+        """Leave time to authenticate, however long a line of this round trip took to connect."""
+        self._rtt_s = rtt_s
+        self._due = max(self._due, now + patience_s(PONG_S, rtt_s))
 
     def deadline(self) -> float:
         """Return when ``on_deadline`` must run."""
@@ -85,6 +93,7 @@ class RelayClient:
             return []
         if not self.is_served:
             return self._prove(frame, now)
+        self._is_alive = True
         match frame:
             case wire.Datagrams():
                 return [DatagramsReceived(frame.peer, frame.datagrams)]
@@ -94,7 +103,8 @@ class RelayClient:
                 if frame.data != self._ping:
                     return []
                 self._ping, self._due, self.has_answered = None, now + PING_S, True
-                return [Answered(now - self._pinged_at)]
+                self._rtt_s = now - self._pinged_at
+                return [Answered(self._rtt_s)]
             case wire.Restarting():
                 self._restart_s = min(frame.reconnect_in_ms / 1000, MAX_RESTART_S)
             case wire.RelayHealth():
@@ -109,9 +119,13 @@ class RelayClient:
         """Return the next keep-alive ping. Raises RelayEnded if the handshake or the last ping timed out."""
         if not self.is_served:
             raise RelayEnded("no handshake in time")
-        if self._ping is not None:
+        if self._ping is None:
+            return [self._new_ping(now)]
+        if not self._is_alive:
             raise RelayEnded("silent")
-        return [self._new_ping(now)]
+        # The ping waits behind our data, or a busy relay has dropped the pong.
+        self._rtt_s = max(self._rtt_s, now - self._pinged_at)
+        return [self._send_ping(self._ping, now)]
 
     def check(self, now: float) -> None:
         """Make the next ping due at once, because the connection may have died."""
@@ -137,8 +151,12 @@ class RelayClient:
 
     def _new_ping(self, now: float) -> bytes:
         self._ping = self._rng.getrandbits(8 * wire.PING_BYTES).to_bytes(wire.PING_BYTES, "big")
-        self._pinged_at, self._due = now, now + PONG_S
-        return wire.encode_ping(self._ping)
+        self._pinged_at = now
+        return self._send_ping(self._ping, now)
+
+    def _send_ping(self, data: bytes, now: float) -> bytes:
+        self._is_alive, self._due = False, now + patience_s(PONG_S, self._rtt_s)
+        return wire.encode_ping(data)
 
 
 def retry_pause_s(failures: int, rng: Rng) -> float:

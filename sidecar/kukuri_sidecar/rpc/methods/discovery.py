@@ -21,6 +21,7 @@ from kukuri_sidecar.common_types import (
 )
 from kukuri_sidecar.errors import NoAddresses, Offline
 from kukuri_sidecar.node.insight.privacy import describe
+from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal, read_endpoint_id
 from kukuri_sidecar.rpc.registry import rpc
@@ -203,7 +204,7 @@ async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> Disco
         resolved = await call.server.node.discovery.resolve(
             endpoint_id,
             params.sources,
-            timeout_s=params.timeout_ms / MS_PER_S,
+            timeout_s=Fixed(params.timeout_ms / MS_PER_S),
             until_first=params.until == "first",
             request_id=asked_by if isinstance(asked_by, str | int) else None,
         )
