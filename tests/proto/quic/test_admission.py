@@ -9,6 +9,7 @@ import pytest
 
 from kits.quic_net import QuicNet, secret
 from kits.quic_packets import PING, cids, client_hello, client_initial, crypto
+from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.proto.quic.admission import MAX_PREFIXES, MAX_RESET_BYTES, prefix_of
 from kukuri_sidecar.proto.quic.endpoint import EndpointCore
 from kukuri_sidecar.proto.quic.limits import QuicLimits
@@ -60,19 +61,24 @@ def test_loopback_is_no_single_ip() -> None:
     assert server.core.half_open == 20
 
 
-def test_an_unfinished_handshake_ends_at_its_deadline_however_much_the_client_talks() -> None:
+@pytest.mark.parametrize(
+    ("limits", "limit_s"),
+    [({}, 10), ({"handshake_deadline_s": Fixed(5)}, 5), ({"retry_at_half_open": 1}, 5)],
+    ids=["free places", "set by the host", "crowded"],
+)
+def test_an_unfinished_handshake_ends_at_its_deadline_however_much_the_client_talks(limits, limit_s) -> None:
     net = QuicNet()
-    server = net.host(2, limits=QuicLimits(**OPEN))
+    server = net.host(2, limits=QuicLimits(**OPEN | limits))
     (data,) = initials(net, 1)
     start, cid = net.now, cids(data)[0]
     server.core.receive([(data, address(1))], net.now)
-    for n in range(1, 50):  # a valid packet every 100 ms renews aioquic's idle timer, not our deadline
+    for n in range(1, 10 * limit_s):  # a valid packet renews aioquic's idle timer, not our deadline
         net.run(0.1)
         assert server.core.half_open == 1
         server.core.receive([(client_initial(bytes([PING]), cid=cid, number=n), address(1))], net.now)
         server.pump()
     assert net.run(1, lambda: server.core.half_open == 0)
-    assert net.now == pytest.approx(start + 5.0, abs=1e-6)
+    assert net.now == pytest.approx(start + limit_s, abs=1e-6)
     assert not server.core.connections
     assert server.core.counters.handshakes_failed == 1
 

@@ -129,12 +129,12 @@ class Friends:
             await author.say(self.topic_id, b64decode(payload), if_busy="wait", if_isolated="queue")
         await laptop.start()
         await self.meet()
-        older = {}
+        before = None
         with anyio.move_on_after(PATIENCE_S):
             while missing:
                 await sleep(2)
-                page = await laptop.call("topic.history", topic_id=self.topic_id, limit=64, **older)
-                older = {"before": page["messages"][0]["position"]} if len(page["messages"]) == 64 else {}
+                page = await laptop.call("topic.history", topic_id=self.topic_id, before=before)
+                before = page["before"]
                 for one in page["messages"]:
                     missing.pop(one["payload_b64"], None)
         if missing:

@@ -167,7 +167,7 @@ class ConnectionCore:
         elif paths.migration is not None:
             paths.migration.received(address, now)
         elif may_move and quic.newest_packet > newest:  # A forged packet cannot advance ``newest_packet``.
-            paths.follow(address)
+            paths.follow(address, now)
         if quic.full.proven:
             paths.take_proven()
 

@@ -10,10 +10,13 @@ from math import inf
 from typing import cast
 
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.quic.migration import PING, Migration
-from kukuri_sidecar.proto.quic.multipath import MultipathConnection
+from kukuri_sidecar.proto.quic.migration import PATH_CHALLENGE, PING, Migration
+from kukuri_sidecar.proto.quic.multipath import CHALLENGE_BYTES, MultipathConnection
 from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, Address, Datagram, DialPaths
 from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
+
+# A server answers this frame on the same path, but does not move there (RFC 9000 section 9.1).
+KNOCK = PATH_CHALLENGE + bytes(CHALLENGE_BYTES)
 
 
 class PathManager:
@@ -75,14 +78,14 @@ class PathManager:
         self.dial.selected = None
         return self.responder is not None and self.dial.drop(self.responder)
 
-    def follow(self, address: Address) -> None:
+    def follow(self, address: Address, now: float) -> None:
         """Handle a packet from another ``address`` of the peer. A direct path has to pass a padded trial."""
         if self.dial is None or not self.dial.is_sought(address):
             return
         if is_mapped(address[0]):
             self._move(self.dial, address)
         else:
-            self.dial.answered(address)
+            self.dial.answered(address, now)
 
     def take_proven(self) -> None:
         """Migrate to the address whose padded trial has arrived."""
@@ -107,15 +110,16 @@ class PathManager:
             self._nat_pings = [one for one in dict.fromkeys(addresses) if one != self.address][:MAX_TRIALS]
 
     def trials(self, now: float) -> list[Datagram]:
-        """Return the pings that are due. They are small until an address answers, as most never do."""
+        """Return the pings that are due."""
         quic, dial = self._quic, self.dial
         datagrams = [(self._padded(None, now), self.address)] if quic.full.wants_trial else []
         pings, self._nat_pings = dial.take_pings() if dial else self._nat_pings, []
         for address in pings:
-            if dial and address in dial.answering:
+            if dial and address in dial.padded and not is_mapped(address[0]):
                 datagrams.append((self._padded(address, now), address))
             else:
-                datagrams.append((quic.untracked_packet(PING, is_padded=False), address))
+                frames = KNOCK if dial and not is_mapped(address[0]) else PING
+                datagrams.append((quic.untracked_packet(frames, is_padded=False), address))
         return datagrams
 
     def _padded(self, address: Address | None, now: float) -> bytes:

@@ -15,19 +15,24 @@ Address = tuple[str, int]
 Datagram = tuple[bytes, Address]
 
 VIRTUAL: Address = ("virtual", 0)
-MAX_TRIALS = 8  # Limit on the alternative addresses that are pinged at once; each ping takes 40 bytes.
+MAX_TRIALS = 8  # Limit on the alternative addresses that are pinged at once.
+# Ours: most addresses never answer, so most pings only knock, with 40 bytes. Up to 0.4.0 a knock gets no
+# answer, so some rounds are padded anyway.
+PADDED_EVERY, PADDED_PAUSE_S = 9, 0.25
 
 
 class DialPaths:
     """Candidate addresses of one dial, in the order in which they were added."""
 
     __slots__ = (
+        "_answered_at",
         "_bound",
         "_last_flight",
+        "_rounds",
         "_trials",
-        "answering",
         "candidates",
         "is_open",
+        "padded",
         "selected",
         "tried",
     )
@@ -37,7 +42,9 @@ class DialPaths:
         self._last_flight: Sequence[bytes] = ()
         # Key: an alternative address of the peer. Value: True once we have pinged it.
         self._trials: dict[Address, bool] = {}
-        self.answering: set[Address] = set()  # Those of them that have answered.
+        self.padded: set[Address] = set()  # Those of them whose next ping is a full-size one.
+        self._answered_at: dict[Address, float] = {}
+        self._rounds = 0
         self.candidates: list[Address] = []
         self.tried: list[Address] = []
         self.selected: Address | None = None
@@ -75,7 +82,8 @@ class DialPaths:
         """
         others = [address for address in dict.fromkeys(addresses) if address != self.selected]
         self._trials = dict.fromkeys(others[:MAX_TRIALS], False)
-        self.answering = set()
+        self.padded = set(self._trials if self._rounds % PADDED_EVERY == 0 else ())
+        self._rounds += bool(self._trials)
         self.is_open = is_open
 
     def take_pings(self) -> list[Address]:
@@ -91,10 +99,12 @@ class DialPaths:
         is_new = self.is_open and address != self.selected and address not in self.candidates
         return is_new or address in self._trials
 
-    def answered(self, address: Address) -> None:
-        """Schedule a second ping to an address from which a packet has come."""
-        if address not in self.answering and len(self.answering) < MAX_TRIALS:
-            self.answering.add(address)
+    def answered(self, address: Address, now: float) -> None:
+        """Schedule a padded ping to an address from which a packet has come."""
+        recent = {one: at for one, at in self._answered_at.items() if now < at + PADDED_PAUSE_S}
+        if address not in recent and len(recent) < MAX_TRIALS and len(self._trials) < 2 * MAX_TRIALS:
+            self._answered_at = recent | {address: now}
+            self.padded.add(address)
             self._trials[address] = False
 
     def select(self, address: Address) -> None:
