@@ -19,6 +19,7 @@ from anyio.lowlevel import checkpoint
 from msgspec import Struct
 
 from kukuri_sidecar.net.bind_error import bind_error
+from kukuri_sidecar.net.source_addresses import IP_PKTINFO, IPV6_RECVPKTINFO, Ancillary, SourceAddresses
 from kukuri_sidecar.wire.addr import SocketAddr
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ IP_MTU_DISCOVER, IPV6_MTU_DISCOVER, PMTUDISC_PROBE = 10, 23, 3
 SOL_UDP, UDP_SEGMENT, UDP_GRO = 17, 103, 104
 MAX_SEGMENTS = 64  # limit on the datagrams in one GSO send (the kernel's UDP_MAX_SEGMENTS)
 MAX_RUN_BYTES = 65_000  # the datagrams of one GSO send must together fit into one IP packet
-ANCILLARY_BYTES = 64
+ANCILLARY_BYTES = 64  # 24 for UDP_GRO and 40 for IPV6_PKTINFO
 _SEGMENT_BYTES = struct.Struct("=H")
 _JOINED_BYTES = struct.Struct("=i")
 # A segment above the interface's MTU gives EMSGSIZE, or EINVAL before Linux 6.14.
@@ -83,6 +84,7 @@ class UdpSocket:
         """
         self.wanted = bind
         self._counters = counters
+        self._sources = SourceAddresses()
         # Call ``hold(True)`` to pause reading and ``hold(False)`` to resume. ``run`` replaces this no-op with
         # the real function when it registers the socket with the event loop.
         self.hold: Callable[[bool], None] = lambda _: None
@@ -115,6 +117,8 @@ class UdpSocket:
             raise bind_error(exc, bind) from exc
         host, port = self._socket.getsockname()[:2]
         self.address: SocketAddr = SocketAddr(host, port)
+        pktinfo = (socket.IPPROTO_IPV6, IPV6_RECVPKTINFO) if bind.is_ipv6 else (socket.IPPROTO_IP, IP_PKTINFO)
+        self._has_pktinfo = host in ("0.0.0.0", "::") and self._offers(*pktinfo, 1)  # noqa: S104
 
     def close(self) -> None:
         """Close the socket. The caller must have cancelled the ``run`` task."""
@@ -190,8 +194,8 @@ class UdpSocket:
 
     def drain(self) -> list[Datagram]:
         """Read up to ``BATCH`` datagrams without blocking. With GRO, the last read may exceed that limit."""
-        if self._joins:
-            return self._read_gro()
+        if self._joins or self._has_pktinfo:
+            return self._read_with_ancillary()
         batch: list[Datagram] = []
         receive = self._socket.recvfrom
         errors = 0
@@ -210,8 +214,8 @@ class UdpSocket:
         self._counters.receive_errors += errors
         return batch
 
-    def _read_gro(self) -> list[Datagram]:
-        """Read a batch with GRO, where one system call may return several datagrams of one sender."""
+    def _read_with_ancillary(self) -> list[Datagram]:
+        """Read a batch and note the dialled addresses. With GRO, one call may return several datagrams."""
         if sys.platform == "win32":
             raise NotImplementedError
         batch: list[Datagram] = []
@@ -232,6 +236,8 @@ class UdpSocket:
             for _, kind, value in ancillary:
                 if kind == UDP_GRO:
                     (size,) = _JOINED_BYTES.unpack_from(value)
+                else:
+                    self._sources.note(address, value)
             if size >= len(data):
                 batch.append((data, address))
             else:
@@ -250,7 +256,7 @@ class UdpSocket:
         if is_segmented and sys.platform == "linux":
             segment = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_BYTES.pack(len(run[0])))]
             try:
-                self._socket.sendmsg(run, segment, 0, address)
+                self._send_from_dialled(run, segment, address)
             except OSError as exc:
                 if exc.errno not in _CANNOT_SEGMENT:
                     return self._dropped(len(run), exc, address)
@@ -265,6 +271,19 @@ class UdpSocket:
             self._can_segment = False  # Only GSO was refused, so send datagrams singly from now on.
         return failure
 
+    def _send_from_dialled(self, run: list[bytes], ancillary: list[Ancillary], address: Address) -> None:
+        """Send from the address that the peer has dialled, or from any if that one is gone."""
+        if sys.platform == "win32":
+            raise NotImplementedError
+        source = self._sources.pinned(address)
+        try:
+            self._socket.sendmsg(run, [*ancillary, source] if source else ancillary, 0, address)
+        except OSError as exc:
+            if source is None or not (exc.errno in _UNREACHABLE or exc.errno == errno.EINVAL):
+                raise
+            self._socket.sendmsg(run, ancillary, 0, address)
+            self._sources.forget(address)  # Only now do we know that the source was at fault.
+
     def _offers(self, level: int, option: int, value: int) -> bool:
         if sys.platform != "linux":
             return False
@@ -277,7 +296,10 @@ class UdpSocket:
     def send(self, data: bytes, address: Address) -> int:
         """Send one datagram; return 0 or the errno. The datagram is dropped if the send buffer is full."""
         try:
-            self._socket.sendto(data, address)
+            if self._sources.pins and address in self._sources.pins:
+                self._send_from_dialled([data], [], address)
+            else:
+                self._socket.sendto(data, address)
         except OSError as exc:
             return self._dropped(1, exc, address)
         self._counters.sent += 1
