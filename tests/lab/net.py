@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -76,6 +76,11 @@ class Host:
         subprocess.run(["ip", "-n", self.name, "-batch", "-"], input=lines, text=True, check=True)
 
 
+class Uplink(NamedTuple):
+    offered_bytes: int  # whole IP packets, also those that were dropped
+    queued_s: float
+
+
 class Lab:
     """Creates hosts and controls the paths between them. Delay and loss are per direction."""
 
@@ -116,9 +121,17 @@ class Lab:
         """Change every link, for packets sent from now on."""
         self._tell("link", delay_s, loss)
 
+    def line(self, host: Host, *, up: dict[str, float] | None = None, **both: float) -> None:
+        """Change fields of ``lab.line.Way`` on a host's line: in both directions, or only ``up``."""
+        self._tell("line", host.number, both | (up or {}), both)
+
+    def uplink(self, host: Host) -> Uplink:
+        """Return the state of a line that ``line`` has set up."""
+        return Uplink(*self._tell("uplink", host.number))
+
     def far(self, host: Host, *, delay_s: float) -> None:
         """Add a delay to every packet from or to a host."""
-        self._tell("far", host.number, delay_s)
+        self.line(host, delay_s=delay_s)
 
     def cut(self, *sides: Sequence[Host]) -> None:
         """Let hosts reach only those on the same side; hosts that are not listed form one side."""
@@ -138,11 +151,11 @@ class Lab:
 
     def thin(self, host: Host, bytes_per_s: float) -> None:
         """Limit a host's send rate; excess packets wait for up to 2 s, then they are dropped."""
-        self._tell("thin", host.number, bytes_per_s)
+        self.line(host, up={"bits_per_s": 8 * bytes_per_s, "buffer_s": 2.0})
 
     def mtu(self, host: Host, size: int) -> None:
         """Drop larger packets from or to a host without notice, as a tunnel further along the path does."""
-        self._tell("mtu", host.number, size)
+        self.line(host, mtu_bytes=size)
 
     def multicast(self, is_on: bool) -> None:
         """Switch multicast between the hosts on or off; many Wi-Fi networks block it."""

@@ -66,6 +66,19 @@ def test_loss(net: Lab) -> None:
     assert 126 <= came <= 194
 
 
+@pytest.mark.parametrize("is_up", [True, False])
+def test_a_line_has_a_rate_and_an_mtu_in_each_direction(net, is_up):
+    a, b = net.host(), net.host()
+    net.line(a if is_up else b, bits_per_s=160_000, buffer_s=1, mtu_bytes=1_000)
+    with a.udp() as out, b.udp() as into:
+        into.settimeout(ARRIVAL_S)
+        began = time.monotonic()
+        for size in (973, 972, 971):  # the headers have 28 bytes
+            out.sendto(bytes(size), into.getsockname())
+        assert [len(into.recv(2_000)) for _ in range(2)] == [972, 971]
+        assert time.monotonic() - began >= 0.1
+
+
 def reply(net: Lab, inner: Host, outer: Host, other: Host) -> tuple[int | None, int | None, bool, bool]:
     """Send from behind a router to two hosts; return the ports they see, and which of them can answer."""
     with (

@@ -22,8 +22,11 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
+from typing import Any
 
+from lab.line import Way
 from lab.metered import MeteredNat, Reading
 from lab.nat import UDP, Nat
 
@@ -34,7 +37,6 @@ TUNSETIFF = 0x400454CA
 IFF_TUN, IFF_NO_PI = 0x0001, 0x1000
 MAX_PACKET_BYTES = 65_535
 BATCH = 64
-MAX_QUEUE_S = 2.0  # queue of a card with limited rate, as long as in many home routers
 DEVICE = "eth0"
 WORLD = IPv4Network("32.0.0.0/3")  # addresses in many networks, which one host of the lab may stand for
 SETUP = """\
@@ -54,7 +56,7 @@ route add default dev {device}
 
 
 class Wire:
-    """Delay and loss per direction for all pairs, additional delays of hosts, and cuts."""
+    """Delay and loss per direction for all pairs, the lines of hosts, and cuts."""
 
     def __init__(self, prefix: str, seed: int, net: str) -> None:
         self._prefix = prefix
@@ -73,11 +75,10 @@ class Wire:
         self._udp_left: float = math.inf  # datagrams that still pass
         self._rejects_udp = False
         self._delay_s = self._loss = 0.0
-        self._far: dict[int, float] = {}  # additional delay of packets from or to a card
-        self._rates: dict[int, float] = {}  # bytes/s that a card may send, if limited
-        self._mtus: dict[int, int] = {}  # larger packets from or to a card vanish
-        self._busy_until: dict[int, float] = {}
-        self._under_way: list[tuple[float, int, int, bytes]] = []
+        self._ups: dict[int, Way] = {}  # of the cards that have a line
+        self._downs: dict[int, Way] = {}
+        # Time, serial, card, packet, and whether the card's line is still ahead.
+        self._under_way: list[tuple[float, int, int, bytes, bool]] = []
         self._serial = 0
         self._carried = 0
 
@@ -136,14 +137,15 @@ class Wire:
     def do_link(self, delay_s: float, loss: float) -> None:
         self._delay_s, self._loss = delay_s, loss
 
-    def do_far(self, number: int, delay_s: float) -> None:
-        self._far[self._fds[number]] = delay_s
+    def do_line(self, number: int, up: dict[str, Any], down: dict[str, Any]) -> None:
+        card = self._fds[number]
+        for ways, changes in ((self._ups, up), (self._downs, down)):
+            if changes:
+                ways[card] = replace(ways.get(card) or Way(self._rng), **changes)
 
-    def do_thin(self, number: int, bytes_per_s: float) -> None:
-        self._rates[self._fds[number]] = bytes_per_s
-
-    def do_mtu(self, number: int, size: int) -> None:
-        self._mtus[self._fds[number]] = size
+    def do_uplink(self, number: int) -> tuple[int, float]:
+        way = self._ups[self._fds[number]]
+        return way.offered_bytes, way.queued_s(time.monotonic())
 
     def do_sides(self, *sides: list[int]) -> None:
         self._sides = {self._fds[number]: side for side, members in enumerate(sides, 1) for number in members}
@@ -178,7 +180,7 @@ class Wire:
     # --- packets --------------------------------------------------------------------------------------------
 
     def _take(self, source: int) -> None:
-        arrival = time.monotonic() + self._delay_s
+        now, up = time.monotonic(), self._ups.get(source)
         for _ in range(BATCH):
             try:
                 packet = os.read(source, MAX_PACKET_BYTES)
@@ -189,25 +191,20 @@ class Wire:
                 if sent is None:
                     continue
                 packet = sent
-            if source in self._rates:
-                out = max(time.monotonic(), self._busy_until.get(source, 0.0))
-                if out > time.monotonic() + MAX_QUEUE_S:
-                    continue
-                self._busy_until[source] = out = out + len(packet) / self._rates[source]
-                arrival = out + self._delay_s
+            out = up.carry(len(packet), now) if up else now
+            if out is None:
+                continue
             for target in self._targets(source, packet):
                 if self._blocks and any(
                     ends in self._blocks for ends in ({source}, {target}, {source, target})
                 ):
                     continue
-                if self._mtus and any(
-                    len(packet) > self._mtus.get(one, math.inf) for one in (source, target)
-                ):
-                    continue
                 if self._sides.get(target) == self._sides.get(source) and self._rng.random() >= self._loss:
-                    self._serial += 1
-                    later = self._far.get(source, 0.0) + self._far.get(target, 0.0)
-                    heapq.heappush(self._under_way, (arrival + later, self._serial, target, packet))
+                    self._schedule(out + self._delay_s, target, packet, target in self._downs)
+
+    def _schedule(self, at: float, card: int, packet: bytes, is_line_ahead: bool) -> None:
+        self._serial += 1
+        heapq.heappush(self._under_way, (at, self._serial, card, packet, is_line_ahead))
 
     def _targets(self, source: int, packet: bytes) -> list[int]:
         if packet[9 if packet[0] >> 4 == 4 else 6] == UDP:
@@ -246,7 +243,11 @@ class Wire:
     def _deliver(self) -> None:
         queue, now = self._under_way, time.monotonic()
         while queue and queue[0][0] <= now:
-            _, _, fd, packet = heapq.heappop(queue)
+            at, _, fd, packet, is_line_ahead = heapq.heappop(queue)
+            if is_line_ahead:  # A buffer fills in the order of arrival, which is known only now.
+                if (arrival := self._downs[fd].carry(len(packet), at)) is not None:
+                    self._schedule(arrival, fd, packet, False)
+                continue
             if nat := self._nats.get(fd):
                 arrived = nat.into(packet)
                 if arrived is None:
