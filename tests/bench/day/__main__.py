@@ -1,4 +1,4 @@
-"""A laptop's ordinary day behind a router, beside version 0.3.0. Linux, root.
+"""A laptop's ordinary day behind a router, beside earlier releases. Linux, root.
 
     make day ARGS="--only meeting --match 'waking, no relay' --wakings 3 --source --no-released"
 
@@ -15,14 +15,14 @@ from pathlib import Path
 
 import anyio
 
-from bench.day import meeting, start, traffic
+from bench.day import lines, meeting, start, traffic, transfers
 from bench.day.cases import Case, shown
-from bench.day.town import OURS, RELEASED, open_town
+from bench.day.town import BEFORE_LINES, OURS, RELEASED, open_town
 from bench.rows import table
 from peers import released
 from peers.sidecar import command
 
-PARTS = ("traffic", "meeting", "start")
+PARTS = ("traffic", "meeting", "start", "lines")
 START_S = 150.0
 
 
@@ -34,7 +34,7 @@ def innermost(error: Exception) -> Exception:
 async def run(
     parts: Mapping[str, Sequence[Case]], programs: Mapping[str, Sequence[str]], logs: Path | None
 ) -> None:
-    """Run the cases at once, because they mostly wait. Only the start would disturb the meetings."""
+    """Run a part's cases at once, because they mostly wait. Parts that disturb each other take turns."""
     began = anyio.current_time()
 
     async def attempt(case: Case) -> None:
@@ -59,7 +59,7 @@ async def run(
 
     async with open_town(programs, logs) as town, anyio.create_task_group() as tasks:
         tasks.start_soon(in_order, "traffic")
-        tasks.start_soon(in_order, "meeting", "start")
+        tasks.start_soon(in_order, "meeting", "start", "lines")
 
 
 def main() -> int:
@@ -78,10 +78,12 @@ def main() -> int:
     add("--logs", type=Path, metavar="DIR", help="keep each sidecar's debug log and events there")
     options = parser.parse_args()
     versions = (OURS,) if options.no_released else (OURS, RELEASED)
+    on_lines = (OURS,) if options.no_released else (OURS, BEFORE_LINES)
     parts = {
         "traffic": traffic.cases(options.settle, options.window),
         "start": start.cases(versions, START_S),
         "meeting": meeting.cases(versions, options.away, options.wakings),
+        "lines": [*transfers.cases(on_lines), *lines.cases(on_lines)],
     }
     chosen = {
         name: [case for case in parts[name] if re.search(options.match, str(case))] for name in options.only
@@ -90,11 +92,12 @@ def main() -> int:
     if not cases:
         parser.error("no row matches")
     programs: dict[str, Sequence[str]] = {OURS: command(frozen=not options.source)}
-    if any(case.version != OURS for case in cases):
-        programs[RELEASED] = released.command(frozen=True, commit=released.FIFTH)
+    for version, commit in ((RELEASED, released.FIFTH), (BEFORE_LINES, released.SEVENTH)):
+        if any(version in case.version for case in cases):
+            programs[version] = released.command(frozen=True, commit=commit)
     if options.logs:
         options.logs.mkdir(parents=True, exist_ok=True)
-    print(f"{len(cases)} cases; meetings take some minutes, and traffic an hour", file=sys.stderr)
+    print(f"{len(cases)} cases; meetings and lines take some minutes, and traffic an hour", file=sys.stderr)
     anyio.run(run, chosen, programs, options.logs)
     rows = [row for case in cases for row in case.rows()]
     print(f"\n{table(rows)}\n\nload {os.getloadavg()[1]:.1f} on {os.cpu_count()} cores")

@@ -4,8 +4,12 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from math import inf
 
-from bench.day.town import RELEASED, Town
+from bench.day.town import OURS, Town
 from bench.rows import Row, median
+
+
+class AtLeast(float):
+    """A budget that is the smallest allowed figure."""
 
 
 @dataclass(frozen=True)
@@ -27,23 +31,27 @@ class Case:
         return f"{self.name}: {self.version}"
 
     def rows(self) -> Iterator[Row]:
-        """Judge the worst trial. The release is only shown."""
+        """Judge the worst trial. Releases and TCP are only shown."""
         for index, (unit, most) in enumerate(self.budgets.items()):
             values = [trial.figures[unit] for trial in self.trials]
-            worst, missing = max(values, default=inf), self.repeats - len(values)
+            sign, relation = (-1, ">=") if isinstance(most, AtLeast) else (1, "<=")
+            worst, missing = (
+                sign * max((sign * value for value in values), default=inf),
+                self.repeats - len(values),
+            )
             parts = [shown(worst, unit)] if values else []
             if len(values) > 1:
-                over = sum(most is not None and value > most for value in values)
+                over = sum(most is not None and sign * value > sign * most for value in values)
                 parts.append(f"p50 {shown(median(values), '')}, {over} of {len(values)} over")
             elif values and not index and self.trials[0].note:
                 parts.append(self.trials[0].note)
             if missing:
                 parts.append(f"{missing} not measured")
             name, value = "" if index else str(self), "; ".join(parts)
-            if most is None or self.version == RELEASED:
+            if most is None or not self.version.startswith(OURS):
                 yield Row(name, value)
             else:
-                yield Row(name, value, f"<= {most:g}", not missing and worst <= most)
+                yield Row(name, value, f"{relation} {most:g}", not missing and sign * worst <= sign * most)
 
 
 def shown(value: float, unit: str) -> str:

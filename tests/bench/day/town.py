@@ -22,6 +22,7 @@ from peers.serve import serving
 from peers.sidecar import LOOPBACK, Json, RpcError, Sidecar, sidecar
 
 OURS, RELEASED = "ours", "0.3.0"
+BEFORE_LINES = "0.5.0"  # the last release that did not adapt to slow lines
 RTT_S = 0.04
 PORT = 40_000
 SET_UP_S = 120.0  # for first meetings, which are not timed

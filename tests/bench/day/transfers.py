@@ -1,0 +1,166 @@
+"""Friends fetch a file over a laptop's uplink, beside the kernel's TCP on the same kind of line."""
+
+import asyncio
+import os
+import socket
+import struct
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, ExitStack, nullcontext
+from dataclasses import dataclass
+from functools import partial
+from math import inf
+from pathlib import Path
+
+import anyio
+
+from bench.day.cases import AtLeast, Case, Trial
+from bench.day.chat import Chat, open_room
+from bench.day.lines import BREAKS, LOST
+from bench.day.town import RTT_S, SET_UP_S, Town, enter
+from bench.rows import median
+from lab.net import Host
+from lab.wire import inside
+from peers.sidecar import Sidecar
+
+USED, SENT, PING = "% of the line", "bytes sent per 100 of the file", "ms ping"
+CHAT, DROPPED = "ms chat", "relays dropped"
+DIRECT_S = 5.0  # for hole punching
+SAMPLE_S = 0.5
+
+
+@dataclass(frozen=True)
+class Transfer:
+    up: dict[str, float]
+    seconds: float
+    budgets: Mapping[str, float | None]
+    friends: int = 1
+    is_relayed: bool = False
+    needs_core: bool = False
+
+    @property
+    def size(self) -> int:
+        """Return the bytes that the line could carry, so that no download ends early."""
+        return int(self.up["bits_per_s"] * self.seconds / 8)
+
+
+TRANSFERS = {
+    "1 Mbit/s up, buffer of 4 s, three fetch": Transfer(
+        {"bits_per_s": 1e6, "buffer_s": 4},
+        150,
+        {USED: AtLeast(80), PING: 1_000, CHAT: 1_000, LOST: 0, BREAKS: 0},
+        friends=3,
+    ),
+    "128 kbit/s up, by the relay": Transfer(
+        {"bits_per_s": 128e3, "buffer_s": 4},
+        120,
+        {USED: AtLeast(55), DROPPED: 0, LOST: 0, BREAKS: 0},
+        is_relayed=True,
+    ),
+    "2 Mbit/s, buffer of 20 ms": Transfer({"bits_per_s": 2e6, "buffer_s": 0.02}, 40, {SENT: 120, USED: None}),
+    "10 Mbit/s, 17 % of packets 15 ms late": Transfer(
+        {"bits_per_s": 10e6, "late_share": 0.17, "late_s": 0.015},
+        15,
+        {USED: None, SENT: None},
+        needs_core=True,
+    ),
+}
+
+
+def cases(versions: Sequence[str]) -> Iterator[Case]:
+    offered = Path("/proc/sys/net/ipv4/tcp_available_congestion_control").read_text().split()
+    for name, transfer in TRANSFERS.items():
+        for version in versions:
+            yield Case(name, version, transfer.budgets, partial(by_sidecar, transfer))
+        units = dict.fromkeys(unit for unit in transfer.budgets if unit in (USED, SENT, PING))
+        for controller in ("cubic", "bbr"):
+            if controller in offered:
+                yield Case(name, f"TCP {controller}", units, partial(by_tcp, transfer, controller))
+
+
+async def watch(transfer: Transfer, town: Town, host: Host, received: Callable[[], int]) -> dict[str, float]:
+    before, began, queues_s = town.net.uplink(host).offered_bytes, anyio.current_time(), []
+    while (seconds := anyio.current_time() - began) < transfer.seconds:
+        queues_s.append(town.net.uplink(host).queued_s)
+        await anyio.sleep(SAMPLE_S)
+    sent, count = town.net.uplink(host).offered_bytes - before, received()
+    return {
+        USED: 100 * 8 * count / seconds / transfer.up["bits_per_s"],
+        SENT: 100 * sent / count if count else inf,
+        PING: 1e3 * (RTT_S + median(queues_s)),
+    }
+
+
+async def by_sidecar(transfer: Transfer, town: Town, case: Case) -> Trial:
+    config = {"relay": town.config["relay"] | {"mode": "only"}} if transfer.is_relayed else {}
+    async with AsyncExitStack() as stack:
+        async with town.turn:
+            names = ["shares", *["fetches"] * transfer.friends]
+            laptops = [town.laptop(f"{case} {name}", case.version, config) for name in names]
+            me, *friends = [await stack.enter_async_context(one.app()) for one in laptops]
+        host, path = laptops[0].host, anyio.Path(town.folder / f"{laptops[0].name}.file")
+        await path.write_bytes(os.urandom(transfer.size))
+        topic, invitation = await open_room(town, me)
+        ticket = (await me.call("blob.add", path=str(path)))["ticket"]
+        chat = Chat(topic, [me, *friends])
+        with anyio.fail_after(SET_UP_S):
+            for friend in friends:
+                await enter(friend, invitation)
+            await chat.gathered()
+        await anyio.sleep(DIRECT_S)
+        async with town.turn if transfer.needs_core else nullcontext(), anyio.create_task_group() as tasks:
+            town.net.line(host, up=transfer.up)
+            links = relay_links(town, host)
+            for index, friend in enumerate(friends):
+                await friend.send("blob.get", ticket=ticket, path=f"{path}{index}")
+            tasks.start_soon(chat.talk, [me])
+            figures = await watch(transfer, town, host, lambda: sum(map(fetched, friends)))
+            figures[DROPPED] = links.isdisjoint(relay_links(town, host))
+            tasks.cancel_scope.cancel()
+        delays_ms = await chat.delays_ms()
+        figures |= {CHAT: median(delays_ms), LOST: delays_ms.count(inf), BREAKS: chat.breaks()}
+    return Trial(figures, ", ".join(chat.refusals()))
+
+
+def fetched(one: Sidecar) -> int:
+    return max((e["bytes"] for e in one.events if e["type"] == "blob.progress"), default=0)
+
+
+def relay_links(town: Town, host: Host) -> set[str]:
+    """Return the local ends of a host's established connections to the relay (proc_net(5))."""
+    (relay,) = (address for address, name in town.servers.items() if name == "relay")
+    remote = f"{struct.unpack('=I', socket.inet_aton(relay))[0]:08X}:0050"
+    rows = map(str.split, host.read("/proc/net/tcp").splitlines())
+    return {row[1] for row in rows if row[2:4] == [remote, "01"]}
+
+
+async def by_tcp(transfer: Transfer, controller: str, town: Town, case: Case) -> Trial:
+    """Send directly, with one flow for each friend."""
+    loop, count = asyncio.get_running_loop(), 0
+
+    def new_socket(host: Host) -> socket.socket:
+        with inside(host.name):
+            return sockets.enter_context(socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
+
+    async def receive(end: socket.socket) -> None:
+        nonlocal count
+        while data := await loop.sock_recv(end, 1 << 20):
+            count += len(data)
+
+    async with town.turn:
+        here, there = town.net.host(nat="metered"), town.net.host()
+        town.net.line(here, up=transfer.up)
+    with ExitStack() as sockets:
+        listener = new_socket(there)
+        listener.bind((there.address, 0))
+        listener.listen()
+        async with town.turn if transfer.needs_core else nullcontext(), anyio.create_task_group() as tasks:
+            senders = [new_socket(here) for _ in range(transfer.friends)]
+            for sender in senders:
+                sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, controller.encode())
+                await loop.sock_connect(sender, listener.getsockname())
+                tasks.start_soon(receive, sockets.enter_context((await loop.sock_accept(listener))[0]))
+            for sender in senders:
+                tasks.start_soon(loop.sock_sendall, sender, bytes(transfer.size))
+            figures = await watch(transfer, town, here, lambda: count)
+            tasks.cancel_scope.cancel()
+    return Trial(figures)
