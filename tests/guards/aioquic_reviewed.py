@@ -50,6 +50,8 @@ _OVERRIDDEN: dict[str, str] = {
     "Context._set_peer_certificate": "492eec334d44a975",
     # Our override derives the TLS exporter's secret beside the server's first application key.
     "Context._setup_traffic_protection": "d3b37a2c51f2d3ff",
+    # Our override adapts the thresholds to reordering, and omits aioquic's MTU discovery, which is off.
+    "QuicPacketRecovery._detect_loss": "b6149cde7241e2bb",
     # Our override rejects a client that presents no public key.
     "Context._server_handle_certificate": "bb479a368cd22382",
 }

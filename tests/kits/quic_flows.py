@@ -20,7 +20,7 @@ class Outcome:
 
 
 def transfer(bits_per_s, rtt_s, buffer_s, seconds, *, flows=(NAME,), apart_s=0.0, loss=0.0, seed=1, **way):
-    """Start the flows ``apart_s`` after each other, then measure for ``seconds``. ``way`` is for the uplink."""
+    """Start the flows ``apart_s`` apart, then measure for ``seconds``. ``way`` sets the uplink."""
     net = QuicNet(seed, latency_s=rtt_s / 2, loss=loss, bandwidth_bps=bits_per_s, queue_s=buffer_s)
     net.is_recording = False
     vars(net.up).update(way)

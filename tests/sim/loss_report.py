@@ -2,7 +2,7 @@
 
 Deterministic except for key material. One stream, messages of 512 bytes over 20 Mbit/s, 50 ms and a queue of
 100 ms, on a virtual clock with the production endpoints. Then the shares of competing flows in the same
-queue.
+queue, and transfers over slow, shallow and reordering lines.
 """
 
 from __future__ import annotations
@@ -10,11 +10,22 @@ from __future__ import annotations
 import argparse
 from math import inf
 
+from kits.quic_flows import transfer
 from kukuri_sidecar.proto.quic.congestion import NAME
 from proto.quic.test_congestion import delivery_times, rates
 
 CASES = ((0.0, 1_000, 5), (0.01, 1_000, 10), (0.05, 1_000, 10), (0.2, 100, 20))
 RIVALS = ((NAME, NAME), (NAME, "cubic"), ("cubic", "cubic"))
+# Each line's number of flows, then the arguments of ``transfer``.
+LINES = {
+    "1 Mbit/s, buffer 4 s": (3, (1e6, 0.04, 4, 180), {"apart_s": 7}),
+    "2 Mbit/s, buffer 20 ms": (1, (2e6, 0.04, 0.02, 20), {}),
+    "10 Mbit/s, 17 % 15 ms late": (1, (10e6, 0.04, 0.1, 5), {"late_share": 0.17, "late_s": 0.015}),
+    "10 Mbit/s, 3 % loss": (1, (10e6, 0.05, 0.1, 5), {"loss": 0.03}),
+    "128 kbit/s, endless buffer": (1, (128e3, 0.1, inf, 90), {}),
+    "64 kbit/s, RTT 2.5 s, 5 % loss": (3, (64e3, 2.5, 4, 200), {"loss": 0.05}),
+    "30 kbit/s, RTT 0.7 s": (3, (30e3, 0.7, 4, 200), {}),
+}
 
 
 def main() -> None:
@@ -42,6 +53,12 @@ def main() -> None:
             shares, dropped = rates(*pair, queue_s=queue_s)
             both = " : ".join(f"{share:.1f}" for share in shares)
             print(f"| {' and '.join(pair)}, {queue_s * 1e3:.0f} ms | {both} | {dropped:.1%} |", flush=True)
+    print("\n| line | flows | used | median queue s | sent / delivered |\n|---|---|---|---|---|")
+    for name, (count, line, options) in LINES.items():
+        for controller in (NAME, "cubic"):
+            got = transfer(*line, flows=(controller,) * count, **options)
+            figures = f"{got.used:.0%} | {got.queue_s:.2f} | {got.sent_ratio:.2f}"
+            print(f"| {name} | {count} {controller} | {figures} |", flush=True)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,8 @@ which every packet was queued caps the window at ``delivery rate * (minimum RTT 
 With 1 % loss, a 50 ms RTT and 1,000 messages/s, the 99th percentile of delivery times is 0.1 s, against 8.7 s
 with Reno. Competing with Cubic, this controller takes half of the bandwidth if the bottleneck has a 100 ms
 queue, and most of the bandwidth with a 20 ms queue (tests/proto/quic/test_congestion.py). It has not been
-tested with traffic policers or very large bandwidth-delay products.
+tested with traffic policers or very large bandwidth-delay products. In a buffer of a second, it yields to
+Cubic at first and takes about a minute to regain its half.
 """
 
 from __future__ import annotations
@@ -69,13 +70,13 @@ OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
 # After a queue overflow we cap the window at ``OVERRUN_CUT * window``, as in BBRv2. Each round trip then
 # multiplies the cap by CEILING_GROWTH and adds one packet, so the window recovers within 20 round trips.
 OVERRUN_CUT, CEILING_GROWTH = 0.7, 1.02
-FLOOR_PACKETS = 16  # Minimum window without a queue, so that a burst of losses cannot stall a slow sender.
+FLOOR_PACKETS = 16  # Minimum window without a queue, so that losses cannot stall a slow sender.
 LEAST_PACKETS = 2.5  # Minimum window behind a queue. It holds two packets of the largest size.
 HEADROOM_PACKETS = 4
 PERSISTENT_CONGESTION_PACKETS = 4
 TOLERATED_QUEUE_S = 0.15  # More than an ordinary buffer holds, so that we do not yield to Cubic there.
-# Above this loss rate over about so many packets, we tolerate no queue. If the buffer overflows, that ends the
-# loss. If the loss is random, it costs little, because a queue means that the line is full.
+# Above this loss rate over about so many packets, we tolerate no queue. If the buffer overflows, that ends
+# the loss. If the loss is random, it costs little, because a queue means that the line is full.
 HEAVY_LOSS, HEAVY_LOSS_PACKETS = 0.07, 200
 QUEUE_CAP_GROWTH = 1.125  # For each round that fills the window and sees no queue.
 DRAIN_GAIN = 0.5  # As in BBRv2's ProbeRTT.
@@ -185,7 +186,7 @@ class BandwidthModel(QuicCongestionControl):
         if self._round_start == -inf:  # The very first ACK only starts the rate measurement.
             self._round_start, self._acked = now, 0
         elif now >= self._round_start + self.rtt_s and not self._min_rtt.is_draining:
-            # Behind a long queue, a part of a round trip would show the rate of the line, not our share of it.
+            # Behind a long queue, a part of a round trip would show the line's rate, not our share of it.
             is_queued = self.rtt_s + TOLERATED_QUEUE_S < self._round_rtt_s < inf
             if not is_queued or now >= self._round_start + self._round_rtt_s:
                 self._end_round(now)
@@ -239,11 +240,14 @@ class BandwidthModel(QuicCongestionControl):
         self._start_round(now)
 
     def _cap_queue(self, best: float) -> None:
-        if self._round_rtt_s > self.rtt_s + TOLERATED_QUEUE_S:
-            cap = self._bandwidths[-1] * (self.rtt_s + TOLERATED_QUEUE_S)
+        tolerated_s = self.rtt_s + TOLERATED_QUEUE_S
+        if self._round_rtt_s > tolerated_s:
+            cap = self._bandwidths[-1] * tolerated_s
             self._is_startup = False
         elif self._mean_loss > HEAVY_LOSS and self._round_rtt_s > self.rtt_s:
             cap = best * self.rtt_s
+        elif self._mean_loss > HEAVY_LOSS:
+            cap = self._queue_cap
         else:
             cap = QUEUE_CAP_GROWTH * self._queue_cap
         # The same addition for every flow evens out their shares.

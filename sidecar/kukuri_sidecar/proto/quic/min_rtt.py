@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from math import inf
 
-# Renewals fall on multiples of this period on the clock. So all our connections drain together, and none takes
-# the queue of the others for distance.
+# Renewals fall on multiples of this period on the clock. So all our connections drain together, and none
+# takes the queue of the others for distance.
 PERIOD_S = 10.0
+PERIOD_RTTS = 12  # A drain takes up to three round trips, so the period doubles until it holds this many.
 RTT_FLOOR_S = 0.001  # aioquic's timer granularity
 # A queue is standing if every sample for STANDING_S was QUEUE_S above the lowest. A busy CPU causes less.
 QUEUE_S, STANDING_S = 0.05, 1.0
@@ -40,6 +41,7 @@ class MinRtt:
         elif self.is_draining:
             # The drain ends with the ACK of a packet that was sent after it took effect.
             self.is_draining = now - rtt_s <= self._drained_at
+            self._schedule(now)
         elif is_window_full and now >= max(self._renew_at, self._no_queue_at + STANDING_S):
             self.is_draining, self._drained_at = True, inf
             self._renew(rtt_s, now)
@@ -50,4 +52,10 @@ class MinRtt:
 
     def _renew(self, rtt_s: float, now: float) -> None:
         self.value_s = max(rtt_s, RTT_FLOOR_S)
-        self._renew_at = (now // PERIOD_S + 1) * PERIOD_S
+        self._schedule(now)
+
+    def _schedule(self, now: float) -> None:
+        period_s = PERIOD_S
+        while period_s < PERIOD_RTTS * self._lowest_s:
+            period_s *= 2
+        self._renew_at = (now // period_s + 1) * period_s

@@ -1,7 +1,7 @@
 """Loss detection that adapts to a path that reorders packets, like RACK (RFC 8985 section 6.2).
 
-The thresholds of RFC 9002 apply until a packet that we declared lost is acknowledged. For a while, a packet is
-then lost only if it is later than that one was, however many have overtaken it.
+The thresholds of RFC 9002 apply until a packet that we declared lost is acknowledged. For a while, a packet
+is then lost only if it is later than that one was, however many have overtaken it.
 """
 
 from __future__ import annotations
