@@ -10,7 +10,8 @@ from kukuri_sidecar.proto.quic.congestion import FLOOR_PACKETS, NAME, BandwidthM
 THREE = (NAME,) * 3
 
 
-@pytest.mark.parametrize("seconds", [15, pytest.param(240, marks=pytest.mark.long)])
+# A latecomer takes the queue for distance, until two or three drains have corrected that.
+@pytest.mark.parametrize("seconds", [40, pytest.param(240, marks=pytest.mark.long)])
 def test_three_downloads_keep_a_deep_buffer_short(seconds):
     got = transfer(1e6, 0.04, 4, seconds, flows=THREE, apart_s=4)
     assert got.used > 0.9
