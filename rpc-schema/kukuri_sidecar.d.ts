@@ -1518,8 +1518,8 @@ export interface NodeTicketResult {
 export interface PeerConnectParams {
   /** A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`). Pasted text is cleaned: white space, invisible characters, case, width, and quotes or punctuation around it do not matter. */
   peer: string;
-  /** Time limit in milliseconds for the whole call: finding addresses, and dialling all of them. Default: 10000. */
-  timeout_ms?: number;
+  /** Time limit in milliseconds for the whole call: finding addresses, and dialling all of them. null: 10,000, or longer on a slow line. Default: null. */
+  timeout_ms?: number | null;
   /** true: also connect to this peer after every restart, until `peer.disconnect`. Default: false. */
   persist?: boolean;
 }

@@ -1405,8 +1405,8 @@ class PeerConnectParams(TypedDict, total=False):
     """Params of `peer.connect`."""
     peer: Required[str]
     """A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`). Pasted text is cleaned: white space, invisible characters, case, width, and quotes or punctuation around it do not matter."""
-    timeout_ms: int
-    """Time limit in milliseconds for the whole call: finding addresses, and dialling all of them."""
+    timeout_ms: int | None
+    """Time limit in milliseconds for the whole call: finding addresses, and dialling all of them. null: 10,000, or longer on a slow line."""
     persist: bool
     """true: also connect to this peer after every restart, until `peer.disconnect`."""
 

@@ -15,6 +15,11 @@ from aioquic.quic import connection, crypto, packet_builder, rangeset, recovery,
 
 # Source hashes of the aioquic methods that our subclasses override.
 _OVERRIDDEN: dict[str, str] = {
+    # Our override counts large losses. The method must work with our SentPacket and Pacer classes.
+    "QuicPacketRecovery._on_packets_lost": "37115b177d1510ed",
+    # Our override forgets the old path's delays, and assumes that a server moves only here.
+    # We set ``_max_datagram_size`` ourselves, and assume that aioquic leaves it alone on a change of path.
+    "QuicConnection._promote_network_path": "d70954d0569a25ed",
     # Our override installs a TLS context that uses raw public keys instead of X.509.
     "QuicConnection._initialize": "e91932f725a7f3fb",
     # Our override records that an ACK arrived and how long the peer delayed it.
@@ -81,13 +86,9 @@ _RELIED_ON: dict[str, str] = {
     "QuicConnection._queue_stream": "027224a1b0af095f",
     # Our SentPacket relies on this callback to queue a stream that has lost data or is finished.
     "QuicConnection._on_stream_data_delivery": "f0c84a326875fc64",
-    # We set ``_max_datagram_size`` ourselves, and assume that aioquic leaves it alone on a change of path.
-    "QuicConnection._promote_network_path": "d70954d0569a25ed",
     # We assume that these two work with our SentPacket in place of aioquic's.
     "QuicPacketRecovery.reschedule_data": "e5e94d43af359168",
     "QuicPacketRecovery._in_persistent_congestion": "3206db59998e6e96",
-    # We assume that ``_on_packets_lost`` works with our SentPacket and Pacer classes in place of aioquic's.
-    "QuicPacketRecovery._on_packets_lost": "37115b177d1510ed",
     # We rely on this method storing the final size of a reset stream in ``highest_offset``.
     "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",
     # We rely on this method accepting a byte range that spans several STREAM frames.

@@ -99,3 +99,11 @@ def test_pauses_grow_to_their_bound(rng: Random) -> None:
     pauses = [retry_pause_s(failures, rng) for failures in range(1, 40)]
     assert pauses[0] <= 2 * RETRY_MIN_S
     assert all(RETRY_MAX_S / 2 <= pause <= RETRY_MAX_S for pause in pauses[12:])
+
+
+def test_any_frame_shows_that_a_busy_relay_lives(served: RelayClient) -> None:
+    (ping,) = served.on_deadline(served.deadline())
+    served.receive(wire.encode_ping(bytes(8)), served.deadline() - 1)
+    assert served.on_deadline(served.deadline()) == [ping]
+    with pytest.raises(RelayEnded, match="silent"):
+        served.on_deadline(served.deadline())

@@ -92,9 +92,7 @@ class Friends:
             author, payload = rng.choice(self.laptops), rng.randbytes(rng.choice((40, 40, 300, 3_000)))
             began = self.town.now
             await author.say(self.topic_id, payload, if_busy="wait")
-            for reader in self.laptops:
-                if reader is not author:
-                    await self._hears(reader, {payload})
+            await self.all_hear(author, payload)
             took_s.append(self.town.now - began)
             await sleep(rng.uniform(0, 6))
         return took_s
@@ -157,13 +155,14 @@ class Friends:
                 if peer["faults"]:
                     raise Broken(f"{number} has penalised a friend: {peer['faults']}")
 
-    async def _hears(self, reader, payloads):
-        def has_all():
-            return payloads <= {
-                getattr(one, "payload_b64", None) for one in reader.events[self._read[reader] :]
-            }
+    async def all_hear(self, author, payload):
+        def has_heard(reader):
+            return any(
+                getattr(one, "payload_b64", None) == payload for one in reader.events[self._read[reader] :]
+            )
 
-        await self._until(has_all, f"{self.laptops.index(reader)} lacks a message")
+        readers = [one for one in self.laptops if one is not author]
+        await self._until(lambda: all(map(has_heard, readers)), "a message does not arrive")
 
     async def _until(self, is_true, complaint):
         began = self.town.now

@@ -127,6 +127,10 @@ class Getting:
         """Return whether a call has found a provider of the blob."""
         return any(call.search and call.search.has_found for call in self._calls.get(blob_hash, ()))
 
+    def receiving(self) -> set[str]:
+        """Return the hashes of all such blobs, in hex."""
+        return {one.hex() for one in self._calls if self.is_receiving(one)}
+
     def is_fetching(self, blob_hash: BlobHash) -> bool:
         """Return whether any call for the blob is running."""
         return blob_hash in self._calls

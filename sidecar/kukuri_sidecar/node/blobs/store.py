@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import accumulate
@@ -419,9 +419,11 @@ class Store:
                 delete_tree(path)  # That of a folder is a directory.
             self._write_partials()
 
-    def expire(self, now_s: float) -> None:
+    def expire(self, now_s: float, running: Container[str] = ()) -> None:
         """Delete the partial files that have not grown for ``PARTIAL_KEPT_S``."""
-        for path in list(self.unfinished):
+        for path, record in list(self.unfinished.items()):
+            if record.hash in running:  # After a long sleep, its file only looks old.
+                continue
             if not os.path.exists(path) or os.path.getmtime(path) + PARTIAL_KEPT_S <= now_s:
                 self.forget_partial(path)
 

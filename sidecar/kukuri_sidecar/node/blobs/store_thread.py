@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -75,10 +75,10 @@ class StoreThread:
             await self.expire()
         return self.store
 
-    async def expire(self) -> None:
+    async def expire(self, running: Container[str] = ()) -> None:
         """Remove the expired partial files, and what is due in rooms that were left."""
         try:
-            await self.run((await self.loaded()).expire, self._wall_ms() / 1000)
+            await self.run((await self.loaded()).expire, self._wall_ms() / 1000, running)
             await self.run(self.store.age_left_trash, self._wall_ms())
             await self.run(self.store.erase_left_plain)
         except SidecarError as exc:

@@ -75,7 +75,7 @@ class Transfers:
 
     async def sweep(self) -> None:
         """Remove the expired partial files, and report the blobs that can no longer be served."""
-        await self.thread.expire()
+        await self.thread.expire(self._getting.receiving())
         await self.thread.run(self.drafts.expire)
         await to_thread.run_sync(self._check_files)
 

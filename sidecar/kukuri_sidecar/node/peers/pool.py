@@ -22,6 +22,7 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.connection import NOBODY
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser, LossKind
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.absences import Absences
@@ -51,6 +52,8 @@ from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import REACHES_MORE, NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.node.transport import Transport
+from kukuri_sidecar.proto.patience import Fixed
+from kukuri_sidecar.proto.quic.limits import LONGEST_DIAL_S
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
@@ -489,7 +492,7 @@ class PeerPool(Service):
         PeerBlocked and the errors of ``QuicEndpoint.dial``.
         """
         self._require_dialable(endpoint_id)
-        with anyio.move_on_after(timeout_s):
+        with own_line().move_on_after(timeout_s, REQUEST_ROUND_TRIPS):
             while self.is_in_doubt(endpoint_id):  # noqa: ASYNC110 - any packet ends the doubt, without an event
                 await anyio.sleep(DOUBT_POLL_S)
             peer = record_of(self._peers, endpoint_id)
@@ -503,6 +506,8 @@ class PeerPool(Service):
                 # Raise a copy, so that the stored error does not keep a traceback and its frames alive.
                 raise copy(peer.last_error) or Refused("the connection was closed at once", reason="closed")
             return peer.connections[-1]
+        if not isinstance(timeout_s, Fixed) and self._endpoint.is_answered(endpoint_id):
+            return await self.dial(endpoint_id, Fixed(LONGEST_DIAL_S))
         tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
         raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
 

@@ -251,7 +251,12 @@ class DhtClient:
                 self.silent[transaction.to.host] = None
             self._late(transaction, fate, now)
         for operation in list(self._operations.values()):
-            if now >= self._wake_at(operation):
+            if now < self._wake_at(operation):
+                continue
+            if now < (turn_at := max(self.inflight.pace.next_at, self.limits.any_query_at(now))):
+                # An earlier look-up has taken this turn, so trying each candidate would be in vain.
+                (operation.lookup if operation.writes is None else operation.writes).wake_at = turn_at
+            else:
                 self._advance(operation, now)
         self._feed_starved(now)
         if now >= self.limits.deadline():

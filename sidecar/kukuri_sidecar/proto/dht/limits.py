@@ -45,8 +45,11 @@ class SendLimits:
 
     def query_at(self, host: str, now: float) -> float:
         """Return the earliest time, ``now`` or later, at which the rate limits allow a query to ``host``."""
-        wait_s = self._bucket.wait_s(now)
-        return max(self._host_at(host, now), now + wait_s)
+        return max(self._host_at(host, now), self.any_query_at(now))
+
+    def any_query_at(self, now: float) -> float:
+        """Return the same for a host that we have not asked lately."""
+        return now + self._bucket.wait_s(now)
 
     def count_query(self, host: str, now: float) -> None:
         """Record that we are sending ``host`` a query. Call ``query_at`` first to check the rate limits."""

@@ -194,7 +194,7 @@ class FastConnection(FastReceive):
 
     def _promote_network_path(self, network_path: QuicNetworkPath) -> None:
         super()._promote_network_path(network_path)
-        self.full.try_soon()
+        self.path_changed()
 
     def _replenish_connection_ids(self) -> None:
         super()._replenish_connection_ids()

@@ -48,10 +48,6 @@ class FullPackets:
         self._losses = self._trials = 0
         self._trial_at = -inf
 
-    def try_soon(self) -> None:
-        """Skip the pause, as the peer has moved."""
-        self._trial_at = -inf
-
     def tried(self, number: int, address: Address | None, now: float, answer_s: float) -> None:
         """Await the ACK of a padded packet. ``address`` is None for the path in use."""
         self._awaited[number], self.is_watching = (address, now + QUICK_TRIALS * answer_s + 1), True

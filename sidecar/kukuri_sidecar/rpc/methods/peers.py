@@ -35,6 +35,7 @@ from kukuri_sidecar.errors import (
     UdpBlocked,
     UnknownPeer,
 )
+from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import (
     MS_PER_S,
@@ -50,20 +51,20 @@ from kukuri_sidecar.rpc.registry import rpc
 if TYPE_CHECKING:
     from kukuri_sidecar.node.peers import info as peer_info
 
+CONNECT_S = 10.0
+
 
 class PeerConnectParams(Params):
     """Params of `peer.connect`."""
 
     peer: PeerText
     timeout_ms: Annotated[
-        int,
+        Annotated[int, Meta(ge=1, le=MAX_TIMEOUT_MS)] | None,
         Meta(
-            ge=1,
-            le=MAX_TIMEOUT_MS,
             description="Time limit in milliseconds for the whole call: finding addresses, and dialling all "
-            "of them.",
+            "of them. null: 10,000, or longer on a slow line.",
         ),
-    ] = 10_000
+    ] = None
     persist: Annotated[
         bool,
         Meta(description="true: also connect to this peer after every restart, until `peer.disconnect`."),
@@ -276,7 +277,8 @@ async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResu
     `peer.disconnect`, and is never closed to make room for others.
     """
     hint = read_peer(params.peer)
-    peer = await call.server.node.peers.connect(hint, params.timeout_ms / MS_PER_S, persist=params.persist)
+    timeout_s = CONNECT_S if params.timeout_ms is None else Fixed(params.timeout_ms / MS_PER_S)
+    peer = await call.server.node.peers.connect(hint, timeout_s, persist=params.persist)
     return PeerConnectResult(
         endpoint_id=peer.endpoint_id.hex(),
         path=literal(peer.path),
