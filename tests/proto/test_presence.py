@@ -303,3 +303,13 @@ def test_the_list_and_the_traffic_have_a_bound(rng, monkeypatch, beyond):
     assert BURST_BYTES * 0.9 < sent[0] <= BURST_BYTES
     assert sent[1] <= BYTES_PER_S + 400
     assert sum(sent) == len(cy.members()) * (115 + MAX_STATE_BYTES)
+
+
+@pytest.mark.parametrize(("rtt_s", "wait_s"), [(0.7, SUSPECT_S), (2.5, 20), (99, 48)])
+def test_a_suspect_has_longer_to_answer_on_a_slow_line(rng, rtt_s, wait_s):
+    one = Roll(access_to(TOPIC, None), ADA, rng, lambda: 1_000, lambda _: rtt_s)
+    meet(one, BEN)
+    hear(one, message := said(roll(CY, rng)))
+    hear(one, Present(((SUSPECTED, message.records[0][1]),)))
+    assert not run(one, 0.9 + wait_s)[0]
+    assert run(one, 1.1 + wait_s)[0] == [Change(CY.endpoint_id, None, is_timeout=True)]

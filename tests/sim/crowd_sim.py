@@ -132,6 +132,9 @@ class Member:
     def clock_ms(self, peer: EndpointId, *, refresh: bool = False) -> int | None:
         return self.sim.by_id[peer].wall_ms() if self.speaks(peer) else None
 
+    def rtt_s(self, peer: EndpointId) -> float:
+        return 0.0
+
     def speaks(self, peer: EndpointId) -> bool:
         other = self.sim.by_id.get(peer)
         return other is not None and other.node.number in self.node.connections

@@ -5,6 +5,7 @@ from __future__ import annotations
 # Ours: a line of 2.5 s with a full buffer. A peer controls its own round trip, so more does not count.
 MOST_RTT_S = 6.0
 ANSWER_ROUND_TRIPS = 4.0  # One for the answer, and three to notice and repair a lost packet.
+EXCHANGE_ROUND_TRIPS = 8.0  # For several steps in a row, such as a handshake, a proof and a question.
 
 
 class Fixed(float):

@@ -78,3 +78,7 @@ def test_a_topic_that_we_leave_gives_out_what_the_host_has_said_there() -> None:
     assert [one.frame for one in queue.take_topic(A)] == [b"A1", b"A2"]
     assert queue.topics() == [B]
     assert queue.size == 2
+
+
+def test_a_long_round_trip_alone_does_not_make_a_payload_late() -> None:
+    assert [held("A1").is_late(age_s, 2.5) for age_s in (9.9, 10, 10.1)] == [False, True, True]

@@ -42,6 +42,9 @@ class Clocks(dict):
 class PlainNeighbors:
     """Neighbours that cannot give a verdict, as Rust nodes and released sidecars."""
 
+    def rtt_s(self, peer: EndpointId) -> float:
+        return 0.0
+
     def speaks(self, peer: EndpointId) -> bool:
         return False
 

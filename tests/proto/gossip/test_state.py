@@ -487,3 +487,12 @@ def test_any_history_keeps_the_invariants(history: list[tuple[GossipInput, float
 @settings(max_examples=50, deadline=None)
 def test_the_same_history_gives_the_same_effects(history: list[tuple[GossipInput, float, bool]]) -> None:
     assert replay(history, GossipCoreConfig()) == replay(history, GossipCoreConfig())
+
+
+@pytest.mark.parametrize(("rtt_s", "wait_s"), [(0.6, 5), (2, 16), (99, 48)])
+def test_a_join_keeps_its_connection_longer_on_a_slow_line(rtt_s: float, wait_s: float) -> None:
+    core = new_core(rtt_s=lambda _: rtt_s)
+    core.handle(JoinTopic(TOPIC, (peer_id(1),)), now := 0.0)
+    while core.needs(peer_id(1)):
+        core.on_deadline(now := core.deadline())
+    assert now == wait_s

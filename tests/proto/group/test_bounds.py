@@ -149,3 +149,17 @@ def test_a_device_that_was_alone_waits_for_a_keeper_but_not_for_ever():
         polled(exchange, now)
         assert exchange.is_open(member.device.endpoint_id) == is_open
         assert exchange.deadline() == (inf if is_open else 1.0 + KEEPER_WAIT_S)
+
+
+@pytest.mark.parametrize(
+    ("rtt_s", "moves_until", "wait_s"), [(0.3, 0, 2.5), (2, 0, 16), (99, 0, 48), (0, 11, 12.5), (0, inf, 60)]
+)
+def test_the_wait_for_a_keeper_follows_its_round_trip_and_its_progress(rtt_s, moves_until, wait_s):
+    owner, now = founded(), 1.0
+    admitted(owner, "keeper")
+    member, exchange = admitted(owner), Exchange(owner, lambda: (rtt_s, min(now, moves_until)))
+    greet(exchange, member)
+    polled(exchange, now)
+    while not exchange.is_open(member.device.endpoint_id):
+        polled(exchange, now := exchange.deadline())
+    assert now == 1 + wait_s

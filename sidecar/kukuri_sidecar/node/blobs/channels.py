@@ -16,6 +16,7 @@ from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.blobs.constants import ALPN
 from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 
 PARALLEL_DIALS = 64  # to providers without a connection; a neighbour never waits for them
@@ -65,9 +66,10 @@ class Channels:
         return opened[0]
 
     async def is_at_hand(self, peer: EndpointId) -> bool:
-        """Return whether a provider is still connected, or again within ``REDIAL_S``."""
+        """Return whether a provider is still connected, or again after a quick dial."""
         if (peer, ALPN) not in self._attempts:
-            with anyio.move_on_after(REDIAL_S), suppress(SidecarError, StreamBroken):
+            wait_s = patience_s(REDIAL_S, self.peers.links.rtt_s(peer), 3)
+            with anyio.move_on_after(wait_s), suppress(SidecarError, StreamBroken):
                 await self.open(peer)
         return self.peers.has_open(peer, ALPN)
 

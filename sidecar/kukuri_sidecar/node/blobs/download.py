@@ -11,7 +11,7 @@ from kukuri_sidecar.node.blobs.channels import Channels
 from kukuri_sidecar.node.blobs.constants import MAX_WINDOW_BYTES
 from kukuri_sidecar.node.blobs.partial import Partial
 from kukuri_sidecar.node.blobs.progress import INTERVAL_S, Progress
-from kukuri_sidecar.node.blobs.search import CHECK_S, Search
+from kukuri_sidecar.node.blobs.search import Search
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.blobs.wanted import Wanted
 from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, ResponseReader
@@ -66,7 +66,9 @@ class Download:
             while not reader.is_done:
                 received += await self._take(stream, reader, partial)
                 now = anyio.current_time()
-                if not reader.is_done and (now >= since + CHECK_S or now >= self._search.deadline):
+                if not reader.is_done and now >= min(
+                    since + self._search.check_s(stream), self._search.deadline
+                ):
                     self._judge(peer, received / (now - since), now)
                     since, received = now, 0
             return True

@@ -14,6 +14,7 @@ from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.node.topics.presence import Presence
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PROVIDERS = 64
@@ -102,7 +103,7 @@ class Providers:
         peers.leases.hold(peer, self)
         try:
             await peers.dial(peer, topic.context.config.connect.timeout_ms / 1000)
-            with anyio.move_on_after(PROOF_S):
+            with anyio.move_on_after(patience_s(PROOF_S, peers.links.rtt_s(peer), EXCHANGE_ROUND_TRIPS)):
                 while topic.is_open and self.is_possible(peer) and not self._may_learn(topic, peer):
                     is_asked = is_asked or topic.part(Joining).ask_for_proof(peer)
                     await anyio.sleep(PROOF_POLL_S)

@@ -31,6 +31,7 @@ from kukuri_sidecar.node.blobs.failures import failure_of
 from kukuri_sidecar.node.blobs.providers import MAX_PROVIDERS, Providers
 from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken
 from kukuri_sidecar.node.blobs.wanted import Wanted
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.bao import LAST_CHUNK, MAX_PROOF_BYTES, proven_size
 from kukuri_sidecar.wire.blob_request import BUSY, CHANGED, Get, Run, encode_get
 from kukuri_sidecar.wire.ids import EndpointId
@@ -80,6 +81,13 @@ class Search:
     def renew(self) -> None:
         """Count the time without progress from now."""
         self.deadline = anyio.current_time() + self._wanted.timeout_s
+
+    def check_s(self, stream: Stream) -> float:
+        """Return how long a provider may be silent."""
+        connection = stream.connection
+        # A connection that only receives measures seldom, so that of gossip may know better.
+        rtt_s = max(connection.rtt_s or 0.0, self._channels.peers.links.rtt_s(connection.peer))
+        return patience_s(CHECK_S, rtt_s, EXCHANGE_ROUND_TRIPS)
 
     def excuse(self, since: float) -> None:
         """Do not count the time ``since`` then, in which the call has waited for this node."""
@@ -218,7 +226,7 @@ class Search:
                 await self._reach(peer)
                 async with line.slots:
                     with self.request(await self._channels.open(peer), LAST_CHUNK) as stream:
-                        with anyio.fail_after(CHECK_S):
+                        with anyio.fail_after(self.check_s(stream)):
                             proof = await _answer(stream, line)
                         found.append((peer, proven_size(self._wanted.hash, proof)))
                 if peer not in self._answered:

@@ -19,6 +19,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.direct.limits import MAX_IDS
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.direct import DirectGreeting, DirectMessage, DirectReceipt, DirectWelcome
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -166,8 +167,9 @@ class DirectSender:
         self._advance(anyio.current_time())
 
     def _greet(self, link: Link, now: float) -> float:
-        if now < self._greeted_at + GREET_AGAIN_S:
-            return self._greeted_at + GREET_AGAIN_S
+        again_s = patience_s(GREET_AGAIN_S, link.connection.rtt_s, 2)
+        if now < self._greeted_at + again_s:
+            return self._greeted_at + again_s
         self._ignored_greetings += -inf < self._greeted_at <= link.connection.heard_at
         if link.connection.is_iroh or self._ignored_greetings >= GREETINGS:
             reason = "plain_iroh" if link.connection.is_iroh else "no_answer"
@@ -177,7 +179,7 @@ class DirectSender:
             return inf
         self._greeted_at = now
         write(link, self._owner.header, DirectGreeting(self._number))
-        return now + GREET_AGAIN_S
+        return now + again_s
 
     def _transmit(self, link: Link, now: float) -> float:
         for message in [

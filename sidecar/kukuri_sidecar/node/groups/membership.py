@@ -35,6 +35,7 @@ from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.asking import renewed
 from kukuri_sidecar.proto.group.exchange import Exchange
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.gossip_messages import Disconnect
@@ -99,7 +100,8 @@ class Membership:
         self._is_saving, self._save_at = False, -inf
         self._meet_until = -inf if group.is_in else inf  # It stays inf until ``met`` first waits.
         self.access.saved = len(group.log.entries)
-        self._exchange, self._gate = Exchange(group), self._new_gate()
+        self._exchange, self._gate = Exchange(group, self._keeper_line), self._new_gate()
+        self._keeper_rtt_s = 0.0  # as last measured, since a slow keeper answers a dial late
         self._links: dict[EndpointId, Link] = {}  # The connection on which each session writes.
         self._is_released = self._is_busy = self._has_chores = self._awaits_keeper = False
         self._known: tuple[
@@ -200,9 +202,10 @@ class Membership:
             await (anyio.sleep(POLL_S) if may_cancel else self._writer.drained())
 
     async def met(self) -> None:
-        """Wait until a member has this newly admitted device as its neighbour, for ``MEET_S`` in all."""
+        """Wait until a member has this newly admitted device as its neighbour, for a short time in all."""
         topic, is_hastened = self.topic, False
-        self._meet_until = min(self._meet_until, anyio.current_time() + MEET_S)
+        wait_s = patience_s(MEET_S, self._peers.links.rtt_s(*self._links))
+        self._meet_until = min(self._meet_until, anyio.current_time() + wait_s)
         while self.group.is_in and self._links and anyio.current_time() < self._meet_until:
             connections = list(filter(None, map(self._peers.connection, topic.join.neighbors)))
             # A member that has asked us counts us only when our answer arrives, which its ACK shows.
@@ -237,6 +240,8 @@ class Membership:
     def _heard(self, link: Link, bodies: Sequence[bytes]) -> None:
         peer = link.peer
         self._attend(peer)
+        if peer in self.people.keepers:
+            self._keeper_rtt_s = self._peers.links.rtt_s(*self.people.keepers)
         try:
             for body in bodies:
                 self._exchange.receive(peer, decode_frame(body))
@@ -373,6 +378,14 @@ class Membership:
             self.topic.part(Joining).join_released()
         self._lease(link.peer)
         self._context.timer_queue.set((self, link), anyio.current_time(), release_frames)
+
+    def _keeper_line(self) -> tuple[float, float]:
+        """If even the nearest peer is far, our own line is slow, and so is the way to a keeper."""
+        peers, keepers = self._peers, self.people.keepers
+        own_s = min(map(peers.links.rtt_s, self._links), default=0.0)
+        moves = [one.established_at for one in map(peers.connection, keepers) if one]
+        moves += [self._links[one].heard_at for one in keepers if one in self._links]
+        return max(own_s, self._keeper_rtt_s, *map(peers.expected_rtt_s, keepers)), max(moves, default=-inf)
 
     def _call_keepers(self) -> None:
         was_waiting, self._awaits_keeper = self._awaits_keeper, self._exchange.awaits_keeper

@@ -124,7 +124,7 @@ class Lookout:
             if not exchange.lines.may_send(peer, is_asked=True):
                 return PAUSES_S[0]
             self._send(peer, encode_reconcile(survey))
-            return ANSWER_S
+            return exchange.wait_s(peer, ANSWER_S)
         if look.batches is None:
             look.batches, look.asked = self._store.unacked(self._context.secret.endpoint_id), {}
             look.tries, look.idle_steps = look.tries + 1, 0

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 # If we cannot forward a payload within this time, we drop it. The peer can get it elsewhere or request it.
@@ -102,9 +103,10 @@ class HeldPayloads:
             self._drop(self._next(self._passing))
         return before - self.size
 
-    def is_late(self, now: float) -> bool:
-        """Return whether a payload that we published has waited for ``LATE_S`` or longer."""
-        return any(now >= queue[0].since + LATE_S for queue in self._own.values())
+    def is_late(self, now: float, rtt_s: float | None = None) -> bool:
+        """Return whether a payload that we published has waited ``LATE_S``, and some round trips."""
+        late_s = patience_s(LATE_S, rtt_s)
+        return any(now >= queue[0].since + late_s for queue in self._own.values())
 
     def topics(self) -> list[TopicId]:
         """Return the topics that have waiting payloads."""

@@ -292,7 +292,9 @@ class Link:
             return True
         if not self.held.size:
             return False
-        return self.backlog_bytes > self._max_backlog_bytes or self.held.is_late(anyio.current_time())
+        return self.backlog_bytes > self._max_backlog_bytes or self.held.is_late(
+            anyio.current_time(), self.connection.rtt_s
+        )
 
     def _measure_backlog(self) -> None:
         self._backlog_bytes = backlog = self.connection.backlog()

@@ -15,6 +15,7 @@ from kukuri_sidecar.node.peers.receive_rate_limit import ReceiveRateLimit
 from kukuri_sidecar.node.peers.records import PeerRecords, supersedes
 from kukuri_sidecar.node.peers.send_turns import SendTurns
 from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # Before closing, we wait this long for our ended streams to be acknowledged, as iroh-gossip does.
@@ -74,6 +75,10 @@ class Links:
         record = self._records.get(peer)
         return [self._links[one] for one in record.connections] if record else []
 
+    def rtt_s(self, *peers: EndpointId) -> float:
+        """Return the longest round trip to one of the peers; 0 if none is connected."""
+        return max((link.connection.rtt_s or 0.0 for link in map(self.get, peers) if link), default=0.0)
+
     @property
     def peers(self) -> tuple[EndpointId, ...]:
         """The connected peers."""
@@ -126,7 +131,8 @@ class Links:
             if link.is_finishing:
                 link.connection.close(0, CLOSE_GOODBYE)
 
-        self.timer_queue.set(("finish", link), anyio.current_time() + FINISH_TIMEOUT_S, close)
+        wait_s = patience_s(FINISH_TIMEOUT_S, link.connection.rtt_s)
+        self.timer_queue.set(("finish", link), anyio.current_time() + wait_s, close)
 
     # --- callbacks of the links ------------------------------------------------------------------------
 
@@ -140,6 +146,7 @@ class Links:
         Rust iroh leaves its streams open when it moves to a newer connection, so a replaced connection is
         closed once data stops arriving.
         """
+        wait_s = patience_s(MUTE_TIMEOUT_S, link.connection.rtt_s)
 
         def judge(now: float) -> None:
             *spares, written = self.of(link.peer)
@@ -148,7 +155,7 @@ class Links:
             is_in_use = link.has_incoming or (
                 link.connection.is_iroh and link.connection.inbound != written.connection.inbound
             )
-            if is_outdated and now < link.heard_at + MUTE_TIMEOUT_S:
+            if is_outdated and now < link.heard_at + wait_s:
                 self.link_quiet(link)
             elif link in spares and (is_outdated or not is_in_use):
                 link.connection.close(0, "superseded")
@@ -157,7 +164,7 @@ class Links:
                     handler.mute(link)
 
         if link.connection in self._links:
-            self.timer_queue.set(("quiet", link), anyio.current_time() + MUTE_TIMEOUT_S, judge)
+            self.timer_queue.set(("quiet", link), anyio.current_time() + wait_s, judge)
 
     def link_slow(self, link: Link) -> None:
         """Close the link if its send backlog, which has just filled up, stays full."""

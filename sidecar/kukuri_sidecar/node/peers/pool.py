@@ -52,7 +52,7 @@ from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import REACHES_MORE, NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.node.transport import Transport
-from kukuri_sidecar.proto.patience import Fixed
+from kukuri_sidecar.proto.patience import MOST_RTT_S, Fixed
 from kukuri_sidecar.proto.quic.limits import LONGEST_DIAL_S
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.capabilities import Capability
@@ -277,6 +277,12 @@ class PeerPool(Service):
         """Return the connection to send on, None when the peer is not connected."""
         peer = self._peers.get(endpoint_id)
         return peer.connections[-1] if peer and peer.connections else None
+
+    def expected_rtt_s(self, endpoint_id: EndpointId) -> float:
+        """Return the round trip to reckon with: the longest during an answered dial, 0 for an absent peer."""
+        if connection := self.connection(endpoint_id):
+            return connection.rtt_s or 0.0
+        return MOST_RTT_S if self._endpoint.is_answered(endpoint_id) else 0.0
 
     def want(self, endpoint_id: EndpointId, *, for_host: bool = False) -> bool:
         """Dial the peer if necessary; return whether it is now connected or being dialled.

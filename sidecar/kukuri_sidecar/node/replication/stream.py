@@ -151,6 +151,10 @@ class TopicLines:
         sender.widen(link, max(0, gets - 1) * ANSWER_BYTES)
         return max(1, gets // min(FETCHING_TOPICS, len(sender.queues.get(peer, ())) or 1))
 
+    def rtt_s(self, peer: EndpointId) -> float:
+        """Return the round trip to the peer."""
+        return self._sender.links.rtt_s(peer)
+
     def arriving_at(self, peer: EndpointId) -> float:
         """Return when a piece of an unfinished page last came. That of another topic holds up ours."""
         link = self._sender.links.get(peer)

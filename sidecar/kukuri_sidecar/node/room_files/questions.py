@@ -15,6 +15,7 @@ from kukuri_sidecar.node.blobs.streams import Channel, Stream, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.room_files.constants import ALPN
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.room_files import (
     ANSWER,
@@ -56,17 +57,17 @@ class Answer:
 
     async def read(self, size: int, grace_s: float = 0) -> bytes:
         """Return the next ``size`` bytes. Raises TransferStalled."""
-        unread, patience_s = self._unread, STALL_S + grace_s
+        unread, left_s = self._unread, STALL_S + grace_s
         with suppress(StreamBroken, TimeoutError):
             while len(unread) < size:
                 await anyio.sleep(self._bandwidth.down_wait_s(anyio.current_time()))
                 since = anyio.current_time()
-                with anyio.fail_after(patience_s):
+                with anyio.fail_after(left_s):
                     if not (more := await self._stream.receive()):
                         break
                 unread += more
                 waited_s = anyio.current_time() - since
-                patience_s = min(STALL_S, patience_s - waited_s + len(more) / SLOWEST_BYTES_PER_S)
+                left_s = min(STALL_S, left_s - waited_s + len(more) / SLOWEST_BYTES_PER_S)
         if len(unread) < size:
             raise TransferStalled("the peer has stopped sending the file")
         data = bytes(unread[:size])
@@ -85,11 +86,13 @@ async def asking(
     resume: Resume | None = None,
 ) -> AsyncIterator[Answer]:
     """Yield a peer's answer. Raises TransferStalled and the errors of a dial."""
-    lease, patience_s = object(), STALL_S if wants_data else ANSWER_S
+    lease, least_s = object(), STALL_S if wants_data else ANSWER_S
     with ExitStack() as stack:
         peers.leases.hold(peer, lease, ALPN)
         stack.callback(peers.leases.release, peer, lease, ALPN)
-        with anyio.move_on_after(patience_s) as waiting:
+        with anyio.move_on_after(
+            patience_s(least_s, peers.links.rtt_s(peer), EXCHANGE_ROUND_TRIPS)
+        ) as waiting:
             connection = await peers.open(peer, ALPN, _Line)
             if connection.is_closed:
                 raise TransferStalled("the peer has closed the connection")
@@ -100,7 +103,7 @@ async def asking(
             await places.acquire()
             stack.callback(places.release)
             grace_s = resume.pieces / SKIPPED_PIECES_PER_S if resume else 0
-            waiting.deadline = anyio.current_time() + patience_s + grace_s
+            waiting.deadline = anyio.current_time() + patience_s(least_s, connection.rtt_s) + grace_s
             proof = topic_proof(topic.topic_id, topic.keys, connection.binding, peers.own_id)
             question = Question(wants_data, topic_hint(topic.topic_id, topic.keys), proof, name)
             if resume and not await _can_resume(peers, line, question):

@@ -23,6 +23,7 @@ from kukuri_sidecar.node.streams.hub import Hub, Judge
 from kukuri_sidecar.node.streams.pipe import Budget, Pipe
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.buckets import BucketPerKey
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire import streams as wire
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -236,7 +237,7 @@ class Exchange:
     async def _await_stream(self, connection: Connection, pipe: Pipe, forward: Forward) -> None:
         hub = cast("Hub", connection.user)
         hub.is_single = forward.dials_each_time
-        with anyio.move_on_after(OPEN_S):
+        with anyio.move_on_after(patience_s(OPEN_S, connection.rtt_s)):
             while not (pipe.is_over or connection.is_closed or self._open_stream(hub, pipe, forward)):  # noqa: ASYNC110
                 await anyio.sleep(CREDIT_POLL_S)
         if pipe.stream_id < 0:
@@ -276,7 +277,7 @@ class Exchange:
         if may_start:
             pipe.start()
         else:
-            due = anyio.current_time() + OPEN_S
+            due = anyio.current_time() + patience_s(OPEN_S, hub.connection.rtt_s, EXCHANGE_ROUND_TRIPS)
             self._context.timer_queue.set(pipe, due, lambda _: pipe.abort(Code.NOT_ADMITTED))
         return True
 

@@ -65,6 +65,7 @@ class DeliveryDriver:
         self.topic = topic
         self.wall_ms = context.wall_ms
         self.speaks = around.swarm.streams.speaks
+        self.rtt_s = around.swarm.streams.rtt_s
         self.may_answer = around.swarm.streams.may_answer
         self._around = around
         self._topic_hex = topic.topic_id.hex()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import anyio
 
 from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 
 if TYPE_CHECKING:
     from kukuri_sidecar.proto.history.exchange import HistoryExchange
@@ -31,7 +32,9 @@ async def hand_over(topic: Topic, exchange: HistoryExchange, wake: Callable[[], 
             is_connecting = (
                 not exchange.partners and bool(topic.join.candidates) and now < topic.joined_at + CONNECT_S
             )
-            is_moving = now < exchange.handover_moved_at(began_at, now) + STALLED_S
+            rtt_s = max(map(exchange.lines.rtt_s, exchange.partners), default=0.0)
+            stalled_s = patience_s(STALLED_S, rtt_s, EXCHANGE_ROUND_TRIPS)
+            is_moving = now < exchange.handover_moved_at(began_at, now) + stalled_s
             is_in = topic.is_open and topic.access.is_admitted
             if not (is_in and (is_connecting or is_moving)) or now >= began_at + LONGEST_S:
                 return False

@@ -8,6 +8,7 @@ from typing import Protocol
 import anyio
 
 from kukuri_sidecar.node.peers.links import Links
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
@@ -60,7 +61,8 @@ class LinkWatch:
                 self.probe_when_silent(peer, heard)
             elif topics := self._swarm.topics_with(peer):
                 self._swarm.send_probe(peer, topics[0])
-                self._timer_queue.set(("silence", peer), now + ANSWER_S, lambda now: judge(now, heard))
+                due = now + patience_s(ANSWER_S, self._links.rtt_s(peer))
+                self._timer_queue.set(("silence", peer), due, lambda now: judge(now, heard))
             else:
                 self.probe_when_silent(peer, now)
 

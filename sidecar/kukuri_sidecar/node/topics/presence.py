@@ -53,7 +53,9 @@ class Presence(Part):
         """Start passing a signed topic's records on."""
         context = self._context
         if self.topic.settings.mode is Mode.SIGNED and self.topic.access.is_admitted:
-            self._roll = Roll(self.topic.access, context.secret, context.rng, context.wall_ms)
+            self._roll = Roll(
+                self.topic.access, context.secret, context.rng, context.wall_ms, self._streams.rtt_s
+            )
 
     def apply(self, before: TopicSettings | None) -> None:
         """Show our state, if the topic has one."""

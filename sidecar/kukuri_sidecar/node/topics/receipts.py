@@ -16,6 +16,7 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import Emit, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.delivery.clocks import timestamp_flaw
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.delivery import Confirm, Flaw
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
@@ -102,6 +103,7 @@ class Receipts:
         self._timer_queue = timer_queue
         self._emit = emit
         self._open: dict[Receipt, None] = {}
+        self._resting: dict[EndpointId, float] = {}  # When each neighbour may be asked again.
         self._limited = 0  # The open receipts that count towards ``MAX_OPEN_RECEIPTS``.
         self._by_message: dict[tuple[TopicId, bytes], list[Receipt]] = {}
         self._questions: dict[tuple[EndpointId, TopicId], list[bytes]] = {}
@@ -192,6 +194,9 @@ class Receipts:
 
     def _review(self, now: float) -> None:
         speakers: dict[TopicId, list[EndpointId]] = {}
+        # Questions that are repeated before an answer can be here would fill a slow line.
+        resting = {peer: until for peer, until in self._resting.items() if now < until}
+        asked: dict[EndpointId, None] = {}
         for receipt in tuple(self._open):
             age_s, topic_id = now - receipt.opened_at, receipt.topic_id
             if age_s < AGAIN_S:
@@ -202,8 +207,10 @@ class Receipts:
             if topic_id not in speakers:
                 speakers[topic_id] = list(filter(self._streams.speaks, self._neighbors(topic_id)))
             for peer in speakers[topic_id]:
-                if peer not in receipt.verdicts:
+                if peer not in receipt.verdicts and peer not in resting:
+                    asked[peer] = None
                     self.ask(peer, topic_id, [receipt.message_id])
+        self._resting = resting | {peer: now + patience_s(0, self._streams.rtt_s(peer), 1) for peer in asked}
         if self._open:
             self._timer_queue.set("receipts", now + AGAIN_S, self._review)
 

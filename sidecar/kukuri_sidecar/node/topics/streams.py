@@ -64,6 +64,7 @@ class TopicStreams:
         self.is_corked = False
         self._peers = peers
         self._links = peers.links
+        self.rtt_s = peers.links.rtt_s
         self._max_bytes: dict[TopicId, int] = {}
         self._gates: dict[TopicId, Gate] = {}
         # The keys are weak because a link's last frames may be read after it has closed.

@@ -26,6 +26,7 @@ from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
 from kukuri_sidecar.node.topics.streams import TopicStreams
 from kukuri_sidecar.node.topics.swarm_owner import SwarmOwner
+from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.proto.gossip.events import (
     ClosePeer,
     Delivered,
@@ -51,6 +52,7 @@ from kukuri_sidecar.proto.gossip.events import (
 )
 from kukuri_sidecar.proto.gossip.limits import TopicCounters
 from kukuri_sidecar.proto.gossip.state import GossipCore
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.envelope import MAGIC
@@ -82,6 +84,8 @@ FLOOD = 1.1
 FLOOD_CHECK_S = 0.9
 # We use at most this many entries of a HyParView message's peer list. iroh-gossip sends 8 in a Shuffle.
 MAX_NODES_PER_MESSAGE = 16
+# With a longer round trip, an honest peer's payload can arrive after gossip has stopped waiting for it.
+PROMISE_RTT_S = BroadcastConfig().missing_s / EXCHANGE_ROUND_TRIPS
 
 
 class _Flood(Struct):
@@ -347,7 +351,7 @@ class Swarm(StreamHandler):
                 self._peers.leases.release(peer, self, lingers=False)
             case PeerDataLearned(peer, data):
                 self._learn(peer, data)
-            case PromisesBroken(peer, count):
+            case PromisesBroken(peer, count) if self._peers.links.rtt_s(peer) <= PROMISE_RTT_S:
                 self._peers.reputation.report(peer, Fault.FALSE_PROMISES, count)
 
     def _shed(self) -> bool:

@@ -135,6 +135,7 @@ class Topics(Service):
             self._accept,
             streams.takes_copies,
             peers.shares,
+            peers.expected_rtt_s,
         )
         self.swarm = swarm = Swarm(core, peers, streams, self, config)
         self._receipts = receipts = Receipts(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.delivery.log import ENTRY_BYTES, MAX_DOUBTED_BYTES, Logged, Session
 from kukuri_sidecar.proto.delivery.state import Doubt, TopicState
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.delivery import NONCE_BYTES, ClockProof, ClockQuery, Flaw, clock_statement
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
@@ -84,7 +85,8 @@ class Clocks:
     def is_overdue(self, doubt: Doubt) -> bool:
         """Return whether to stop waiting, which we do soon unless it would cost messages that are due."""
         is_worth_waiting = doubt.session.is_logged and not doubt.session.next
-        return self._topic.running_s >= doubt.since + (DOUBT_S if is_worth_waiting else 2 * ASK_S)
+        soon_s = min(DOUBT_S, patience_s(2 * ASK_S, self._topic.rtt_s))
+        return self._topic.running_s >= doubt.since + (DOUBT_S if is_worth_waiting else soon_s)
 
     def end(self, doubt: Doubt, now: float) -> None:
         """Stop holding a session's messages."""

@@ -8,6 +8,7 @@ from kukuri_sidecar.proto.delivery.answers import MAX_OPEN_REQUESTS
 from kukuri_sidecar.proto.delivery.cursor import advance, report_claimed_gap, skip
 from kukuri_sidecar.proto.delivery.log import KEEP_S, Session
 from kukuri_sidecar.proto.delivery.state import Asked, Neighbor, TopicState, View, Wait
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.delivery import MAX_NUMBERS, MAX_RANGES, Answered, Request
 
 GRACE_S = 0.1  # Gossip gets this long to bring a missing message by itself.
@@ -73,6 +74,19 @@ def answered(topic: TopicState, neighbor: Neighbor, answer: Answered, now: float
         _request(topic, session)
 
 
+def _answer_s(rtt_s: float) -> float:
+    return patience_s(PATIENCE_S, rtt_s, 2)
+
+
+def _unaided_s(topic: TopicState) -> float:
+    return patience_s(UNAIDED_S, topic.rtt_s)
+
+
+def _give_up_s(topic: TopicState) -> float:
+    """The message may wait behind others, at the neighbour and at the one before it."""
+    return patience_s(GIVE_UP_S, topic.rtt_s, 2 * EXCHANGE_ROUND_TRIPS)
+
+
 def _may_seek(topic: TopicState, session: Session) -> bool:
     """Return whether the author might supply the messages, if it became our neighbour."""
     return (session.is_logged or not session.top) and session.author not in topic.neighbors
@@ -89,7 +103,7 @@ def _guess_start(topic: TopicState, session: Session, wait: Wait) -> bool:
     else:
         upstream = topic.neighbors.get(session.upstream) if session.upstream else None
         will_report = upstream and upstream.is_ordered and session.key not in upstream.views
-        limit_s, first = GIVE_UP_S if will_report else UNAIDED_S, 1
+        limit_s, first = _give_up_s(topic) if will_report else _unaided_s(topic), 1
     waited_s = topic.running_s - wait.stalled_at
     if waited_s >= limit_s:
         session.first_claimed = wait.hole = first
@@ -124,7 +138,7 @@ def _is_queued(topic: TopicState, session: Session, wait: Wait, first: int) -> b
         view.gone_below <= first <= view.done
         and view.retry_at < wait.began_at
         and session.key not in neighbor.asked
-        and topic.running_s < neighbor.answered_at + UNAIDED_S
+        and topic.running_s < neighbor.answered_at + _unaided_s(topic)
         for neighbor, view in _views(topic, session, first)
     )
 
@@ -136,16 +150,16 @@ def _lost_below(topic: TopicState, session: Session, wait: Wait, first: int) -> 
     may_help = [view for view in views if view.gone_below <= first]
     should_have = any(view.done >= first for view in may_help)
     if session.top and not session.is_logged:
-        limit_s = PATIENCE_S if should_have else HOLD_S
+        limit_s = _answer_s(topic.rtt_s) if should_have else HOLD_S
     elif session.has_lost:
-        limit_s = UNAIDED_S if should_have else GONE_S
+        limit_s = _unaided_s(topic) if should_have else GONE_S
     elif topic.neighbors and not any(neighbor.is_ordered for neighbor in topic.neighbors.values()):
-        limit_s = UNAIDED_S
+        limit_s = _unaided_s(topic)
     else:
-        limit_s = GIVE_UP_S
+        limit_s = _give_up_s(topic)
     if stalled_s >= limit_s:
         return inf
-    if should_have or stalled_s < (UNAIDED_S if may_help or _may_seek(topic, session) else GONE_S):
+    if should_have or stalled_s < (_unaided_s(topic) if may_help or _may_seek(topic, session) else GONE_S):
         return first
     return min((view.gone_below for view in views if view.gone_below > first), default=first)
 
@@ -166,13 +180,16 @@ def _request(topic: TopicState, session: Session) -> None:
     if session.key in topic.doubts:
         return
     for neighbor in topic.neighbors.values():
-        if (asked := neighbor.asked.get(session.key)) and running_s < asked.at + PATIENCE_S:
+        asked = neighbor.asked.get(session.key)
+        if asked and running_s < asked.at + _answer_s(topic.driver.rtt_s(neighbor.peer)):
             return
     views = _views(topic, session, first)
     # Neighbours that have passed the hole come first, and among equals the one that we asked longest ago.
     views.sort(key=lambda pair: (pair[1].gone_below > first, pair[1].done < first, pair[1].retry_at))
     for neighbor, view in views:
-        neighbor.asked = {key: one for key, one in neighbor.asked.items() if running_s < one.at + GIVE_UP_S}
+        neighbor.asked = {
+            key: one for key, one in neighbor.asked.items() if running_s < one.at + _give_up_s(topic)
+        }
         is_busy = session.key in neighbor.asked or len(neighbor.asked) >= MAX_OPEN_REQUESTS
         if is_busy or running_s < view.retry_at:
             continue

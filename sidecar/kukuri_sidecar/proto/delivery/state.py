@@ -55,6 +55,9 @@ class Driver(Protocol):
     def clock_ms(self, peer: EndpointId, *, refresh: bool = False) -> int | None:
         """Return the time that a connected peer has reported; ``refresh`` asks it again."""
 
+    def rtt_s(self, peer: EndpointId) -> float:
+        """Return the round trip to a connected peer."""
+
     def speaks(self, peer: EndpointId) -> bool:
         """Return whether a peer understands the messages of ``wire.delivery``."""
 
@@ -156,6 +159,7 @@ class TopicState(Struct):
     since: float = inf  # When we got our first neighbour.
     # This clock advances only while ticks run, so that a stall of our own process expires no timeout.
     running_s: float = 0.0
+    rtt_s: float = 0.0  # to the farthest neighbour, at the last tick
     waiting: dict[Session, Wait] = field(default_factory=dict)
     has_requests: bool = False  # Whether a neighbour's request waits for our answer.
     doubts: dict[bytes, Doubt] = field(default_factory=dict)

@@ -171,6 +171,7 @@ class TopicDelivery:
         if now >= self._tick_at:
             self._tick_at = inf
             topic.running_s += TICK_S
+            topic.rtt_s = max(map(topic.driver.rtt_s, topic.neighbors), default=0.0)
             for doubt in list(topic.doubts.values()):
                 self._clocks.ask(doubt)
                 self.intake.settle(doubt, now, is_final=self._clocks.is_overdue(doubt))

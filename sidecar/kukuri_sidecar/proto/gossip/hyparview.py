@@ -30,6 +30,7 @@ from kukuri_sidecar.proto.gossip.requests import Request, Requests
 from kukuri_sidecar.proto.gossip.seekers import Seekers
 from kukuri_sidecar.proto.gossip.shuffle_pace import ShufflePace
 from kukuri_sidecar.proto.gossip.shuffles import ShuffleBuilder
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.gossip_messages import (
     Disconnect,
     ForwardJoin,
@@ -55,6 +56,7 @@ class _Hold(Struct):
     deadline: float
     # True if we asked the peer to become our neighbor; False if the connection serves another purpose.
     is_choice: bool
+    since: float
 
 
 class HyParView:
@@ -259,13 +261,13 @@ class HyParView:
         return request is not None and not request.is_choice
 
     def hold(self, peer: EndpointId, now: float, out: list[GossipEffect], *, is_choice: bool) -> None:
-        """Keep the connection to a non-neighbor open for ``join_grace_s``.
+        """Keep the connection to a non-neighbor open for ``join_grace_s``, or longer on a slow line.
 
         This gives the peer time to receive and answer a message from us, such as a Join.
         """
         self._holds.pop(peer, None)
         deadline = now + self._config.join_grace_s
-        self._holds[peer] = _Hold(deadline, is_choice)
+        self._holds[peer] = _Hold(deadline, is_choice, now)
         self.due = min(self.due, deadline)
         if len(self._holds) > self._config.max_joining:
             oldest = next(iter(self._holds))
@@ -446,6 +448,11 @@ class HyParView:
         """Expire unanswered requests and idle connections; refill the active view and shuffle when due."""
         self._expire_requests(now, out)
         for peer in [peer for peer, hold in self._holds.items() if now >= hold.deadline]:
+            hold, grace_s = self._holds[peer], self._config.join_grace_s
+            until = hold.since + patience_s(grace_s, self._policy.rtt_s(peer), EXCHANGE_ROUND_TRIPS)
+            if now < until:  # The round trip may not have been known when the hold began.
+                self._holds[peer] = _Hold(min(until, now + grace_s), hold.is_choice, hold.since)
+                continue
             del self._holds[peer]
             if not self.needs(peer):
                 out.append(DropPeer(peer, self._topic_id))

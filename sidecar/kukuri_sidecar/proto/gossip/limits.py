@@ -5,6 +5,8 @@ These classes only count; the caller decides what to drop.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec import Struct
 
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
@@ -112,6 +114,7 @@ class PeerPolicy(Struct):
     pinned: dict[EndpointId, None]
     blocked: dict[EndpointId, None]
     places: Places = Places()
+    rtt_s: Callable[[EndpointId], float] = lambda _peer: 0.0
 
 
 class TopicCounters(Struct):

@@ -97,6 +97,7 @@ class GossipCore:
         accept: Accept | None = None,
         takes_copies: TakesCopies | None = None,
         places: Places | None = None,
+        rtt_s: Callable[[EndpointId], float] = lambda _peer: 0.0,
     ) -> None:
         """Create the gossip state machine of one node.
 
@@ -115,7 +116,7 @@ class GossipCore:
         # predict which messages our peers would drop as duplicates.
         self._seen_before: dict[TopicId, list[SeenIds]] = {}
         self._own_data: bytes | None = None
-        self._policy = PeerPolicy({}, {}, places or Places())
+        self._policy = PeerPolicy({}, {}, places or Places(), rtt_s)
         self._payloads = PayloadCache(
             keep_s=config.broadcast.cache_s, max_bytes=config.broadcast.max_cache_bytes
         )

@@ -18,6 +18,7 @@ from kukuri_sidecar.proto.group.log import ENTRY_BYTES
 from kukuri_sidecar.proto.group.referrals import Referrals
 from kukuri_sidecar.proto.group.returns import awaits_decision
 from kukuri_sidecar.proto.group.strangers import MAX_CLAIMS, examine, examine_referred, is_news
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.group_log import (
     MAX_NAMED,
     MAX_RECORD_BYTES,
@@ -35,6 +36,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 # A device that was alone waits this long for a keeper's log, as the first peer may be one that was removed.
 KEEPER_WAIT_S = 2.5
+MOST_KEEPER_WAIT_S = 60.0  # Ours: a keeper that never finishes must not keep the members apart.
 TRIAL_S = 2.0  # Strangers' records are tried at most this often, as each trial copies the log.
 MAX_OFFERED_BYTES = 16 << 20  # by all strangers together
 MAX_KNOCKS = 64
@@ -64,15 +66,21 @@ class _Session(Struct):
 
 
 class Exchange:
-    """The sessions of one group. After each call, save the log and then ``poll``."""
+    """The sessions of one group. After each call, save the log and then ``poll``.
 
-    def __init__(self, group: Group) -> None:
+    ``keeper_line`` returns the round trip to expect of a keeper, and when one last made progress.
+    """
+
+    def __init__(
+        self, group: Group, keeper_line: Callable[[], tuple[float, float]] = lambda: (0.0, -inf)
+    ) -> None:
         self.sessions: dict[EndpointId, _Session] = {}
         self.knocks: dict[bytes, Request] = {}  # The requests that wait here, as we are a keeper.
         self.referred: dict[bytes, list[bytes]] = {}  # The claims that await a trial, by device.
         self._group = group
         self._shared: set[tuple[EndpointId, bytes]] = set()
         self._trial_at = self._referred_at = -inf
+        self._keeper_line, self._keeper_since = keeper_line, -inf
         self._keeper_until: float | None = None
 
     @property
@@ -338,7 +346,12 @@ class Exchange:
         keepers = [peer for peer, grant in active.items() if grant.kind == "keeper"]
         is_informed = not keepers or (own and own.kind == "keeper") or any(peer in keepers for peer in level)
         if level and not is_informed and not any(one.is_open for one in self.sessions.values()):
-            self._keeper_until = self._keeper_until or now + KEEPER_WAIT_S
+            if self._keeper_until is None:
+                self._keeper_since, self._keeper_until = now, now + KEEPER_WAIT_S
+            elif now >= self._keeper_until:
+                since, (rtt_s, moved_at) = self._keeper_since, self._keeper_line()
+                until = max(since, moved_at) + patience_s(KEEPER_WAIT_S, rtt_s, EXCHANGE_ROUND_TRIPS)
+                self._keeper_until = min(until, now + KEEPER_WAIT_S, since + MOST_KEEPER_WAIT_S)
             if now < self._keeper_until:
                 return
         self._keeper_until = None

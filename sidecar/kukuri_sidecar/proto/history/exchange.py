@@ -24,6 +24,7 @@ from kukuri_sidecar.proto.history.handover import Handover, may_have_own
 from kukuri_sidecar.proto.history.pull import MAX_OPEN_SURVEYS, AllPass, Pull, one_by_one
 from kukuri_sidecar.proto.history.repeats import Repeats
 from kukuri_sidecar.proto.history.store import Fetched, Row, Store
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest, SeqRange, position_of
@@ -64,6 +65,9 @@ class Lines(Protocol):
     def window(self, peer: EndpointId) -> int:
         """Return how many Gets may be in flight; 0 while the peer is near our limit on its rate."""
 
+    def rtt_s(self, peer: EndpointId) -> float:
+        """Return the round trip to the peer."""
+
     def arriving_at(self, peer: EndpointId) -> float:
         """Return when a piece of an unfinished page last came from the peer, or ``-inf``."""
 
@@ -101,6 +105,7 @@ class _Partner(Struct):
 
     came_at: float
     offer_at: float
+    offers_by: float  # If it keeps history, it has said so by then.
     offered_at: float = -inf
     offered_last: int = 0  # Our highest arrival number at that time.
     has_history: bool = False
@@ -150,10 +155,15 @@ class HistoryExchange(Struct):
     claimed: Callable[[tuple[SeqRange, ...]], tuple[SeqRange, ...]] | None = None
     on_shown: Callable[[EndpointId, list[bytes]], None] | None = None
 
+    def wait_s(self, peer: EndpointId, least_s: float) -> float:
+        """Return how long to wait for a neighbour's answer."""
+        return patience_s(least_s, self.lines.rtt_s(peer))
+
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
         """Reset our state for ``peer``, and schedule a message that invites it to fetch our history."""
         self.lines.end_turn(peer)
-        self.partners[peer] = _Partner(came_at=now, offer_at=now)
+        offers_by = now + self.wait_s(peer, OFFER_WAIT_S)
+        self.partners[peer] = _Partner(came_at=now, offer_at=now, offers_by=offers_by)
         self.refresh_at = min(self.refresh_at, now + REFRESH_S)
 
     def neighbor_down(self, peer: EndpointId) -> None:
@@ -200,14 +210,16 @@ class HistoryExchange(Struct):
         """Note that a neighbour's entries of this size were new to us."""
         if partner := self.partners.get(peer):
             partner.has_helped = True
-            partner.overdue_at = min(partner.overdue_at + size_bytes / SLOW_BYTES_PER_S, now + PATIENCE_S)
+            partner.overdue_at = min(
+                partner.overdue_at + size_bytes / SLOW_BYTES_PER_S, now + self.wait_s(peer, PATIENCE_S)
+            )
         self.offer_again(now + REPEAT_S, but=peer)
 
     def synced(self, now: float) -> Synced | None:
         """Return how catching up has ended; None while it goes on, or without a neighbour."""
         partners = self.partners.values()
         if not partners or any(
-            one.result is None and (one.has_history or now < one.came_at + OFFER_WAIT_S) for one in partners
+            one.result is None and (one.has_history or now < one.offers_by) for one in partners
         ):
             return None
         if now < self._patient_until():
@@ -226,7 +238,9 @@ class HistoryExchange(Struct):
             if (not one.has_history or (one.result and one.is_fetching)) and self.lines.is_expected(peer):
                 piece_at = self.lines.arriving_at(peer)  # No cap stops a page halfway.
                 since = max(one.came_at, one.asked_at, self.lines.paged_at(peer))
-                until = max(until, piece_at + SILENCE_S if piece_at > -inf else since + SLOW_LINE_S)
+                until = max(
+                    until, piece_at + self.wait_s(peer, SILENCE_S) if piece_at > -inf else since + SLOW_LINE_S
+                )
         return until
 
     @property
@@ -244,15 +258,15 @@ class HistoryExchange(Struct):
         times = [self.refresh_at]
         if now < self._patient_until():  # Its reasons can change without a frame of this exchange.
             times.append(now + REPEAT_S)
-        for one in self.partners.values():
+        for peer, one in self.partners.items():
             times += (one.offer_at, self._fetch_at(one), one.pages_at if one.pages else inf)
             has_next = one.fetch.is_done if one.fetch else one.pull and one.pull.has_next
             if one.has_asked or has_next:
                 times.append(now)
             if one.is_fetching and one.result is None:
-                times.append(one.heard_at + SILENCE_S)
-            if not one.has_history and now < one.came_at + OFFER_WAIT_S:
-                times.append(one.came_at + OFFER_WAIT_S)
+                times.append(one.heard_at + self.wait_s(peer, SILENCE_S))
+            if not one.has_history and now < one.offers_by:
+                times.append(one.offers_by)
         return min(times)
 
     def poll(
@@ -304,7 +318,7 @@ class HistoryExchange(Struct):
         times = [
             max(began_at, one.came_at, one.handover.progress_at if one.handover else -inf)
             for one in self.partners.values()
-            if one.reconciles or now < one.came_at + OFFER_WAIT_S
+            if one.reconciles or now < one.offers_by
         ]
         return max(times, default=-inf)
 
@@ -320,7 +334,7 @@ class HistoryExchange(Struct):
             return None
         if handover.is_lacking:
             partner.offer_at = min(partner.offer_at, max(now, partner.offered_at + REPEAT_S))
-        return handover.step(self.access.topic_id, now)
+        return handover.step(self.access.topic_id, now, self.lines.rtt_s(peer))
 
     # --- fetching ------------------------------------------------------------------------------------------
 
@@ -330,16 +344,16 @@ class HistoryExchange(Struct):
         return max([partner.fetch_at, *(one.overdue_at for one in self.partners.values() if one.is_fetching)])
 
     def _ask(self, peer: EndpointId, partner: _Partner, now: float, wall_ms: int) -> Iterator[HistoryMessage]:
-        if partner.is_fetching and now >= partner.heard_at + SILENCE_S:
+        if partner.is_fetching and now >= partner.heard_at + self.wait_s(peer, SILENCE_S):
             partner.heard_at = max(partner.heard_at, self.lines.arriving_at(peer))
-            partner.result = None if now < partner.heard_at + SILENCE_S else partner.result
+            partner.result = None if now < partner.heard_at + self.wait_s(peer, SILENCE_S) else partner.result
         if now >= self._fetch_at(partner):
             if not self.lines.take_turn(peer):
                 return
             partner.asked_at = partner.asked_at if partner.is_fetching else now
             partner.fetch_at, partner.has_helped, partner.result = inf, False, None
             partner.started_at = partner.heard_at = now
-            partner.overdue_at, partner.pull, partner.fetch = now + PATIENCE_S, None, None
+            partner.overdue_at, partner.pull, partner.fetch = now + self.wait_s(peer, PATIENCE_S), None, None
             if partner.reconciles:
                 partner.pull = self._new_pull(wall_ms)
             else:
@@ -353,7 +367,11 @@ class HistoryExchange(Struct):
             self._end(peer, partner, Synced(True, pull is not None and pull.has_older()), now)
         elif pull and not partner.fetch:
             yield from self._go_on(peer, partner, pull, now, wall_ms)
-        if partner.is_fetching and partner.result is None and now >= partner.heard_at + SILENCE_S:
+        if (
+            partner.is_fetching
+            and partner.result is None
+            and now >= partner.heard_at + self.wait_s(peer, SILENCE_S)
+        ):
             # A late answer is still taken, until the next attempt begins.
             partner.result, partner.fetch_at = Synced(False, False), min(partner.fetch_at, now + RETRY_S)
             self.lines.end_turn(peer)
@@ -371,7 +389,8 @@ class HistoryExchange(Struct):
         elif pull.is_done or pull.is_exhausted:
             is_complete = pull.is_done and not pull.has_deferred
             self._end(peer, partner, Synced(is_complete, pull.is_done and pull.has_older()), now)
-        elif gives_way and (not pull.open_gets or now >= ends_at + PATIENCE_S):  # Answers in flight may land.
+        # Answers in flight may land.
+        elif gives_way and (not pull.open_gets or now >= ends_at + self.wait_s(peer, PATIENCE_S)):
             self._end(peer, partner, None, now)
 
     def _new_pull(self, wall_ms: int) -> Pull:

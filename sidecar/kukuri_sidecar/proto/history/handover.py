@@ -7,6 +7,7 @@ from math import inf
 from typing import NamedTuple
 
 from kukuri_sidecar.proto.history.store import END, Row, Store
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.reconcile import Outline, Survey, fingerprint
 
@@ -40,11 +41,11 @@ class Handover:
         """Whether the neighbour has shown every entry of ours."""
         return not self._todo
 
-    def step(self, topic_id: TopicId, now: float) -> Survey | None:
+    def step(self, topic_id: TopicId, now: float, rtt_s: float = 0.0) -> Survey | None:
         """Return the next question, or compare some rows with an answer. Call it at ``due_at``."""
         kind, low, high, theirs = self._todo[-1]
         if theirs is None:
-            self.due_at = now + ASK_AGAIN_S
+            self.due_at = now + patience_s(ASK_AGAIN_S, rtt_s, 2)
             return Survey(topic_id, self._number, kind, low, high)
         self._todo.pop()
         rows = self._store.rows(kind, low, high, STEP_ROWS)

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.proto.core import Rng, Timers
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.proto.presence.neighbor import Neighbor
 from kukuri_sidecar.proto.presence.records import LASTING_S, Record, Signer, author_and_version
 from kukuri_sidecar.wire.access import TopicAccess
@@ -52,7 +53,15 @@ class Change(Struct, frozen=True):
 class Roll:
     """The records of one topic. A node without a state of its own still passes those of others on."""
 
-    def __init__(self, access: TopicAccess, secret: SecretKey, rng: Rng, wall_ms: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        access: TopicAccess,
+        secret: SecretKey,
+        rng: Rng,
+        wall_ms: Callable[[], int],
+        rtt_s: Callable[[EndpointId], float] = lambda _peer: 0.0,
+    ) -> None:
+        self._rtt_s = rtt_s
         self._own = secret.endpoint_id
         self._signer = Signer(access, secret, rng, wall_ms)
         self._rng = rng
@@ -105,7 +114,7 @@ class Roll:
         self._notice_sleep(now)
         neighbor = self._neighbors.setdefault(peer, Neighbor(MAX_MEMBERS))
         if not (neighbor.has_greeted or neighbor.is_released):
-            neighbor.send_at = now + GREETING_S
+            neighbor.send_at = now + patience_s(GREETING_S, self._rtt_s(peer), EXCHANGE_ROUND_TRIPS)
         self._greetings[peer] = True
         self._send_all(neighbor, now)
         self._tick_at = min(self._tick_at, _next_tick(now))
@@ -277,7 +286,9 @@ class Roll:
         return record.is_here and record.suspected_at is None and not is_ours
 
     def _patient_until(self, suspected_at: float) -> float:
-        return SUSPECT_S + min(self._answers_until, suspected_at + len(self._records) / ANSWERS_PER_S)
+        rtt_s = max(map(self._rtt_s, self._neighbors), default=0.0)
+        wait_s = patience_s(SUSPECT_S, rtt_s, EXCHANGE_ROUND_TRIPS)
+        return wait_s + min(self._answers_until, suspected_at + len(self._records) / ANSWERS_PER_S)
 
     def _call_roll(self, now: float) -> None:
         """Suspect whoever was not heard since somebody went missing, who may have been its only watcher."""

@@ -17,7 +17,6 @@ from kukuri_sidecar.node.blobs.folders.folder import FIRST_FILE
 from kukuri_sidecar.node.blobs.folders.scan import batches
 from kukuri_sidecar.node.blobs.partial import Partial
 from kukuri_sidecar.node.blobs.progress import INTERVAL_S
-from kukuri_sidecar.node.blobs.search import CHECK_S
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.wire.bao import (
     GROUP_BYTES,
@@ -113,7 +112,7 @@ class FolderDownload(Download):
 
     async def _end(self) -> None:
         """Let the provider end its response, as it takes one that we stop for incomplete."""
-        with anyio.move_on_after(CHECK_S), suppress(StreamBroken):
+        with anyio.move_on_after(self._search.check_s(self._stream)), suppress(StreamBroken):
             await self._stream.receive()
 
     async def _resume(self, assembly: Assembly, indices: list[int], stack: ExitStack) -> dict[int, Partial]:
@@ -253,7 +252,7 @@ class FolderDownload(Download):
             self._search.renew()
         if self._assembly:
             self._assembly.report(self._before + self._arrived, stream.connection)
-        if not self._broken and (now >= self._since + CHECK_S or now >= self._search.deadline):
+        if not self._broken and now >= min(self._since + self._search.check_s(stream), self._search.deadline):
             self._judge(self._peer, (self._arrived - self._judged) / max(now - self._since, 1e-3), now)
             self._since, self._judged = now, self._arrived
 
