@@ -40,7 +40,7 @@ async def test_a_slow_keeper_tells_of_a_removal_before_the_removed_device_gets_a
     keeper.router.set_line(Line(round_trip_s=1.6))
     ben.events.clear()
     await ben.start()
-    await ben.say(topic_id, b"secret", if_isolated="store")
+    await ben.say(topic_id, b"secret", if_isolated="queue")
     await sleep(30)
     assert any(
         one.endpoint_id == eve.id and one.state == "connected" for one in events(ben, "PeerStateEvent")
@@ -75,7 +75,7 @@ async def test_a_far_neighbor_is_neither_penalised_nor_pestered(town, monkeypatc
 async def test_a_far_friend_lets_us_into_a_room_and_we_catch_up_and_hand_over(town):
     ada, ben, _ = await far_apart(town)
     topic_id = await ada.join(**town.new_room(), history={})
-    await ada.say(topic_id, b"earlier", if_isolated="store")
+    await ada.say(topic_id, b"earlier", if_isolated="queue")
     await ben.join(**await ada.invite(topic_id))
     await sleep(60)
     (message,) = (await ben.call("topic.history", topic_id=topic_id))["messages"]
