@@ -88,3 +88,15 @@ async def test_a_far_friend_lets_us_into_a_room_and_we_catch_up_and_hand_over(to
 async def test_a_far_provider_is_waited_for(town):
     ada, _, friends = await far_apart(town)
     await friends.share(ada, 20_000)
+
+
+@in_town
+async def test_one_small_message_a_second_goes_on_when_the_round_trip_grows(town):
+    ada, ben = laptops(town, 2)
+    friends = await Friends(town).gather()
+    ben.router.set_line(Line(round_trip_s=2.5))
+    for number in range(40):
+        await ada.say(friends.topic_id, bytes([number]))
+        await sleep(1)
+    await sleep(1)
+    assert events(ben, "TopicMessageEvent")[-1].payload_b64 == bytes([39])

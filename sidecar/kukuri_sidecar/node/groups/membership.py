@@ -13,6 +13,7 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError, InvitationExpired, NotPermitted, SidecarError, StorageError
+from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.node.groups.conversations import Conversations
 from kukuri_sidecar.node.groups.gate import GroupGate
 from kukuri_sidecar.node.groups.late import LateReports
@@ -380,9 +381,9 @@ class Membership:
         self._context.timer_queue.set((self, link), anyio.current_time(), release_frames)
 
     def _keeper_line(self) -> tuple[float, float]:
-        """If even the nearest peer is far, our own line is slow, and so is the way to a keeper."""
+        """If the servers or all peers are far, our own line is slow, and so is the way to a keeper."""
         peers, keepers = self._peers, self.people.keepers
-        own_s = min(map(peers.links.rtt_s, self._links), default=0.0)
+        own_s = max(own_line().rtt_s, min(map(peers.links.rtt_s, self._links), default=0.0))
         moves = [one.established_at for one in map(peers.connection, keepers) if one]
         moves += [self._links[one].heard_at for one in keepers if one in self._links]
         return max(own_s, self._keeper_rtt_s, *map(peers.expected_rtt_s, keepers)), max(moves, default=-inf)
