@@ -3,6 +3,8 @@
 from asyncio import sleep
 from base64 import b64encode
 
+import pytest
+
 from kukuri_sidecar.node.topics.streams import TopicStreams
 from kukuri_sidecar.proto.gossip.events import PromisesBroken
 from kukuri_sidecar.wire.delivery import Confirm
@@ -59,6 +61,7 @@ async def far_apart(town):
     return ada, ben, friends
 
 
+@pytest.mark.long
 @in_town
 async def test_a_far_neighbor_is_neither_penalised_nor_pestered(town, monkeypatch):
     ada, ben, friends = await far_apart(town)
@@ -81,9 +84,10 @@ async def test_a_far_friend_lets_us_into_a_room_and_we_catch_up_and_hand_over(to
     (message,) = (await ben.call("topic.history", topic_id=topic_id))["messages"]
     assert message["payload_b64"] == b64encode(b"earlier").decode()
     await ben.say(topic_id, b"bye")
-    assert not (await ben.call("topic.leave", topic_id=topic_id)).get("warnings")
+    assert not (await ben.call("topic.leave", topic_id=topic_id)).get("note")
 
 
+@pytest.mark.long
 @in_town
 async def test_a_far_provider_is_waited_for(town):
     ada, _, friends = await far_apart(town)

@@ -48,6 +48,9 @@ class PeerClocks(Protocol):
 class Neighbors(Protocol):
     """The peers that we can ask for verdicts."""
 
+    def rtt_s(self, peer: EndpointId, /) -> float:
+        """Return the round trip to a connected peer."""
+
     def speaks(self, peer: EndpointId) -> bool:
         """Return whether the peer answers a ``Confirm``."""
 
