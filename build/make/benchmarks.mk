@@ -116,7 +116,7 @@ bench-discovery: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30 --only dht all"]: fro
 bench-local: $(CAN_TEST) $(BINARY) ## [ARGS="--runs 30"]: how soon two machines on one network meet, and what being alone costs (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/local.py $(ARGS)
 
-day: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside 0.3.0: bytes at the router, CPU time, the time to meet again (root)
+day: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only meeting --source"]: a laptop's day beside earlier releases: bytes at the router, the time to meet again, bad lines (root)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.day $(ARGS)
 
 crowd: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--size 12 --source --no-released"]: a class of 25 joins five groups at once, beside 0.3.0 (root; 6 minutes)

@@ -31,6 +31,11 @@ class OwnLine:
         for scope, deadline in self._waits.items():
             scope.deadline = max(scope.deadline, deadline())
 
+    @property
+    def longest_rtt_s(self) -> float:
+        """The slowest recent answer, which is the first sign that the line has become worse."""
+        return max(self._samples, default=0.0)
+
     def patience_s(self, least_s: float, round_trips: float = ANSWER_ROUND_TRIPS) -> float:
         """Return how long to wait on this line."""
         return patience_s(least_s, self.rtt_s, round_trips)

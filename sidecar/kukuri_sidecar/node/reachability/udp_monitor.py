@@ -42,6 +42,7 @@ class UdpMonitor(Service):
         self._detector: UdpBlockDetector | None = None  # The detector is created by the first call of look().
         self._was_blocked = False  # Set when a block is found or suspected, and cleared when UDP works again.
         self._dials, self._dialled_at = 0, -inf
+        self._asking_s = 0.0  # How long the last answer to an HTTP probe took.
         self._wants_answer = anyio.Event()
 
     @property
@@ -113,19 +114,22 @@ class UdpMonitor(Service):
                 # With pkarr disabled we have no HTTP server to probe. Traffic from iroh relays can still show
                 # that TCP works.
                 continue
+            began_at = anyio.current_time()
             with own_line().move_on_after(ASK_S, REQUEST_ROUND_TRIPS), suppress(SidecarError):
                 async with aclosing(pkarr.resolve(self._own_id)) as records:  # type: ignore[type-var]
                     async for _ in records:
                         break
+                self._asking_s = anyio.current_time() - began_at
             self.look()
 
     def _seen(self, detector: UdpBlockDetector, now: float) -> Seen:
         udp, answers = self._endpoint.udp_counters, [self._tallies["pkarr"].ok_at, self._relays.heard_at]
         if (dials := self._endpoint.dials.attempts) != self._dials:
             self._dials, self._dialled_at = dials, now
+        relayed = (one.rtt_s or 0.0 for one in self._endpoint.connections if one.path == "relay")
         return Seen(
             is_dialling=now < self._dialled_at + PAUSE_S,
-            rtt_s=own_line().rtt_s,
+            rtt_s=max(own_line().longest_rtt_s, min(relayed, default=0.0), self._asking_s / 2),
             sent=udp.sent,
             received=udp.received,
             denied=udp.send_denied,
