@@ -32,7 +32,7 @@ class _Silent(SimpleNamespace):
 
 class _Connection(_Silent):
     def __init__(self) -> None:
-        super().__init__(peer=PEER, alpn=wire.ROOM_ALPN, is_iroh=False, credit=defaultdict(int))
+        super().__init__(peer=PEER, alpn=wire.ROOM_ALPN, is_iroh=False, rtt_s=None, credit=defaultdict(int))
 
     def open_bi(self, **_: object) -> int:
         return 0

@@ -28,6 +28,7 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
+    proto.quic.full_packets.MAX_AWAITED proto.quic.bounded.MAX_FLIGHTS
     node.streams.limits.MAX_STREAMS_PER_CONNECTION node.streams.limits.MAX_PUBLIC_STREAMS_PER_PEER
     node.streams.limits.MAX_CONNECTIONS_PER_PEER rpc.methods.streams.MAX_ALPN_BYTES
     rpc.methods.streams.MAX_LISTED_PEERS
@@ -97,6 +98,7 @@ OF_ONE = """
 """Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""
 
 KEPT_FULL = """
+    node.peers.narrow_paths.MAX_ADDRESSES net.source_addresses.MAX_PEERS
     node.shared_state.layouts.MAX_LAYOUT_BYTES
     node.storage.writer.MAX_OPEN_FILES
     node.peers.address_book.MAX_STRANGERS node.topics.remembered.MAX_MEMBERS_PER_TOPIC

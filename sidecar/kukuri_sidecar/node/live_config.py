@@ -79,6 +79,6 @@ class LiveConfig:
 
     def _update_services(self, sockets: UdpSockets) -> None:
         has_moved = self._endpoint.move(sockets)
-        self._context.configure(self._settings.config)
+        self._context.configure(self._settings.for_services())
         if has_moved:
             self._context.network_changed(NetworkChange.REBOUND)

@@ -67,7 +67,7 @@ class Node:
         self.endpoint_id = state.secret.endpoint_id
         self.settings, self.profile, self.opened = state.settings, state.profile, state.opened
         self.context = context = NodeContext(
-            state.secret, state.settings.config, emit, SystemRandom(), wall_ms
+            state.secret, state.settings.for_services(), emit, SystemRandom(), wall_ms
         )
         add = context.add
 

@@ -36,6 +36,7 @@ class Link:
     said: list[HolePunchMessage] = field(default_factory=list)
     pinged: list[tuple[SocketAddr, ...]] = field(default_factory=list)
     is_iroh: bool = False
+    rtt_s: float | None = None
     is_closed: bool = False
     announced: tuple[SocketAddr, ...] = ()
     told: tuple[SocketAddr, ...] = ()  # by REACH_OUT, until probing stops

@@ -18,11 +18,13 @@ class Scene:
         self.now, self.changes = 0.0, []
         self.udp = SimpleNamespace(sent=1, received=1, send_denied=0)
         friends = [
-            SimpleNamespace(address=SocketAddr(f"192.0.2.{n}", 1), is_waiting_for_ack=True, heard_at=0.0)
+            SimpleNamespace(
+                address=SocketAddr(f"192.0.2.{n}", 1), is_waiting_for_ack=True, heard_at=0.0, path="direct"
+            )
             for n in range(3)
         ]
         endpoint = Mock(udp_counters=self.udp, connections=friends, dials=Mock(attempts=0))
-        self.relays, self.local = Mock(heard_at=0.0), Mock()
+        self.relays, self.local = Mock(heard_at=0.0, path="direct"), Mock()
         dht = Mock(silent_hosts=set(), probe_udp=lambda: dht.silent_hosts.update(probed_hosts))
         self.monitor = UdpMonitor(
             Mock(network_changed=self.changes.append),

@@ -55,7 +55,7 @@ class Settings:
     @property
     def config(self) -> Config:
         """The configuration in force, in which ``offline`` turns off every use of a server or the router."""
-        config = RunningConfig(**asdict(self.effective.config), chosen=frozenset(self.effective.origins))
+        config = self.effective.config
         if not config.offline:
             return config
         return replace(
@@ -69,6 +69,10 @@ class Settings:
             # The mode stays, as `only` must go on keeping our IP addresses out of invitations.
             relay=replace(config.relay, urls=[]),
         )
+
+    def for_services(self) -> Config:
+        """Return ``config`` with the names of the fields that were set."""
+        return RunningConfig(**asdict(self.config), chosen=frozenset(self.effective.origins))
 
     def propose(self, patch: Layer, *, persist: bool) -> ConfigChange:
         """Return what ``patch`` would change, without applying it. Raises InvalidConfig or EnvLocked.
