@@ -130,8 +130,8 @@ export interface BlobGetParams {
   overwrite?: boolean;
   /** Refuse a larger blob or folder before it is downloaded. Default: 4294967296. */
   max_bytes?: number;
-  /** Give up after this many milliseconds without progress. Default: 30000. */
-  timeout_ms?: number;
+  /** Give up after this many milliseconds without progress. null: 30,000, or longer on a slow line. Default: null. */
+  timeout_ms?: number | null;
   /** While nobody who has the blob is online, wait for one instead of failing, until the call is cancelled or its topic is left. Default: false. */
   wait?: boolean;
 }
@@ -565,8 +565,8 @@ export interface DiagnosticsResultEvent {
 export interface DiagnosticsRunParams {
   /** The checks to run; null: all. Default: null. */
   checks?: Array<"bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound"> | null;
-  /** Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far. Default: 10000. */
-  timeout_ms?: number;
+  /** Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far. null: 10,000, or longer on a slow line. Default: null. */
+  timeout_ms?: number | null;
   /** true: also return a text report that can be shared safely, for instance in a bug report. Default: false. */
   report?: boolean;
 }

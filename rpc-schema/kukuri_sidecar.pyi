@@ -138,8 +138,8 @@ class BlobGetParams(TypedDict, total=False):
     """Replace a file at `path`. In a folder there, files with other names stay."""
     max_bytes: int
     """Refuse a larger blob or folder before it is downloaded."""
-    timeout_ms: int
-    """Give up after this many milliseconds without progress."""
+    timeout_ms: int | None
+    """Give up after this many milliseconds without progress. null: 30,000, or longer on a slow line."""
     wait: bool
     """While nobody who has the blob is online, wait for one instead of failing, until the call is cancelled or its topic is left."""
 
@@ -539,8 +539,8 @@ class DiagnosticsRunParams(TypedDict, total=False):
     """Params of `diagnostics.run`."""
     checks: list[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]] | None
     """The checks to run; null: all."""
-    timeout_ms: int
-    """Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far."""
+    timeout_ms: int | None
+    """Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far. null: 10,000, or longer on a slow line."""
     report: bool
     """true: also return a text report that can be shared safely, for instance in a bug report."""
 

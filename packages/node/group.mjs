@@ -49,7 +49,7 @@ export class Group {
 
   async admitted(options = {}) {
     checkOptions("admitted", options, ["timeoutMs"]);
-    const { timeoutMs = 30_000 } = options;
+    const { timeoutMs = 60_000 } = options;
     if (!(timeoutMs >= 0)) throw new TypeError("timeoutMs must be a number of milliseconds, or Infinity");
     if (this.view.standing === null) return;
     const end = performance.now() + timeoutMs;

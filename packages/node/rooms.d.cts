@@ -569,7 +569,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   invite(options?: InviteOptions | "member" | "keeper"): Promise<string>;
   /**
    * Resolves when a member has let this node into the group, and in other rooms at once. Fails with `invitation_used`,
-   * `invitation_expired`, `invitation_withdrawn` or `removed`; after `timeoutMs` (30 s, may be `Infinity`) with `not_admitted`.
+   * `invitation_expired`, `invitation_withdrawn` or `removed`; after `timeoutMs` (60 s, may be `Infinity`) with `not_admitted`.
    */
   admitted(options?: { timeoutMs?: number }): Promise<void>;
   /** Returns a secret string for `join`, with which one more device becomes this node's person. With `privateMessages`, it also gets the earlier conversations. */

@@ -88,6 +88,16 @@ async def test_a_narrow_path_is_not_taken_and_is_left_when_it_narrows(town):
     await friends.judge()
 
 
+@in_town
+async def test_a_download_goes_on_when_its_path_narrows(town):
+    friends = await pair(town, Line(2_000, 2_000), "defaults")
+    await sleep(5)
+    town.loop.later(0.6, town.laptops[1].router.set_line, Line(2_000, 2_000, mtu_bytes=1_200))
+    began = town.now
+    await friends.share(town.laptops[1], 400_000)
+    assert town.now < began + 15
+
+
 @pytest.mark.parametrize(("mtu_bytes", "is_told"), [(1_227, True), (1_228, False)])
 @in_town
 async def test_without_a_relay_health_and_the_diagnosis_name_the_mtu(town, mtu_bytes, is_told):

@@ -411,7 +411,7 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.group.invite(role, uses, expires_s))
 
-    def admitted(self, *, timeout_s: float = 30.0) -> None:
+    def admitted(self, *, timeout_s: float = 60.0) -> None:
         """Wait until a member has let this node into the group. In other rooms, return at once.
 
         Raises RpcError: ``invitation_used``, ``invitation_expired``, ``invitation_withdrawn``, ``removed``,

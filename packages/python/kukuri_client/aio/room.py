@@ -409,7 +409,7 @@ class AsyncRoom(RoomBase):
         """
         return await self._node._run(self._state.group.invite(role, uses, expires_s))
 
-    async def admitted(self, *, timeout_s: float = 30.0) -> None:
+    async def admitted(self, *, timeout_s: float = 60.0) -> None:
         """Wait until a member has let this node into the group. In other rooms, return at once.
 
         Raises RpcError: ``invitation_used``, ``invitation_expired``, ``invitation_withdrawn``, ``removed``,

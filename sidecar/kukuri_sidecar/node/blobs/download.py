@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
+from math import inf
 
 import anyio
 from anyio import to_thread
@@ -11,7 +12,7 @@ from kukuri_sidecar.node.blobs.channels import Channels
 from kukuri_sidecar.node.blobs.constants import MAX_WINDOW_BYTES
 from kukuri_sidecar.node.blobs.partial import Partial
 from kukuri_sidecar.node.blobs.progress import INTERVAL_S, Progress
-from kukuri_sidecar.node.blobs.search import Search
+from kukuri_sidecar.node.blobs.search import CHECK_S, Search
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.blobs.wanted import Wanted
 from kukuri_sidecar.wire.bao import GROUP_BYTES, GROUP_CHUNKS, ResponseReader
@@ -69,7 +70,7 @@ class Download:
                 if not reader.is_done and now >= min(
                     since + self._search.check_s(stream), self._search.deadline
                 ):
-                    self._judge(peer, received / (now - since), now)
+                    self._judge(peer, received / (now - since), now, stream)
                     since, received = now, 0
             return True
         return False
@@ -103,12 +104,15 @@ class Download:
             raise broken
         return size
 
-    def _judge(self, peer: EndpointId, rate: float, now: float) -> None:
+    def _judge(self, peer: EndpointId, rate: float, now: float, stream: Stream) -> None:
         """Raise TimeoutError if the provider has had its turn."""
         self._search.rates[peer] = rate
         if self._bandwidth.down_wait_s(now):
             return
-        is_outdone = rate < SLOW_BYTES_PER_S and max(self._search.rates.values()) > 2 * rate
+        # Far away, asking a provider that is still unmeasured costs more than it is likely to gain.
+        is_far = self._search.check_s(stream) > CHECK_S
+        best = max(one for one in self._search.rates.values() if one < inf or not is_far)
+        is_outdone = rate < SLOW_BYTES_PER_S and best > 2 * rate
         if not rate or is_outdone or now >= self._search.deadline:
             raise TimeoutError
 

@@ -58,6 +58,7 @@ class Search:
         self.providers = providers
         # The providers that are left, with their last rate; inf until they have had their turn.
         self.rates = dict.fromkeys(providers.next_round(), inf)
+        self._timeout_s = wanted.timeout_s
         self.deadline = anyio.current_time() + wanted.timeout_s
         self.has_found = False  # True from when a provider is found until the next is looked for.
         self._channels = channels
@@ -80,13 +81,16 @@ class Search:
 
     def renew(self) -> None:
         """Count the time without progress from now."""
-        self.deadline = anyio.current_time() + self._wanted.timeout_s
+        self.deadline = anyio.current_time() + self._timeout_s
 
     def check_s(self, stream: Stream) -> float:
-        """Return how long a provider may be silent."""
+        """Return how long a provider may be silent, and stretch the search's own limit to match."""
         connection = stream.connection
         # A connection that only receives measures seldom, so that of gossip may know better.
         rtt_s = max(connection.rtt_s or 0.0, self._channels.peers.links.rtt_s(connection.peer))
+        # Progress counts in groups of 16 KiB, which take many round trips on a line that others fill.
+        timeout_s = patience_s(self._timeout_s, rtt_s, 3 * EXCHANGE_ROUND_TRIPS)
+        self.deadline, self._timeout_s = self.deadline + timeout_s - self._timeout_s, timeout_s
         return patience_s(CHECK_S, rtt_s, EXCHANGE_ROUND_TRIPS)
 
     def excuse(self, since: float) -> None:
@@ -199,7 +203,7 @@ class Search:
             while not found and (self._to_ask or self._asking):
                 # Standing in a line that moves is progress.
                 moved_at = max((line.moved_at for _, line in self._asking.values()), default=-inf)
-                now, until = anyio.current_time(), max(self.deadline, moved_at + self._wanted.timeout_s)
+                now, until = anyio.current_time(), max(self.deadline, moved_at + self._timeout_s)
                 if now >= until:
                     break
                 if (peer := self._next()) is not None and now >= self._next_at:

@@ -9,6 +9,7 @@ import anyio
 
 from kukuri_sidecar.common_types import CheckId
 from kukuri_sidecar.events import DiagnosticsResultEvent
+from kukuri_sidecar.net.own_line import REQUEST_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.node.diagnostics.checks import CHECKS, Check, CheckVerdict, by_cause
 from kukuri_sidecar.node.diagnostics.findings import Found, Snapshot
@@ -62,7 +63,7 @@ async def diagnose(
         done.add(name)
         judge_ready()
 
-    with anyio.move_on_after(timeout_s):
+    with own_line().move_on_after(timeout_s, REQUEST_ROUND_TRIPS):
         async with anyio.create_task_group() as tasks:
             judge_ready()
             for name in PROBES:

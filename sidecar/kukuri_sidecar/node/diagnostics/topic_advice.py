@@ -54,7 +54,7 @@ TEXTS = {  # code: (message, remedy)
     ),
     "mtu_too_small": (
         "Small packets reach a peer, but full-size ones do not: the MTU is too small, or QUIC is filtered.",
-        "Use a relay, or raise the MTU of the VPN or router to at least 1,280 bytes.",
+        "Raise the MTU of the VPN or router to at least 1,280 bytes, or add a relay if there is none.",
     ),
     "listing_delayed": (
         "The pkarr relay takes only a few writes a minute, and this device is not listed there yet.",

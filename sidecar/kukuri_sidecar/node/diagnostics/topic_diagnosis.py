@@ -28,7 +28,7 @@ from kukuri_sidecar.node.diagnostics.topic_data import copies_of, data_findings,
 from kukuri_sidecar.node.diagnostics.topic_meeting import meeting_findings, of_advice
 from kukuri_sidecar.node.insight.insight import Insight, NodeView
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.patience import patience_s
+from kukuri_sidecar.proto.patience import Fixed, patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 
 ANSWER_S = 4.0  # Neighbours get this long to answer, which exceeds the wait for their offers.
@@ -158,7 +158,7 @@ class TopicDiagnosis:
                 lambda _: None,
                 request_id=None,
                 wanted=NETWORK_CHECKS,
-                timeout_s=deadline - anyio.current_time(),
+                timeout_s=Fixed(deadline - anyio.current_time()),
                 without=("peers", "topics"),
             )
         # A member that we have just reached needs a moment to become a neighbour.

@@ -12,6 +12,7 @@ from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_backoff import DialBackoff
+from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
@@ -92,7 +93,9 @@ def supersedes(new: Connection, old: Connection) -> bool:
     connection at once, so we must switch too.
     """
     is_dialled_back = new.is_iroh and new.dialled_at > old.established_at
-    return is_dialled_back or new.established_at > old.established_at + SIMULTANEOUS_S
+    # On a slow line the two sides finish a handshake far apart, and must still come to the same verdict.
+    within_s = patience_s(SIMULTANEOUS_S, new.rtt_s, EXCHANGE_ROUND_TRIPS)
+    return is_dialled_back or new.established_at > old.established_at + within_s
 
 
 def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:

@@ -29,6 +29,7 @@ from kukuri_sidecar.node.requests.desk import Desk
 from kukuri_sidecar.node.requests.limits import MAX_CALL_BYTES, MAX_CALLS
 from kukuri_sidecar.node.requests.post import Post
 from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.requests import ID_BYTES, MAX_FAILURE_CHARS, MemberNote, NoteKind
 
@@ -219,9 +220,14 @@ class Calls:
             self._end(call, _refusal(error))
 
     def _expire(self, call: MemberCall) -> None:
+        connection = self._peers.connection(call.peer)
+        # A member whose data keeps coming is there, although its welcome waits behind that data.
+        link = self._peers.links.get(call.peer)
+        is_heard = link and anyio.current_time() < link.heard_at + patience_s(FRESH_S, link.connection.rtt_s)
+        is_busy = is_heard and not self._post.is_ignored(call.peer)
         if call.may_have_arrived:
             self._give_up(call, NoteKind.EXPIRE, RequestTimeout("the member has not answered in time"))
-        elif call.is_posted and self._peers.connection(call.peer):
+        elif connection and (call.is_posted or is_busy):
             self._end(call, NotDelivered("it could not be sent in time: try again later", reason="timeout"))
         elif self._post.is_ignored(call.peer):
             self._end(call, _absent("unsupported"))

@@ -668,7 +668,7 @@ class ConnectionCore:
         """Return when a handshake ends that has used up its usual time."""
         limits = self._table.limits
         if not self.inbound:
-            ends_at = self._paths.answered_at + patience_s(0.0, self.rtt_s, PROOF_RTTS)
+            ends_at = self._paths.answered_at + self._handshake_s(0.0)
             return min(ends_at, self.began_at + limits.longest_dial_s) if ends_at < inf else -inf
         # The client controls its round trip, so only free places count.
         is_crowded = len(self._table.half_open) >= limits.retry_at_half_open
@@ -678,7 +678,11 @@ class ConnectionCore:
 
     @property
     def _stalls_at(self) -> float:
-        return self._paths.stalls_at(patience_s(self._table.limits.dial_stall_s, self.rtt_s, PROOF_RTTS))
+        return self._paths.stalls_at(self._handshake_s(self._table.limits.dial_stall_s))
+
+    def _handshake_s(self, least_s: float) -> float:
+        # A repeated answer has no ACK, and so gives no RTT.
+        return patience_s(least_s, self.rtt_s or self._paths.answered_at - self.began_at, PROOF_RTTS)
 
     @property
     def _is_unheard(self) -> bool:

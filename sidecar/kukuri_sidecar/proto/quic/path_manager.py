@@ -82,7 +82,7 @@ class PathManager:
         """Handle a packet from another ``address`` of the peer. A direct path has to pass a padded trial."""
         if self.dial is None or not self.dial.is_sought(address):
             return
-        if is_mapped(address[0]):
+        if self._needs_no_trial(address):
             self._move(self.dial, address)
         else:
             self.dial.answered(address, now)
@@ -92,6 +92,10 @@ class PathManager:
         address, self._quic.full.proven = self._quic.full.proven, None
         if self.dial is not None and address and self.dial.is_sought(address):
             self._move(self.dial, address)
+
+    def _needs_no_trial(self, address: Address) -> bool:
+        """A relay has no MTU, unless the line that drops our large packets drops those of TCP too."""
+        return is_mapped(address[0]) and not self._quic.full.is_narrow
 
     def _move(self, dial: DialPaths, address: Address) -> None:
         dial.select(address)
@@ -115,10 +119,10 @@ class PathManager:
         datagrams = [(self._padded(None, now), self.address)] if quic.full.wants_trial else []
         pings, self._nat_pings = dial.take_pings() if dial else self._nat_pings, []
         for address in pings:
-            if dial and address in dial.padded and not is_mapped(address[0]):
+            if dial and address in dial.padded and not self._needs_no_trial(address):
                 datagrams.append((self._padded(address, now), address))
             else:
-                frames = KNOCK if dial and not is_mapped(address[0]) else PING
+                frames = KNOCK if dial and not self._needs_no_trial(address) else PING
                 datagrams.append((quic.untracked_packet(frames, is_padded=False), address))
         return datagrams
 

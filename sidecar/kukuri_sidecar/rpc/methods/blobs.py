@@ -41,6 +41,7 @@ from kukuri_sidecar.errors import (
     UnknownTopic,
 )
 from kukuri_sidecar.node.blobs.long_paths import extended, shown
+from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.groups import IdText
 from kukuri_sidecar.rpc.methods.peers import peer_connect
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.wire.ids import BlobHash
     from kukuri_sidecar.wire.private_files import Lock
 
+STALL_S = 30.0
 MAX_INLINE_BYTES = 750 * 1024  # In base64, this fits into a frame of 1 MiB.
 MAX_PATH_CHARS = 4_096
 _STORING = (UnknownTopic, ModeMismatch, AccessMismatch, BlobTooLarge, SourceChanged, DiskFull, FileError)
@@ -166,9 +168,12 @@ class BlobGetParams(Params):
         Meta(ge=0, le=MAX_BLOB_BYTES, description="Refuse a larger blob or folder before it is downloaded."),
     ] = 4 << 30
     timeout_ms: Annotated[
-        int,
-        Meta(ge=1, le=MAX_TIMEOUT_MS, description="Give up after this many milliseconds without progress."),
-    ] = 30_000
+        Annotated[int, Meta(ge=1, le=MAX_TIMEOUT_MS)] | None,
+        Meta(
+            description="Give up after this many milliseconds without progress. null: 30,000, or longer on "
+            "a slow line."
+        ),
+    ] = None
     wait: Annotated[
         bool,
         Meta(
@@ -408,7 +413,7 @@ async def blob_get(call: Call, params: BlobGetParams) -> BlobGetResult:
         target=_read_path(params.path) if params.path else None,
         overwrite=params.overwrite,
         max_bytes=params.max_bytes,
-        timeout_s=params.timeout_ms / MS_PER_S,
+        timeout_s=STALL_S if params.timeout_ms is None else Fixed(params.timeout_ms / MS_PER_S),
         request_id=call.request_id,
         wait=params.wait,
         is_collection=is_collection,

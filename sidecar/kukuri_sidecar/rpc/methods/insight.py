@@ -11,6 +11,7 @@ from msgspec.structs import asdict
 from kukuri_sidecar.common_types import MAX_TIMEOUT_MS, CheckId, CheckStatus, LogLevel, Params, Result
 from kukuri_sidecar.errors import Offline
 from kukuri_sidecar.figures import Figures, Health
+from kukuri_sidecar.proto.patience import Fixed
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.logs import LogLine
 from kukuri_sidecar.rpc.methods.values import MS_PER_S
@@ -19,6 +20,8 @@ from kukuri_sidecar.rpc.registry import rpc
 # Further calls wait for a slot, because too many runs would exhaust the look-ups that they are to check.
 PARALLEL_DIAGNOSTICS = 32
 diagnostic_slots = asyncio.Semaphore(PARALLEL_DIAGNOSTICS)
+
+CHECKS_S = 10.0
 
 
 class HealthGetResult(Health):
@@ -57,14 +60,12 @@ class DiagnosticsRunParams(Params):
         Meta(description="The checks to run; null: all."),
     ] = None
     timeout_ms: Annotated[
-        int,
+        Annotated[int, Meta(ge=1, le=MAX_TIMEOUT_MS)] | None,
         Meta(
-            ge=1,
-            le=MAX_TIMEOUT_MS,
             description="Time limit in milliseconds. Checks that are not finished by then are judged by what "
-            "is known so far.",
+            "is known so far. null: 10,000, or longer on a slow line.",
         ),
-    ] = 10_000
+    ] = None
     report: Annotated[
         bool,
         Meta(
@@ -168,7 +169,7 @@ async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> Diagnosti
             call.server.node,
             call.server.node.insight,
             wanted=params.checks,
-            timeout_s=params.timeout_ms / MS_PER_S,
+            timeout_s=CHECKS_S if params.timeout_ms is None else Fixed(params.timeout_ms / MS_PER_S),
             request_id=asked_by if isinstance(asked_by, str | int) else None,
             with_report=params.report,
         )

@@ -253,7 +253,9 @@ class FolderDownload(Download):
         if self._assembly:
             self._assembly.report(self._before + self._arrived, stream.connection)
         if not self._broken and now >= min(self._since + self._search.check_s(stream), self._search.deadline):
-            self._judge(self._peer, (self._arrived - self._judged) / max(now - self._since, 1e-3), now)
+            self._judge(
+                self._peer, (self._arrived - self._judged) / max(now - self._since, 1e-3), now, stream
+            )
             self._since, self._judged = now, self._arrived
 
 
