@@ -20,6 +20,7 @@ DOUBT_S = 0.9
 # UDP may be declared blocked once a probe has had no response for this long. The value exceeds the round-trip
 # time of even a bad network. It also leaves time for polling, as we aim to report a block within 4 s.
 PROBE_S = 1.4
+SLOWED_S = 3.4  # Where UDP has worked, the line may just have turned slow, which nothing has measured yet.
 # A failed probe and a TCP response prove a block only if they are this close. Otherwise an outage may have
 # begun or ended between them.
 TOGETHER_S = 2.4
@@ -134,7 +135,7 @@ class UdpBlockDetector:
         online_at = -inf if seen.tcp_answered_at is None else seen.tcp_answered_at
         if online_at < max(self._silent_since, self._asked_hosts_at - TOGETHER_S):
             return self._ask_server(now)
-        probe_s = patience_s(PROBE_S, seen.rtt_s)
+        probe_s = patience_s(SLOWED_S if self.udp is Udp.WORKS else PROBE_S, seen.rtt_s)
         if online_at > self._asked_hosts_at + probe_s + TOGETHER_S - PROBE_S:
             return self._ask_hosts(now, TOGETHER_S)
         if waited_s >= probe_s and seen.are_all_peers:
