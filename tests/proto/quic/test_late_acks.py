@@ -13,6 +13,7 @@ from kits.quic_net import Host, QuicNet
 from kukuri_sidecar.proto.quic.connection import ConnectionCore
 from kukuri_sidecar.proto.quic.fast_receive import LONE_PACKETS
 from kukuri_sidecar.proto.quic.limits import QuicLimits
+from kukuri_sidecar.proto.quic.min_rtt import QUEUE_S, MinRtt
 
 LIMITS = QuicLimits()
 LATENCY_S = 0.01
@@ -145,3 +146,12 @@ def test_the_oldest_packet_has_waited_longest() -> None:
     talk.say()
     talk.acked_after_s()
     assert talk.ours.peer_ack_delay_s == pytest.approx(LIMITS.late_ack_s, abs=0.002)
+
+
+def test_a_late_ack_is_not_taken_for_a_queue(monkeypatch) -> None:
+    talk, samples = Talk(), []
+    monkeypatch.setattr(MinRtt, "sample", lambda _, rtt_s, *__, **___: samples.append(rtt_s))
+    talk.say()
+    talk.net.run(1)
+    assert talk.ours.peer_ack_delay_s > 0.15
+    assert max(samples) < 2 * LATENCY_S + QUEUE_S

@@ -94,6 +94,7 @@ class BandwidthModel(QuicCongestionControl):
         super().__init__(max_datagram_size=max_datagram_size)
         self._packet = max_datagram_size
         self.large_losses = 0  # Counts the lost packets that only a probed path MTU allows.
+        self.late_ack_s = 0.0  # How much longer than usual the peer has held back the ACK at hand.
         self._min_rtt = MinRtt()
         self._round_rtt_s = inf  # The lowest sample of this round.
         self._queue_cap = inf
@@ -148,6 +149,8 @@ class BandwidthModel(QuicCongestionControl):
 
     def on_rtt_measurement(self, *, now: float, rtt: float) -> None:
         """Update the minimum RTT, and shrink the window while that needs a drained queue."""
+        if self.late_ack_s < rtt:
+            rtt -= self.late_ack_s
         if rtt < self._round_rtt_s:
             self._round_rtt_s = rtt
         minimum = self._min_rtt

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 # The stream data in one STREAM frame, as (stream, start offset, end offset, has FIN).
 Piece = tuple["QuicStream", int, int, bool]
 
+USUAL_ACK_DELAY_S = 0.025  # The default max_ack_delay (RFC 9000 section 18.2).
+
 
 class SentPacket:
     """Record of a packet that fast_send.py sent; has the interface of aioquic's QuicSentPacket."""
@@ -97,6 +99,8 @@ class FastRecovery(ReorderingRecovery):
         """
         if self._given_up and space.is_application_data:
             self._find_spurious_losses(ack_rangeset, now)
+        if type(self._cc) is BandwidthModel:  # It would take a late ACK for a queue.
+            self._cc.late_ack_s = max(0.0, min(ack_delay, self.max_ack_delay) - USUAL_ACK_DELAY_S)
         sent = space.sent_packets
         if len(sent) > 2:
             numbers = list(sent)
