@@ -7,7 +7,7 @@ from functools import partial
 
 import anyio
 
-from kukuri_sidecar.errors import DialTimeout, UnknownBlob, UnknownTopic
+from kukuri_sidecar.errors import UnknownBlob, UnknownTopic
 from kukuri_sidecar.node.blobs.channels import Channels
 from kukuri_sidecar.node.blobs.wanted import Wanted
 from kukuri_sidecar.node.config.chosen import limit_s
@@ -103,14 +103,7 @@ class Providers:
         peers, is_asked = self._peers, False
         peers.leases.hold(peer, self)
         try:
-            least_s = limit_s(topic.context.config, "connect.timeout_ms")
-            try:
-                await peers.dial(peer, least_s)
-            except DialTimeout:  # The dial goes on if the peer has answered.
-                rest_s = patience_s(least_s, peers.expected_rtt_s(peer), EXCHANGE_ROUND_TRIPS) - least_s
-                if not rest_s:
-                    raise
-                await peers.dial(peer, rest_s)
+            await peers.dial(peer, limit_s(topic.context.config, "connect.timeout_ms"))
             with anyio.move_on_after(patience_s(PROOF_S, peers.links.rtt_s(peer), EXCHANGE_ROUND_TRIPS)):
                 while topic.is_open and self.is_possible(peer) and not self._may_learn(topic, peer):
                     is_asked = is_asked or topic.part(Joining).ask_for_proof(peer)

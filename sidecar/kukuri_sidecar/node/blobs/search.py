@@ -88,10 +88,13 @@ class Search:
         connection = stream.connection
         # A connection that only receives measures seldom, so that of gossip may know better.
         rtt_s = max(connection.rtt_s or 0.0, self._channels.peers.links.rtt_s(connection.peer))
-        # Progress counts in groups of 16 KiB, which take many round trips on a line that others fill.
+        self._stretch(rtt_s)
+        return patience_s(CHECK_S, rtt_s, EXCHANGE_ROUND_TRIPS)
+
+    def _stretch(self, rtt_s: float) -> None:
+        """Progress counts in groups of 16 KiB, which take many round trips on a line that others fill."""
         timeout_s = patience_s(self._timeout_s, rtt_s, 3 * EXCHANGE_ROUND_TRIPS)
         self.deadline, self._timeout_s = self.deadline + timeout_s - self._timeout_s, timeout_s
-        return patience_s(CHECK_S, rtt_s, EXCHANGE_ROUND_TRIPS)
 
     def excuse(self, since: float) -> None:
         """Do not count the time ``since`` then, in which the call has waited for this node."""
@@ -184,7 +187,8 @@ class Search:
         except HandshakeFailed:
             self._drop(peer, UnknownBlob("the provider does not speak iroh-blobs"))
         except SidecarError as exc:
-            if self.rates.get(peer) == inf and not isinstance(exc, LimitReached):
+            is_slow = isinstance(exc, DialTimeout) and self._channels.peers.connection(peer)
+            if self.rates.get(peer) == inf and not (is_slow or isinstance(exc, LimitReached)):
                 self._drop(peer, exc.to_keep())
             else:  # It has answered before, and may be restarting.
                 self._postpone(peer, self._failures.get(peer) or exc.to_keep())
@@ -195,6 +199,7 @@ class Search:
         self._drop(peer, BlobCorrupt("a provider has sent false data"))
 
     async def _ask_around(self) -> Found | None:
+        self._stretch(self._channels.peers.links.rtt_s(*self.rates))
         untried = [peer for peer, rate in self.rates.items() if rate == inf]
         order = untried or sorted(self.rates, key=self.rates.__getitem__, reverse=True)
         self._to_ask, self._next_at = dict.fromkeys(reversed(order)), -inf
