@@ -462,7 +462,7 @@ export interface ConnectConfig {
   keepalive_interval_ms?: number;
   /** A peer that has sent nothing for so long counts as disconnected. Unless it is set, it grows on a slow line. Default: 15000. */
   dead_after_ms?: number;
-  /** QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections. Default: 30000. */
+  /** QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections. Unless it is set, those that carry streams offer 150,000. Default: 30000. */
   idle_timeout_ms?: number;
   /** Pause after the first failed attempt to connect to a peer; it doubles with each further failure, until the peer counts as away. Default: 500. */
   backoff_min_ms?: number;

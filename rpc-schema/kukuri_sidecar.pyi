@@ -444,7 +444,7 @@ class ConnectConfig(TypedDict, total=False):
     dead_after_ms: int
     """A peer that has sent nothing for so long counts as disconnected. Unless it is set, it grows on a slow line."""
     idle_timeout_ms: int
-    """QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections."""
+    """QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections. Unless it is set, those that carry streams offer 150,000."""
     backoff_min_ms: int
     """Pause after the first failed attempt to connect to a peer; it doubles with each further failure, until the peer counts as away."""
     backoff_max_ms: int

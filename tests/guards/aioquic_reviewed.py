@@ -15,6 +15,8 @@ from aioquic.quic import connection, crypto, packet_builder, rangeset, recovery,
 
 # Source hashes of the aioquic methods that our subclasses override.
 _OVERRIDDEN: dict[str, str] = {
+    # Our override chooses the idle timeout. It leaves out aioquic's event, and its check of 0-RTT.
+    "QuicConnection._alpn_handler": "95834e2a465665a3",
     # Our override counts large losses. The method must work with our SentPacket and Pacer classes.
     "QuicPacketRecovery._on_packets_lost": "37115b177d1510ed",
     # Our override forgets the old path's delays, and assumes that a server moves only here.

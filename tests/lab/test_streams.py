@@ -101,3 +101,26 @@ async def test_a_stream_leaves_the_relay_when_a_direct_path_opens_later():
             await ben.wait("peer.state", 60, state="connected", path="direct")
             net.block(relay)
             await both_ways(client, server, DATA)
+
+
+@pytest.mark.needs("debian", "ssh", "ssh-keygen")
+async def test_ssh_goes_on_after_a_minute_without_a_line_that_ends_on_another_network(tmp_path):
+    async with internet(rtt_s=0.02, nodes=12) as (net, config):
+        there, here = homes = net.host(nat="metered"), net.host(nat="metered")
+        with ssh_server(there, tmp_path) as ssh:
+            async with two_members(config, homes) as (ben, reach):
+                await ben.wait("peer.state", 60, state="connected", path="direct")
+                line = [*here.prefix, *ssh, "-p", str((await reach(22))["port"]), "127.0.0.1", "cat"]
+                with anyio.fail_after(60 + 2 * DEADLINE_S):
+                    async with await anyio.open_process(line, env={"PATH": os.environ["PATH"]}) as session:
+                        await session.stdin.send(b"before")
+                        assert await session.stdout.receive() == b"before"
+                        here.ip("link set eth0 down")
+                        await session.stdin.send(b"meanwhile")
+                        await anyio.sleep(60)
+                        net.restart_router(here)
+                        here.ip("link set eth0 up")
+                        here.ip("route replace default dev eth0")
+                        assert await session.stdout.receive() == b"meanwhile"
+                        await session.stdin.aclose()
+                        assert await session.wait() == 0

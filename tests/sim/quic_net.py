@@ -44,7 +44,7 @@ class SimConnection:
         self.is_iroh = other.is_iroh
         self.dialled_at = -inf
         self.heard_at = inf
-        self.is_closed = self.is_narrow = False
+        self.is_closed = self.is_narrow = self.is_stalled = self.is_overdue = False
         self.reads = True  # False: sent data is never acknowledged, as if the peer's window were full
         self.peer_ack_delay_s = 0.0
         self.twin: SimConnection
@@ -222,6 +222,7 @@ class SimEndpoint:
         user_for: Callable[[SimConnection], ConnectionUser],
         *,
         timeout_s: float,
+        is_routine: bool = False,
     ) -> SimConnection:
         self.dials.append((endpoint_id, anyio.current_time()))
         tried = self._dialling[endpoint_id] = list(addresses)

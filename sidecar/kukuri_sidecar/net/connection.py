@@ -134,6 +134,16 @@ class Connection:
         return self._core.rtt_s
 
     @property
+    def is_stalled(self) -> bool:
+        """Whether it is a lasting connection whose probes go unanswered."""
+        return self._core.is_stalled
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether only being a lasting connection has kept it from ending."""
+        return anyio.current_time() >= self._core.overdue_at
+
+    @property
     def is_narrow(self) -> bool:
         """Whether the path has stopped carrying full-size packets."""
         return self._core.is_narrow

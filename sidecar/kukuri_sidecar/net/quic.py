@@ -52,6 +52,7 @@ from kukuri_sidecar.proto.quic.events import (
     NoteReceived,
     Progressed,
     QuicEvent,
+    Stalled,
     StreamData,
     StreamReset,
     StreamStopped,
@@ -83,6 +84,7 @@ ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104 - peers must be able to reach us
 STALL_S = 0.2
 # A handshake packet costs milliseconds, so a burst of them yields to the event loop after this long.
 TURN_S = 0.002
+ROUTINE_RTT_S = 0.5  # A routine dial then sends its first packet three times, instead of four.
 MAX_UNREAD = 256  # Beyond this many datagrams waiting for their turn, we no longer yield.
 LONG_HEADER = b"\x80"  # Every packet of a handshake begins with this byte or a higher one.
 
@@ -152,6 +154,7 @@ class QuicEndpoint:
         # Called when an iroh peer announces a new address of its own.
         self.on_announced: Callable[[Connection], None] = lambda _: None
         self.on_silent_dial: Callable[[Sequence[SocketAddr]], None] = lambda _: None
+        self.on_stalled: Callable[[Connection], None] = lambda _: None
         self._config = config
         self._accept = accept
         self._other_datagrams = other_datagrams
@@ -248,6 +251,10 @@ class QuicEndpoint:
         """Undo ``accept_alpn``."""
         self._core.refuse_alpn(alpn)
 
+    def choose_lasting(self, is_lasting: Callable[[str], bool]) -> None:
+        """Choose by their ALPN the new connections that wait out an outage."""
+        self._core.is_lasting = is_lasting
+
     def refund_handshake(self, address: SocketAddr) -> None:
         """Give the network of ``address`` one handshake back."""
         self._core.refund_handshake(address, anyio.current_time())
@@ -269,12 +276,15 @@ class QuicEndpoint:
         """Switch to ``sockets`` and close the replaced sockets; return whether anything changed.
 
         Outbound connections migrate to the new sockets. Inbound connections on a replaced socket are closed,
-        because a QUIC server cannot migrate (RFC 9000 section 9).
+        because a QUIC server cannot migrate (RFC 9000 section 9). Lasting ones go on through the relay.
         """
         gone = self._carriers.gone(sockets)
         if not gone and len(self._running().sockets) == len(sockets.sockets):
             return False
-        for connection in self.connections:
+        has_relay = bool(self._carriers.relays and self._carriers.relays.kept)
+        for core, connection in list(self._connections.items()):
+            if core.is_lasting and has_relay:
+                continue
             address = connection.address
             is_moved = address and any(udp.address.is_ipv6 is address.is_ipv6 for udp in gone)
             if address and is_moved and (connection.inbound or not sockets.reaches(address)):
@@ -292,6 +302,7 @@ class QuicEndpoint:
         user_for: Callable[[Connection], ConnectionUser],
         *,
         timeout_s: float,
+        is_routine: bool = False,
     ) -> Connection:
         """Dial all ``addresses`` at once, and use the first that authenticates as ``endpoint_id``.
 
@@ -312,6 +323,8 @@ class QuicEndpoint:
         # Process pending closes first, so that their connection slots are free for this dial.
         self._pump(now)
         core = self._core.dial(endpoint_id, alpn, usable, now, now + timeout_s)
+        if is_routine:
+            core.expect_rtt(ROUTINE_RTT_S)
         dial = self._dials[core] = _Dial(user_for)
         self.dials.attempts += 1
         self._pump(now)
@@ -510,6 +523,8 @@ class QuicEndpoint:
                     connection.user.stream_stopped(connection, event.stream_id, event.code)
                 case Moved():
                     self._moved(connection)
+                case Stalled():
+                    self.on_stalled(connection)
                 case AddressesAnnounced():
                     self.on_announced(connection)
                 case NoteReceived():

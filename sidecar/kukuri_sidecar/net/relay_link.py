@@ -101,9 +101,9 @@ class RelayLink:
             self.is_down = False
             self._hurry.set()
 
-    def check(self) -> None:
+    def check(self, *, is_quick: bool = False) -> None:
         """Ping the relay now, so that a connection which a network change has cut is replaced soon."""
-        self._core.check(anyio.current_time())
+        self._core.check(anyio.current_time(), is_quick=is_quick)
         self._reading.deadline = self._core.deadline()
 
     async def run(self) -> None:

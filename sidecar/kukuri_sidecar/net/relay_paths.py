@@ -153,6 +153,14 @@ class RelayPaths:
             else:
                 self._reopen(link)
 
+    def check_quickly(self) -> None:
+        """Ping the relays with little patience, and skip the back-off of those that are down."""
+        for link in self._links.values():
+            if link.is_served:
+                link.check(is_quick=True)
+            elif is_among(link.key, self.kept):
+                link.hurry()
+
     def address(self, url: str, peer: EndpointId) -> SocketAddr | None:
         """Return the virtual address of ``peer`` via the relay ``url``, connecting to the relay if needed.
 

@@ -25,6 +25,7 @@ class Sidecar(Process):
         self.laptop = laptop
         self.node = None
         self.is_killed = False
+        self.ports = {}  # What takes the local connections to each port.
         self.scope, self.ended = anyio.CancelScope(), anyio.Event()
 
     @property
@@ -121,6 +122,7 @@ class Laptop:
 
     async def call(self, method, **params):
         server = SimpleNamespace(node=self.sidecar.node, has_node=True, emit=self.events.append)
+        server.configure = server.node.live_config.apply
         call = self.program.module("rpc.call").Call(server, 1)
         with self._running():
             result = self.program.module("rpc.methods").contract()[method](call, params)

@@ -4,10 +4,12 @@ from asyncio import sleep
 from dataclasses import dataclass, field
 from itertools import combinations
 
+from sim.town.streams import Streams
 from sim.town.system import OURS, released_program
 from sim.town.town import run
 
 WITH_RELEASE_EVERY = 5  # In every fifth story, one of the friends runs 0.4.0.
+WITH_STREAMS_EVERY = 3  # The others have none, as a stream's probes also help its friends to meet.
 STORY_S = 1_200.0
 SOON_S, AT_ONCE_S = 30.0, 10.0
 SAVED_S = 120.0  # A kill does not undo a meeting that is this old.
@@ -52,7 +54,7 @@ class Meeting:
 
 
 class Story:
-    def __init__(self, town, with_release):
+    def __init__(self, town, with_release, with_streams):
         self.town, rng = town, town.rng
         self.ways = rng.choice(["defaults", *WAYS])
         self.meetings = []
@@ -69,10 +71,11 @@ class Story:
             town.laptop(WAYS[self.ways], router=self._router(), ahead_s=ahead_s, program=program)
         (count,) = rng.choices([*ROOM_COUNTS], [*ROOM_COUNTS.values()])
         self.rooms = [self._room(number) for number in range(count)]
+        self._streams = Streams(town, self.rooms[0], self.ways != "no relay") if with_streams else None
         routers = ", ".join(one.router.kind for one in town.laptops)
         self.title = (
             f"{self.ways}; {len(self.rooms)} rooms; {routers}; hour {hour}, clocks ±{spread_s} s"
-            f"{'; churn' * has_churn}{'; with 0.4.0' * with_release}"
+            f"{'; churn' * has_churn}{'; with 0.4.0' * with_release}{'; with streams' * with_streams}"
         )
 
     def __str__(self):
@@ -108,10 +111,16 @@ class Story:
             event = rng.choice(self._events_of(laptop))
             name = f"{town.now:4.0f} s: {town.laptops.index(laptop)} {event}"
             await self._happen(laptop, event)
+            if self._streams:
+                self._streams.happened(laptop, event)
             parties = [party for room in self.rooms for party in self._parties(room)]
             self.meetings.append(Meeting(name, await town.talk(parties), self._limit_s(event)))
             self._note_meetings(parties)
+            if self._streams:
+                self.meetings += [Meeting(*one) for one in await self._streams.check()]
             await sleep(rng.choice((rng.uniform(0, 20), rng.uniform(20, 90), rng.uniform(90, 330))))
+        if self._streams:
+            self.meetings += [Meeting(*one) for one in await self._streams.finish()]
         return self
 
     async def _found_rooms(self):
@@ -213,4 +222,6 @@ class Story:
 
 def tell(seed):
     """Run the story of this seed, and return it."""
-    return run(lambda town: Story(town, seed % WITH_RELEASE_EVERY == 0).tell(), seed)
+    return run(
+        lambda town: Story(town, seed % WITH_RELEASE_EVERY == 0, seed % WITH_STREAMS_EVERY == 1).tell(), seed
+    )

@@ -22,6 +22,7 @@ from types import SimpleNamespace
 import anyio
 
 from peers import released
+from sim.town.local_sockets import LocalListener, LocalSocket
 from sim.town.loop import RUNNING
 from sim.town.servers import HTTP_HEAD_BYTES
 from sim.town.tcp import round_trip
@@ -103,6 +104,10 @@ def install(patch, town, program):
     errors, http, interfaces = map(program.module, ("errors", "net.http", "net.interfaces"))
     if has_own_line := find_spec(f"{program.package}.net.own_line"):
         patch.setattr(f"{program.package}.net.own_line._LINE", _PerProcess())
+
+    if program is OURS:
+        for stand_in in (LocalListener, LocalSocket):
+            patch.setattr(f"{program.package}.node.streams.exchange.{stand_in.__name__}", stand_in)
 
     async def handshake(url):
         began = town.now

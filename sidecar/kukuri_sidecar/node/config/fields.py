@@ -114,7 +114,7 @@ class ConnectConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
             ge=1_000,
             le=600_000,
             description="QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new "
-            "connections.",
+            "connections. Unless it is set, those that carry streams offer 150,000.",
         ),
     ] = 30_000
     backoff_min_ms: Annotated[

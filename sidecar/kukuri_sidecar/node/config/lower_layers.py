@@ -49,7 +49,7 @@ def quic_limits(config: Config) -> QuicLimits:
         longest_dial_s=connect.timeout_ms / 1000
         if is_chosen(config, "connect.timeout_ms")
         else LONGEST_DIAL_S,
-        idle_s=connect.idle_timeout_ms / 1000,
+        idle_s=limit_s(config, "connect.idle_timeout_ms"),
         dead_after_s=limit_s(config, "connect.dead_after_ms"),
         keep_alive_s=keep_alive_s(config),
         max_stream_backlog_bytes=MAX_STREAM_BACKLOG_BYTES,

@@ -58,6 +58,7 @@ class Dial:
         self.has_news = False  # True if the peer has shown up since the dial began.
         self.has_no_place = False  # True if the pool has filled up during the dial.
         self.has_slot = False  # False while the dial waits behind others.
+        self.is_routine = False  # True if no answer is expected, so the first packet is repeated less often.
         self.is_urgent = is_urgent
         self.by_relay = by_relay
         self.only_relay = only_relay
@@ -204,7 +205,12 @@ class Dial:
                 self._joined = dict.fromkeys(addresses, start)
                 try:
                     return await self._endpoint.dial(
-                        self._endpoint_id, addresses, alpn, user_for, timeout_s=timeout_s
+                        self._endpoint_id,
+                        addresses,
+                        alpn,
+                        user_for,
+                        timeout_s=timeout_s,
+                        is_routine=self.is_routine,
                     )
                 except NoAddresses:
                     failure = NoAddresses(

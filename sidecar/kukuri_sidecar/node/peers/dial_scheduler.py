@@ -398,7 +398,7 @@ class DialScheduler:
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
             timeout_s = self._config.connect.timeout_ms / 1000
             if peer.backoff.is_routine and not dial.is_urgent:
-                timeout_s = min(timeout_s, ROUTINE_TIMEOUT_S)
+                timeout_s, dial.is_routine = min(timeout_s, ROUTINE_TIMEOUT_S), True
             return await dial.run(
                 self._alpn,
                 lambda connection: self._established(connection, None),

@@ -7,6 +7,7 @@ exceptions are a pool that is nearly full, and Rust nodes, which may never close
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
+from functools import partial
 
 import anyio
 
@@ -19,6 +20,7 @@ from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId
 
 IDLE_S = 30.0  # A connection without a lease stays open this long, so that the next use needs no dial.
+LISTENER_IDLE_S = 45.0  # The side that was dialled waits longer, or its close could cross a new stream.
 HOST = "host"  # This holder stands for ``peer.connect``.
 
 
@@ -72,19 +74,22 @@ class Leases:
     def watch(self, endpoint_id: EndpointId, alpn: str) -> None:
         """Close the peer's connections of this ALPN after ``IDLE_S``, unless they have a lease then."""
 
-        def idle_out(_: float) -> None:
+        def idle_out(is_inbound: bool, _: float) -> None:
             peer = self._records.get(endpoint_id)
             if alpn != GOSSIP_ALPN:
                 for connection in self._connections():
                     is_meant = connection.peer == endpoint_id and connection.alpn == alpn
-                    if is_meant and not (peer and peer.is_leased(alpn)):
+                    if is_meant and connection.inbound == is_inbound and not (peer and peer.is_leased(alpn)):
                         connection.close(0, "idle")
             elif peer:
                 peer.lingers = False
                 if peer.is_ours and not peer.is_for_host:
                     self.close_unused(endpoint_id)
 
-        self._links.timer_queue.set((self, endpoint_id, alpn), anyio.current_time() + IDLE_S, idle_out)
+        timer_queue, now = self._links.timer_queue, anyio.current_time()
+        timer_queue.set((self, endpoint_id, alpn), now + IDLE_S, partial(idle_out, False))
+        if alpn != GOSSIP_ALPN:
+            timer_queue.set((self, endpoint_id, alpn, "in"), now + LISTENER_IDLE_S, partial(idle_out, True))
 
     def close_unused(self, endpoint_id: EndpointId) -> None:
         """Close the peer's gossip connection now, whoever dialled, unless it is leased, lingers or pinned."""

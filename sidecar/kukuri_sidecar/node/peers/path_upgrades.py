@@ -93,7 +93,8 @@ class PathUpgrades:
         alone = PeerRecord([connection])  # It has a backoff of its own.
         await anyio.sleep(LOOK_S)
         while not connection.is_closed:
-            self.look(connection.peer, alone)
+            if not connection.is_stalled:  # ``StallRecovery`` has it meanwhile.
+                self.look(connection.peer, alone)
             await anyio.sleep(LOOK_S)
 
     def look(self, endpoint_id: EndpointId, peer: PeerRecord, *, at_once: bool = False) -> None:

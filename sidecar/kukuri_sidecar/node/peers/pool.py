@@ -46,6 +46,7 @@ from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecor
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
 from kukuri_sidecar.node.peers.side_dials import SideDials
+from kukuri_sidecar.node.peers.stall_recovery import StallRecovery
 from kukuri_sidecar.node.peers.third_party_addresses import may_reach_relay, worth_learning
 from kukuri_sidecar.node.peers.waiters import Waiters
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
@@ -117,6 +118,7 @@ class PeerPool(Service):
         self._searches = PeerSearches(config=config, learn=self.learn)
         self.absences = Absences(context, self._peers, book, transport.endpoint)
         self.narrow_paths = NarrowPaths(transport.endpoint, self.absences.nudges.send)
+        self._recovery = StallRecovery(transport, book, self._searches)
         self.waiters = Waiters(self.absences, lambda peer: bool(self._eviction.known_in(peer)))
         self._dials = DialScheduler(
             own_id=self.own_id,
@@ -161,6 +163,7 @@ class PeerPool(Service):
         transport.nudged.connect(self.absences.nudges.received)
         transport.nudged.connect(self.narrow_paths.received)
         transport.endpoint.on_silent_dial = self.narrow_paths.silent
+        transport.endpoint.on_stalled = self._recovery.stalled
         transport.note_received.connect(self.noted)
 
     def serve(self, alpn: str, handler: AlpnHandler, per_peer: int = 1 + MAX_SPARE_CONNECTIONS) -> None:
@@ -195,6 +198,10 @@ class PeerPool(Service):
             raise self._dials.explain(exc) from None
         self._require_dialable(endpoint_id)  # The host may have blocked the peer meanwhile.
         return connection
+
+    def outlast_outages(self, is_meant: Callable[[str], bool]) -> None:
+        """Choose the ALPNs whose new connections wait out an outage, as their streams cannot be resumed."""
+        self._endpoint.choose_lasting(is_meant)
 
     async def tend_path(self, connection: Connection) -> None:
         """Keep a long-lived connection of ``open`` on the best path, until it closes."""
@@ -261,7 +268,7 @@ class PeerPool(Service):
         """Run the pool's background tasks (dials, path upgrades and eviction) until cancelled."""
         async with anyio.create_task_group() as tasks:
             self._dials.open(tasks)
-            self.absences.nudges.tasks = tasks
+            self.absences.nudges.tasks = self._recovery.tasks = tasks
             self.admission.open(tasks)
             tasks.start_soon(self._upgrades.run)
             task_status.started()
@@ -269,7 +276,7 @@ class PeerPool(Service):
                 await self._eviction.run()
             finally:  # Disable dialling, because connections that close at shutdown may trigger redials.
                 self._dials.close()
-                self.absences.nudges.tasks = None
+                self.absences.nudges.tasks = self._recovery.tasks = None
 
     # --- methods called by the protocols ---------------------------------------------------------------
 

@@ -50,7 +50,12 @@ class PeerSearches:
     def may_begin(self, peer: PeerRecord) -> bool:
         """Return whether discovery is enabled and could help: a peer that has just refused us was found."""
         is_found = peer.backoff.failures and isinstance(peer.last_error, Refused)
-        return self.finder is not None and self.finder.can_find and not is_found
+        return self.is_possible and not is_found
+
+    @property
+    def is_possible(self) -> bool:
+        """Whether any discovery source is enabled."""
+        return self.finder is not None and self.finder.can_find
 
     async def run(self, endpoint_id: EndpointId) -> dict[str, str]:
         """Look up the peer in all discovery sources. Return {source name: error kind} for the failures."""

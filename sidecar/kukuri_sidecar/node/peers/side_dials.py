@@ -58,7 +58,7 @@ class SideDials:
     def find(self, endpoint_id: EndpointId, alpn: str) -> Connection | None:
         """Return the connection, if there is one."""
         for one in self._shared(endpoint_id):
-            if one.alpn == alpn and one.heard_at >= self._doubted.get(one, -inf):
+            if one.alpn == alpn and one.heard_at >= self._doubted.get(one, -inf) and not one.is_overdue:
                 return one
         return None
 

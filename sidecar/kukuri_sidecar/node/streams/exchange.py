@@ -58,6 +58,7 @@ class Exchange:
         self._dials: dict[Pipe, anyio.CancelScope] = {}
         self._last_number = 0
         self._events = BucketPerKey(EVENTS_PER_S, EVENTS_PER_S, limits.MAX_ENDS)
+        peers.outlast_outages(lambda alpn: alpn in map(_alpn_of, self.ends.values()))
 
     # --- for the host --------------------------------------------------------------------------------------
 

@@ -18,8 +18,9 @@ aioquic serves only queued streams, so whatever gives a stream a frame to send c
 from __future__ import annotations
 
 import hmac
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -34,10 +35,10 @@ from aioquic.quic.events import StopSendingReceived, StreamDataReceived
 from aioquic.quic.packet import QuicErrorCode, pull_ack_frame
 from aioquic.quic.recovery import QuicPacketSpace
 from aioquic.quic.stream import QuicStream
-from aioquic.tls import Epoch
+from aioquic.tls import Epoch, ExtensionType
 
 from kukuri_sidecar.errors import LimitReached, LocalProtocolError
-from kukuri_sidecar.proto.patience import patience_s
+from kukuri_sidecar.proto.patience import Fixed, patience_s
 from kukuri_sidecar.proto.quic.full_packets import FullPackets
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.proto.quic.packet_window import PacketWindow
@@ -97,7 +98,8 @@ class BoundedConnection(QuicConnection):
     ) -> None:
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
-        self.acks_arrived = False
+        self.acks_arrived = self.is_lasting = False
+        self.lasts_with: Callable[[str], bool] | None = None  # A server asks this once it knows the ALPN.
         # Our estimate of how long the peer held back its latest ACK.
         self.peer_ack_delay_s = 0.0
         self.full = FullPackets(limits.max_datagram_bytes)
@@ -203,6 +205,7 @@ class BoundedConnection(QuicConnection):
             space.sent_packets.clear()  # Break the reference cycle through the packets' delivery callbacks.
         library._QuicConnection__frame_handlers = {}
         library._loss._send_probe = None
+        library.tls._on_alpn = None
         library.tls.alpn_cb = library.tls.received_extensions_cb = library.tls.update_traffic_key_cb = None
 
     def peer_reset_tokens(self) -> list[bytes]:
@@ -303,6 +306,23 @@ class BoundedConnection(QuicConnection):
         """Return whether the peer accepts a DATAGRAM frame with ``size_bytes`` of payload (RFC 9221)."""
         capacity = self.get_datagram_frame_capacity()
         return capacity is not None and size_bytes <= capacity
+
+    def make_lasting(self) -> None:
+        """Offer the long idle timeout, unless the host has set one. Call this before our hello leaves."""
+        self.is_lasting = True
+        if not isinstance(self._limits.idle_s, Fixed):
+            self._configuration = replace(self._configuration, idle_timeout=self._limits.lasting_idle_s)
+
+    def _alpn_handler(self, alpn_protocol: str) -> None:
+        if self.lasts_with and self.lasts_with(alpn_protocol):
+            self.make_lasting()
+            renewed = {ExtensionType.QUIC_TRANSPORT_PARAMETERS: self._serialize_transport_parameters()}
+            self.tls.handshake_extensions = [*(dict(self.tls.handshake_extensions) | renewed).items()]
+
+    def invite_reset(self) -> None:
+        """Leave the client's first connection id, which has no token with which it could reset us."""
+        if not self._peer_cid.stateless_reset_token:
+            self.change_connection_id()
 
     def send_trial(self) -> None:
         """Queue a PING that also passes a full congestion window, as a busy or dead path leaves one."""

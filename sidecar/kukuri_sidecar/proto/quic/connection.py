@@ -34,6 +34,7 @@ from kukuri_sidecar.proto.quic.events import (
     NoteReceived,
     Progressed,
     QuicEvent,
+    Stalled,
     StreamData,
     StreamReset,
     StreamStopped,
@@ -60,8 +61,11 @@ PING_AT_PURE_ACKS = 64
 PROOF_S = 1.5
 # On a slow path, a ping or a handshake gets this many round trips, which allows for two retransmissions.
 PROOF_RTTS = 10.0
+# Ours: a lasting connection pings sooner and repeats that, so that data flows within 10 s of a change.
+LASTING_KEEP_ALIVE, PROBE_S = 0.7, 1.0
 # Close reasons are truncated to this length, so that a peer gets the same text whatever the datagram size.
 MAX_REASON_BYTES = 200
+TIMED_OUT = "handshake timed out"
 MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
 
 
@@ -93,6 +97,7 @@ class ConnectionCore:
         "_quic",
         "_rekey_at",
         "_shown_address",
+        "_stalled_at",
         "_table",
         "alpn",
         "began_at",
@@ -139,7 +144,7 @@ class ConnectionCore:
         self._is_late = False
         self._is_reset = False
         self._keep_alive_s = inf
-        self._pinged_at = self._doubted_at = -inf
+        self._pinged_at = self._doubted_at = self._stalled_at = -inf
         self._liveness_due = -inf  # Neither a keep-alive nor the dead-peer timeout is due before this time.
         self._rekey_at = table.limits.key_update_packets
 
@@ -223,17 +228,23 @@ class ConnectionCore:
                 self._deadline = self._slow_deadline()
             if now >= self._deadline:
                 self._is_late = True
-                self._close_transport(QuicErrorCode.INTERNAL_ERROR, "handshake timed out")
+                self._close_transport(QuicErrorCode.INTERNAL_ERROR, TIMED_OUT)
             elif now >= self._stalls_at:
                 self._close_transport(QuicErrorCode.INTERNAL_ERROR, "no progress")
         elif now >= self._dead_at:
             # The peer has not answered our pings, so close without waiting for QUIC's longer idle timeout.
             self._close(ConnectionLost(0, "silent", by_peer=False, kind=LossKind.IDLE))
+        elif quic.is_lasting and self._pinged_at > self.heard_at:
+            if now >= self.ping_at:
+                quic.invite_reset()
+                quic.send_trial()
+                self._pinged_at = self._stalled_at = now
+                self._table.events.append(Stalled(self))
         elif ping_until >= self.ping_at or (
             quic.pure_acks > PING_AT_PURE_ACKS and not quic.is_waiting_for_ack
         ):
             quic.send_ping(0)
-            self._pinged_at = now
+            self._pinged_at, self._liveness_due = now, -inf
             self._keep_alive_s = self._jittered_keep_alive()
         try:
             deadline = quic.get_timer()
@@ -351,6 +362,10 @@ class ConnectionCore:
         if self.phase is not Phase.HANDSHAKING or self._paths.dial is None:
             return []
         return self._paths.dial.add(candidates)
+
+    def expect_rtt(self, rtt_s: float) -> None:
+        """Repeat the first flight no sooner than a line of this round trip can answer."""
+        self._quic.expect_rtt(rtt_s)
 
     def abort_handshake(self) -> None:
         """Abort this handshake without notifying the peer, to make room for a new handshake."""
@@ -647,7 +662,7 @@ class ConnectionCore:
             table.counters.dialled += 1
 
     def _attempt_error(self) -> SidecarError:
-        if self._is_late:
+        if self._is_late or self.lost().reason == TIMED_OUT:
             tried = [SocketAddr(*address) for address in self.tried]
             return DialTimeout("no address of the peer answered in time", tried=tried)
         found = self._quic.found_peer
@@ -692,10 +707,30 @@ class ConnectionCore:
     @property
     def ping_at(self) -> float:
         """When the next keep-alive is due."""
+        if self._quic.is_lasting and self._pinged_at > self.heard_at:
+            return self._pinged_at + patience_s(PROBE_S, self._quic.recent_rtt_s, 2)
         return max(self._quic.last_received, self._pinged_at) + self._keep_alive_s
 
     @property
+    def is_lasting(self) -> bool:
+        """Whether the connection waits out an outage, up to QUIC's idle timeout."""
+        return self._quic.is_lasting
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether the peer has been silent since a ``Stalled`` event."""
+        return self._stalled_at > -inf and self._stalled_at > self.heard_at
+
+    @property
     def _dead_at(self) -> float:
+        if not self._quic.is_lasting:
+            return self.overdue_at
+        limit_s = self._table.limits.dead_after_s
+        return self.heard_at + limit_s if isinstance(limit_s, Fixed) else inf
+
+    @property
+    def overdue_at(self) -> float:
+        """When the peer's silence ends an ordinary connection."""
         heard_at = max(self._quic.last_received, self.established_at)
         rtt_s = self._quic.recent_rtt_s
         dead_at = heard_at + patience_s(self._table.limits.dead_after_s, rtt_s, 2 * PROOF_RTTS)
@@ -705,7 +740,7 @@ class ConnectionCore:
 
     def _jittered_keep_alive(self) -> float:
         spread = KEEP_ALIVE_JITTER * (2 * self._table.rng.random() - 1)
-        return self._table.limits.keep_alive_s * (1 + spread)
+        return self._table.limits.keep_alive_s * (1 + spread) * (LASTING_KEEP_ALIVE if self.is_lasting else 1)
 
     def _touch(self) -> None:
         self._table.dirty[self] = None

@@ -63,6 +63,7 @@ class EndpointCore:
         # Ordered set of all connections that are handshaking or established.
         self.connections: dict[ConnectionCore, None] = {}
         self.flights = 0  # Incremented by ``transmit`` once for each connection that had datagrams to send.
+        self.is_lasting: Callable[[str], bool] = lambda _alpn: False
         self._secret = secret
         self._alpns = list(alpns)
         self._limits = limits
@@ -283,7 +284,7 @@ class EndpointCore:
             if admission.may_check_reset(now):
                 token = data[-TOKEN_BYTES:]
                 for connection in self.connections:
-                    if connection.address == address and any(
+                    if (connection.address == address or connection.is_stalled) and any(
                         hmac.compare_digest(token, own) for own in connection.peer_reset_tokens()
                     ):
                         self.counters.resets_received += 1
@@ -317,6 +318,7 @@ class EndpointCore:
         connection = ConnectionCore(self._table, quic, deadline=now + self._limits.handshake_deadline_s)
         connection.began_at = now
         quic.expect_rtt(self._table.line_rtt_s())
+        quic.lasts_with = self.is_lasting
         connection.add_cid(quic.host_cid)
         # Also register the connection id that the client chose, because retransmitted Initials still use it.
         connection.add_cid(admitted.destination_cid)
@@ -358,6 +360,8 @@ class EndpointCore:
             configuration=configuration, limits=self._limits, expected_peer=peer, reset_key=self._reset_key
         )
         quic.expect_rtt(self._likely_rtt_s(peer))
+        if self.is_lasting(alpn):
+            quic.make_lasting()
         quic.connect(VIRTUAL, now)
         return quic
 

@@ -85,6 +85,12 @@ class Progressed(Struct, Generic[C], frozen=True):
     connection: C
 
 
+class Stalled(Struct, Generic[C], frozen=True):
+    """A probe of a lasting connection has gone unanswered. This repeats until the peer is heard again."""
+
+    connection: C
+
+
 class Moved(Struct, Generic[C], frozen=True):
     """The connection has migrated to a different remote address."""
 
@@ -119,6 +125,7 @@ QuicEvent = (
     | StreamStopped[C]
     | Progressed[C]
     | Moved[C]
+    | Stalled[C]
     | AddressesAnnounced[C]
     | NoteReceived[C]
     | Closed[C]

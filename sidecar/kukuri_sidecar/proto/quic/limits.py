@@ -38,6 +38,7 @@ class QuicLimits(Struct, frozen=True):
     longest_dial_s: float = LONGEST_DIAL_S  # A slow line stretches no dial beyond this.
 
     idle_s: float = 30.0  # The max_idle_timeout transport parameter that we send; iroh uses the same value.
+    lasting_idle_s: float = 150.0  # Instead of that, for a connection that must outlast two minutes offline.
     # A connection is closed if the peer is silent for this long (three keep-alives, like iroh's
     # PATH_MAX_IDLE).
     dead_after_s: float = 15.0

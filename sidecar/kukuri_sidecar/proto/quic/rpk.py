@@ -99,7 +99,7 @@ class RawKeyContext(tls.Context):
         self.certificate = settings.certificate
         self.certificate_private_key = settings.private_key
         # Check the certificate types in the ALPN callback, which runs once the peer's extensions are parsed.
-        self.alpn_cb = self._require_raw_keys
+        self.alpn_cb, self._on_alpn = self._require_raw_keys, replaced.alpn_cb
         self.received_extensions_cb = replaced.received_extensions_cb
         self.update_traffic_key_cb = replaced.update_traffic_key_cb
         # The id that the peer claimed. It may be unverified, so use it only in error messages.
@@ -131,7 +131,7 @@ class RawKeyContext(tls.Context):
         certificate: object = self._peer_certificate
         return certificate.endpoint_id if done and isinstance(certificate, RawPublicKey) else None
 
-    def _require_raw_keys(self, _alpn: str) -> None:
+    def _require_raw_keys(self, alpn: str) -> None:
         """Raise a TLS alert unless the peer agrees to raw public keys for both client and server."""
         seen = dict(self.received_extensions or [])
         for extension in (EXT_CLIENT_CERTIFICATE_TYPE, EXT_SERVER_CERTIFICATE_TYPE):
@@ -142,6 +142,8 @@ class RawKeyContext(tls.Context):
                 speaks = len(value) > 1 and value[0] == len(value) - 1 and RAW_PUBLIC_KEY in value[1:]
             if not speaks:
                 raise tls.AlertUnsupportedCertificate("peer does not use raw public keys")
+        if self._on_alpn:
+            self._on_alpn(alpn)
 
     # The exporter's secret covers the same transcript as the server's first application key (RFC 8446 7.1).
     def _setup_traffic_protection(self, direction: tls.Direction, epoch: tls.Epoch, label: bytes) -> None:

@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 HANDSHAKE_S = 10.0  # timeout for authentication, the same as iroh-relay's connect timeout
 PING_S = 15.0  # interval between keep-alive pings, as in iroh-relay
 PONG_S = 5.0  # how long to wait for a pong, as in iroh-relay
+QUICK_PONG_S = 2.0  # Ours: while a stream stands still, a needless new connection is the lesser harm.
 RETRY_MIN_S, RETRY_MAX_S = 0.01, 16.0  # range of the reconnect backoff, as in iroh-relay
 MAX_RESTART_S = 60.0  # cap on the reconnect delay that a restarting relay can request
 
@@ -69,7 +70,7 @@ class RelayClient:
         self._ping: bytes | None = None  # The payload of our unanswered ping; None if there is none.
         self._pinged_at = now
         self._restart_s: float | None = None
-        self._rtt_s = 0.0
+        self._rtt_s, self._pong_s = 0.0, PONG_S
         self._is_alive = False  # True if any frame has come since the latest ping.
 
     def opened(self, now: float, rtt_s: float) -> None:
@@ -103,7 +104,7 @@ class RelayClient:
                 if frame.data != self._ping:
                     return []
                 self._ping, self._due, self.has_answered = None, now + PING_S, True
-                self._rtt_s = now - self._pinged_at
+                self._rtt_s, self._pong_s = now - self._pinged_at, PONG_S
                 return [Answered(self._rtt_s)]
             case wire.Restarting():
                 self._restart_s = min(frame.reconnect_in_ms / 1000, MAX_RESTART_S)
@@ -127,10 +128,13 @@ class RelayClient:
         self._rtt_s = max(self._rtt_s, now - self._pinged_at)
         return [self._send_ping(self._ping, now)]
 
-    def check(self, now: float) -> None:
+    def check(self, now: float, *, is_quick: bool = False) -> None:
         """Make the next ping due at once, because the connection may have died."""
-        if self.is_served and self._ping is None:
-            self._due = now
+        if not self.is_served or (is_quick and self._ping is None and now < self._pinged_at + QUICK_PONG_S):
+            return
+        if is_quick:
+            self._pong_s = QUICK_PONG_S
+        self._due = now if self._ping is None else min(self._due, now + patience_s(self._pong_s, self._rtt_s))
 
     def pause_s(self, failures: int) -> float:
         """Return how long to wait before reconnecting, after ``failures`` failed connections in a row."""
@@ -155,7 +159,7 @@ class RelayClient:
         return self._send_ping(self._ping, now)
 
     def _send_ping(self, data: bytes, now: float) -> bytes:
-        self._is_alive, self._due = False, now + patience_s(PONG_S, self._rtt_s)
+        self._is_alive, self._due = False, now + patience_s(self._pong_s, self._rtt_s)
         return wire.encode_ping(data)
 
 
