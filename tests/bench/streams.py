@@ -1,7 +1,7 @@
 """`make bench-streams`: streams of a group beside `blob.get` and dumbpipe. Linux, root.
 
-All runs on loopback, in a network namespace without a way out. The ways take turns, so that load affects all
-of them. Fails if a goal is missed.
+All runs in network namespaces without a way out: on loopback, and beside TCP on a line of 150 ms. The ways
+take turns, so that load affects all of them. Fails if a goal is missed.
 """
 
 import argparse
@@ -17,11 +17,14 @@ from pathlib import Path
 
 import anyio
 from compare import machine
+from distance import Side
 from host import peak_rss_mb
 from rows import Row, median, quantile
 
 from e2e.groups import bring, create
 from kits.blob_kit import random_file
+from lab.net import lab
+from lab.wire import inside
 from peers.dumbpipe import connecting, door_of, listening, ticket_from
 from peers.isolation import isolate
 from peers.sidecar import node
@@ -29,14 +32,18 @@ from peers.sidecar import node
 MB = 1_000_000
 SIZE, TURNS, ROUND_TRIPS = 100 * MB, 3, 300
 CROWD, STALLED, MESSAGES, PAUSE_S = 100, 10, 200, 0.02
-ECHO, DOWNLOAD, PIECE = b"e", b"d", bytes(1 << 18)
+ECHO, DOWNLOAD, KEEP_ALIVE, PIECE = b"e", b"d", b"k", bytes(1 << 18)
+FAR_S, FAR_SIZE, IDLE, IDLE_SIZE = 0.15, 30 * MB, 8, 2 * MB
 
 
 class Service(socketserver.BaseRequestHandler):
     def handle(self):
         self.request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with suppress(OSError):
-            if self.request.recv(1) == ECHO:
+            if (what := self.request.recv(1)) == KEEP_ALIVE:
+                self.request.sendall(bytes(IDLE_SIZE))
+                self.request.recv(1)
+            elif what == ECHO:
                 while data := self.request.recv(64):
                     self.request.sendall(data)
             else:
@@ -49,19 +56,24 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 @contextmanager
-def asking(port, what):
-    with socket.create_connection(("127.0.0.1", port), timeout=30) as line:
+def asking(port, what, address="127.0.0.1"):
+    with socket.create_connection((address, port), timeout=30) as line:
         line.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         line.sendall(what)
         yield line
 
 
-def download_s(port):
-    begun, left, buffer = time.monotonic(), SIZE, bytearray(len(PIECE))
-    with asking(port, DOWNLOAD) as line:
-        while left > 0:
-            left -= (size := line.recv_into(buffer))
-            assert size
+def receive(line, left):
+    buffer = bytearray(len(PIECE))
+    while left > 0:
+        left -= (size := line.recv_into(buffer))
+        assert size
+
+
+def download_s(port, size=SIZE, address="127.0.0.1"):
+    begun = time.monotonic()
+    with asking(port, DOWNLOAD, address) as line:
+        receive(line, size)
         return time.monotonic() - begun
 
 
@@ -155,7 +167,38 @@ async def beside_others(ada, ben, ports):
     ]
 
 
-async def main(port, *, frozen):
+def far_rates(host, service, door):
+    """Return the rates of TCP, of a stream with its dial, and of one beside idle ones."""
+    with inside(host.name), ExitStack() as stack:
+        seconds = [download_s(service[1], FAR_SIZE, service[0]), download_s(door, FAR_SIZE)]
+        for line in [stack.enter_context(asking(door, KEEP_ALIVE)) for _ in range(IDLE)]:
+            receive(line, IDLE_SIZE)
+        return [FAR_SIZE / MB / one for one in (*seconds, download_s(door, FAR_SIZE))]
+
+
+async def far(*, frozen):
+    def node_at(host):
+        return node(frozen=frozen, prefix=host.prefix, config=Side(host.prefix, host.address).config)
+
+    with lab(delay_s=FAR_S / 2) as net:
+        there, here = net.host(), net.host()
+        with inside(there.name):
+            server = Server(("", 0), Service)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        port = server.server_address[1]
+        async with node_at(there) as ada, node_at(here) as ben:
+            await ada.call("stream.listen", peers=[ben.endpoint_id], alpn="bench", port=port)
+            door = await ben.call("stream.forward", alpn="bench", peer=ada.address)
+            tcp, *ours = await anyio.to_thread.run_sync(far_rates, here, (there.address, port), door["port"])
+            peak = max(peak_rss_mb(host.process.pid) for host in (ada, ben))
+    names = "at 150 ms beside TCP", f"that with {IDLE} idle connections"
+    return [
+        Row(name, f"{rate / tcp:.2f} ({rate:.1f} and {tcp:.1f} MB/s)", ">= 0.8", rate >= 0.8 * tcp)
+        for name, rate in zip(names, ours, strict=True)
+    ] + [Row("peak memory at 150 ms", f"{peak:.0f} MB", "< 100", peak < 100)]
+
+
+async def near(port, *, frozen):
     async with listening(None, port) as listener, node(frozen=frozen) as ada, node(frozen=frozen) as ben:
         topic = await create(ada)
         await bring(ada, topic, ben)
@@ -166,6 +209,12 @@ async def main(port, *, frozen):
         )  # First, so that the files do not count in its memory.
         async with connecting(None, await ticket_from(listener)) as connector:
             rows += await beside_others(ada, ben, [door["port"], (await door_of(connector))["port"], port])
+    return rows
+
+
+async def main(port, *, frozen, only):
+    rows = await near(port, frozen=frozen) if only != "far" else []
+    rows += await far(frozen=frozen) if only != "near" else []
     print(*rows, sep="\n")
     return any(row.reached is False for row in rows)
 
@@ -173,9 +222,10 @@ async def main(port, *, frozen):
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--source", action="store_true", help="run from the sources, not the frozen program")
-    is_frozen = not parser.parse_args().source
+    parser.add_argument("--only", choices=("near", "far"), help="run only on loopback, or only at 150 ms")
+    args = parser.parse_args()
     print(machine())
     isolate()
     server = Server(("127.0.0.1", 0), Service)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    sys.exit(anyio.run(partial(main, server.server_address[1], frozen=is_frozen)))
+    sys.exit(anyio.run(partial(main, server.server_address[1], frozen=not args.source, only=args.only)))

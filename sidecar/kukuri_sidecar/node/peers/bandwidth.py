@@ -16,7 +16,7 @@ class Bandwidth:
         """``carried`` returns the node's total (bytes sent, bytes received), including non-gossip traffic."""
         self.is_adaptive = config.adaptive
         self.is_up_capped = False  # True if an upload cap is set; without a cap ``up_wait_s`` returns 0.
-        self.up_bytes_per_s = 0
+        self.up_bytes_per_s = self.down_bytes_per_s = 0
         self.is_down_capped = False
         self.counters = HeldCounters()
         self._carried = carried
@@ -36,7 +36,7 @@ class Bandwidth:
                 for cap, total in zip(caps, self._carried(), strict=True)
             )
             self.is_up_capped, self.is_down_capped = self._up is not None, self._down is not None
-            self.up_bytes_per_s = config.up_bytes_per_s
+            self.up_bytes_per_s, self.down_bytes_per_s = caps
 
     def up_wait_s(self, now: float) -> float:
         """Return the seconds until the next payload may be sent, 0.0 if it may be sent now."""
@@ -45,6 +45,11 @@ class Bandwidth:
     def down_wait_s(self, now: float) -> float:
         """Return the seconds until the download cap allows receiving more data."""
         return 0.0 if self._down is None else self._down.wait_s(self._carried()[1], now)
+
+    def expect(self, size: int, now: float) -> None:
+        """Charge ``size`` bytes to the download cap now, as we allow a peer to send them."""
+        if self._down is not None:
+            self._down.promise(size, now)
 
     def promise(self, size: int, now: float) -> None:
         """Charge ``size`` bytes to the upload cap now, before QUIC actually sends them."""

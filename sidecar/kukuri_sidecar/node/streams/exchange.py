@@ -52,7 +52,7 @@ class Exchange:
     def __init__(self, context: NodeContext, peers: PeerPool, topics: Topics, tasks: TaskGroup) -> None:
         self.ends: dict[int, End] = {}
         self.pipes: dict[Pipe, None] = {}
-        self.budget = Budget()
+        self.budget = Budget(peers.links.bandwidth, context.timer_queue)
         self._context, self._peers, self._topics, self._tasks = context, peers, topics, tasks
         self._doors: dict[int, LocalListener] = {}
         self._dials: dict[Pipe, anyio.CancelScope] = {}

@@ -5,24 +5,33 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
+import anyio
+
 from kukuri_sidecar.net.connection import Connection
 from kukuri_sidecar.net.local_socket import LocalSocket
+from kukuri_sidecar.node.peers.bandwidth import Bandwidth
 from kukuri_sidecar.node.streams.ends import End
+from kukuri_sidecar.node.streams.turns import Turns
+from kukuri_sidecar.node.streams.windows import WINDOW_BYTES, Pool, Window
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.streams import Code
 
 READ_BYTES = 256 << 10
-WINDOW_BYTES = 256 << 10  # A stream that has moved this much asks for a wider window.
-WIDER_BYTES = 704 << 10  # Both together stay below the limit of a stream's backlog.
-WIDE_STREAMS = 8  # So many have it at a time, which bounds the memory.
+WIDE_IN_BYTES = 20 << 20  # Credit cannot be taken back, so this has room for that of idle streams.
+WIDE_OUT_BYTES = 7 << 20
 UNSENT_BYTES = 8 << 20  # All streams share this for what their peers have not acknowledged.
 
 
 class Budget:
     """What all streams share."""
 
-    def __init__(self) -> None:
-        self.streams = self.wide_streams = self.aside_bytes = 0
+    def __init__(self, bandwidth: Bandwidth, timer_queue: TimerQueue) -> None:
+        self.streams = self.aside_bytes = 0
+        self.bandwidth = bandwidth
+        self.wide_in, self.wide_out = Pool(WIDE_IN_BYTES), Pool(WIDE_OUT_BYTES)
+        self.up = Turns(lambda: bandwidth.up_bytes_per_s, bandwidth.up_wait_s, timer_queue)
+        self.down = Turns(lambda: bandwidth.down_bytes_per_s, bandwidth.down_wait_s, timer_queue)
 
 
 class Carrier(Protocol):
@@ -55,7 +64,9 @@ class Pipe:
         self._hub: Carrier | None = None
         self._unread = bytearray()  # From the peer. Its credit goes back as the socket takes it.
         self._greeting = b""  # Ours, for the local program.
-        self._is_started = self._is_wide = False
+        self._stalled_bytes = 0  # What the hub counts as unread.
+        self._in, self._out = Window(budget.wide_in), Window(budget.wide_out)
+        self._is_started = self._is_full = False  # Full: the socket took less than we last offered.
         self._has_end = self._is_written = False  # The peer's data has ended; the socket has all of it.
         self._is_read = False  # We send no more.
         budget.streams += 1
@@ -95,14 +106,17 @@ class Pipe:
         hub, local, unread = self._hub, self.local, self._unread
         if self.is_over or hub is None:
             return
-        before, taken = len(unread), 0
+        turns, taken = self._budget.down, 0
         unread += data
         if local and self._is_started and not self._is_written:
             try:
                 if self._greeting:
                     self._greeting = self._greeting[local.write(self._greeting) :]
-                if unread and not self._greeting:
-                    taken = local.write(unread)
+                if unread and not self._greeting and (most := turns.allow(len(unread), self._write)):
+                    taken = local.write(unread if most == len(unread) else unread[:most])
+                    self._is_full = taken < most
+                    if taken == most < len(unread):
+                        turns.wait(self._write)
                 if self._has_end and taken == len(unread) and not self._greeting:
                     local.end_writing()
                     self._is_written = True
@@ -110,17 +124,33 @@ class Pipe:
                 # The program has gone, but may have answered first. Reading finds out how it has ended.
                 hub.connection.stop_receiving(self.stream_id, Code.ABORTED)
                 taken, self._is_written = len(unread), True
-            local.on_writable(
-                self._write if not self._is_written and (self._greeting or taken < len(unread)) else None
-            )
+            needs_room = self._greeting or (taken < len(unread) and self._write not in turns.waiting)
+            local.on_writable(self._write if needs_room and not self._is_written else None)
         del unread[:taken]
-        if len(unread) != before:
-            hub.unread(len(unread) - before)
+        # What waits only for the cap must fill the connection's window, or more streams would get more.
+        stalled = len(unread) if self._is_full or not turns.cap() else 0
+        if stalled != self._stalled_bytes:
+            hub.unread(stalled - self._stalled_bytes)
+            self._stalled_bytes = stalled
         if taken:
-            hub.connection.consume(self.stream_id, taken)
-            self._widen()
+            self._give_credit(hub.connection, taken)
         if self._is_written:
             self.progressed()
+
+    def _give_credit(self, connection: Connection, taken: int) -> None:
+        window, bandwidth = self._in, self._budget.bandwidth
+        if self._has_end:
+            window.hold(min(window.held_bytes, len(self._unread)))
+        else:
+            window.moved(taken)
+            share = _within(bandwidth.down_bytes_per_s, window.share_bytes(connection.rtt_s), connection)
+            # A window shrinks only by the credit that we do not give back.
+            if change := max(share - window.held_bytes, -taken):
+                window.hold(window.held_bytes + change)
+                connection.widen(self.stream_id, window.held_bytes)
+            if bandwidth.is_down_capped:
+                bandwidth.expect(taken + change, anyio.current_time())
+        connection.consume(self.stream_id, taken)
 
     # --- to the peer ---------------------------------------------------------------------------------------
 
@@ -130,42 +160,42 @@ class Pipe:
         if self.is_over or not (hub and local and self._is_started):
             return
         backlog = hub.connection.backlog(self.stream_id)
-        may_read = not self._is_read and 4 * backlog <= 3 * self._most_unsent()
+        self._out.hold(min(self._out.held_bytes, max(0, backlog - self._usual_unsent())))
+        most = self._most_unsent(hub.connection)
+        has_room = most - backlog >= min(most // 4, READ_BYTES)
+        may_read = has_room and not self._is_read and self._read not in self._budget.up.waiting
         local.on_readable(self._read if may_read else None)
         if self._is_read and self._is_written and not backlog:
             self._finish(None)
-        elif backlog and not may_read:
+        elif self._out.held_bytes or (backlog and not may_read):
             hub.await_progress(self)
 
     def _read(self) -> None:
         hub, local = self._hub, self.local
         if not (hub and local):
             return
-        if (room := self._most_unsent() - hub.connection.backlog(self.stream_id)) > 0:
+        backlog = hub.connection.backlog(self.stream_id)
+        room = 0 if self._is_read else min(self._most_unsent(hub.connection) - backlog, READ_BYTES)
+        if room > 0 and (room := self._budget.up.allow(room, self._read)):
             try:
-                data = local.read(min(room, READ_BYTES))
+                data = local.read(room)
             except OSError:
                 self.abort(Code.ABORTED)
                 return
             if data is not None:
                 self._is_read, self.bytes_out = not data, self.bytes_out + len(data)
                 hub.connection.send(self.stream_id, data, end=not data)
-                self._widen()
+                self._budget.bandwidth.promise(len(data), anyio.current_time())
+                self._out.moved(len(data))
+                self._out.hold(max(0, backlog + len(data) - self._usual_unsent()))
         self.progressed()
 
-    def _most_unsent(self) -> int:
-        return (
-            WINDOW_BYTES + WIDER_BYTES
-            if self._is_wide
-            else min(WINDOW_BYTES, UNSENT_BYTES // self._budget.streams)
-        )
+    def _usual_unsent(self) -> int:
+        return min(WINDOW_BYTES, UNSENT_BYTES // self._budget.streams)
 
-    def _widen(self) -> None:
-        is_busy = not self._is_wide and self.bytes_in + self.bytes_out >= WINDOW_BYTES
-        if is_busy and self._hub and self._budget.wide_streams < WIDE_STREAMS:
-            self._is_wide = True
-            self._budget.wide_streams += 1
-            self._hub.connection.widen(self.stream_id, WIDER_BYTES)
+    def _most_unsent(self, connection: Connection) -> int:
+        share = min(self._out.share_bytes(connection.rtt_s), 2 * connection.congestion_window_bytes)
+        return self._usual_unsent() + _within(self._budget.up.cap(), share, connection)
 
     # --- the end -------------------------------------------------------------------------------------------
 
@@ -181,12 +211,20 @@ class Pipe:
             return
         self.is_over = True
         self._budget.streams -= 1
-        self._budget.wide_streams -= self._is_wide
+        self._in.close()
+        self._out.close()
+        self._budget.up.waiting.pop(self._read, None)
+        self._budget.down.waiting.pop(self._write, None)
         if self.local:
             self.local.close(is_clean=code is None)
         if self._hub:
-            self._hub.unread(-len(self._unread))
+            self._hub.unread(-self._stalled_bytes)
             self._hub.connection.consume(self.stream_id, len(self._unread))
             self._hub.forget(self)
         self._unread = bytearray()
         self._ended(self, code)
+
+
+def _within(cap: int, share: int, connection: Connection) -> int:
+    """A whole window can pass in one burst, so under a cap it is no wider than that rate needs."""
+    return min(share, max(0, int(2 * cap * (connection.rtt_s or 0)) - WINDOW_BYTES)) if cap else share

@@ -61,6 +61,8 @@ STREAM_END = 0x01  # RFC 9000 section 19.8: the FIN bit in the type of a STREAM 
 MAX_FLIGHTS = 32
 EXPECTED_SHARE = 0.625  # aioquic first repeats after twice its initial RTT, so after 1.25 expected ones.
 MAX_SIZES = 64  # We remember the acknowledged byte count of this many ended streams.
+# A connection's credit outlasts the streams that have widened it, so they add no more than this.
+MAX_EXTRA_BYTES = 12 << 20
 
 
 # After the handshake, these empty placeholders replace a connection's Initial and Handshake keys and buffers.
@@ -470,7 +472,7 @@ class BoundedConnection(QuicConnection):
 
     def _credit(self, count: int) -> None:
         self._consumed += count
-        window = self._limits.connection_window_bytes + sum(self._extra.values())
+        window = self._limits.connection_window_bytes + min(sum(self._extra.values()), MAX_EXTRA_BYTES)
         target = self._consumed + self._aside + window
         if target >= self._local_max_data.value + window // 4:
             self._local_max_data.value = target
