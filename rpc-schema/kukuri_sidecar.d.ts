@@ -2316,6 +2316,8 @@ export type StreamListParams = Record<string, never>;
 export interface StreamListResult {
   /** The listeners and forwards. */
   streams: Array<StreamEnd>;
+  /** The `source_port` of each incoming stream that has ended in the last 5 minutes. */
+  ended_ports: Array<number>;
 }
 
 /** Params of `stream.listen`. Give exactly one of `topic_id`, `peers` and `public`. */
@@ -2330,6 +2332,8 @@ export interface StreamListenParams {
   preamble?: string;
   /** The port of the service, on loopback. Default: null. */
   port?: number | null;
+  /** The address of the service's `port`; null: the first of the two that answers. Default: null. */
+  host?: "127.0.0.1" | "::1" | null;
   /** The endpoint ids of those who get in. Default: null. */
   peers?: Array<string> | null;
   /** true: anybody who knows this node's id gets in. Default: false. */

@@ -2136,6 +2136,8 @@ class StreamListResult(TypedDict, total=False):
     """Result of `stream.list`."""
     streams: Required[list[StreamEnd]]
     """The listeners and forwards."""
+    ended_ports: Required[list[int]]
+    """The `source_port` of each incoming stream that has ended in the last 5 minutes."""
 
 class StreamListenParams(TypedDict, total=False):
     """Params of `stream.listen`. Give exactly one of `topic_id`, `peers` and `public`."""
@@ -2149,6 +2151,8 @@ class StreamListenParams(TypedDict, total=False):
     """Text that each stream begins with, for other iroh programs. A forward sends it, and a listener expects and removes it."""
     port: int | None
     """The port of the service, on loopback."""
+    host: Literal["127.0.0.1", "::1"] | None
+    """The address of the service's `port`; null: the first of the two that answers."""
     peers: list[str] | None
     """The endpoint ids of those who get in."""
     public: bool

@@ -340,8 +340,8 @@ export interface RoomStream {
 
 /** A local service that the members of a room can reach. */
 export interface Exposed extends RoomStream {
-  /** Returns the member whose open connection comes from this port, such as `socket.remotePort`; null if it is nobody's. */
-  whose(sourcePort: number | undefined): Promise<{ id: string; person?: string } | null>;
+  /** Returns the member whose open connection comes from this port, such as `socket.remotePort`; `ended` and an empty `id` if it has just ended. Null means unknown, and must never grant anything. */
+  whose(sourcePort: number | undefined): Promise<{ id: string; person?: string; ended?: boolean } | null>;
 }
 
 /** A local port or path that leads to a member's service. */

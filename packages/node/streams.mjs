@@ -7,7 +7,7 @@ const DISPOSE = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
 /**
  * @typedef {object} End a listener or a forward
  * @property {string} method
- * @property {{ alpn: string, peer?: string, port?: number, path?: string }} params
+ * @property {{ alpn: string, peer?: string, host?: string, port?: number, path?: string }} params
  * @property {any} handle
  * @property {number} [number] Each process counts from 1, so it holds only in the process `run`.
  * @property {number} [run]
@@ -38,7 +38,8 @@ export class Streams {
   /** @param {string} name @param {unknown} place */
   async expose(name, place) {
     if (typeof name !== "string") throw new TypeError('expose takes a name, and then a port or a path: expose("web", 3000)');
-    const end = await this.#add("stream.listen", { alpn: name, ...this.#placeOf(place) });
+    const [, v4, v6, port] = (typeof place === "string" && /^\s*(?:(127\.0\.0\.1)|\[(::1)\]):(\d+)\s*$/.exec(place)) || [];
+    const end = await this.#add("stream.listen", { alpn: name, ...(port ? { host: v4 ?? v6, port: Number(port) } : this.#placeOf(place)) });
     return Object.assign(end.handle, { whose: (/** @type {unknown} */ sourcePort) => this.#whose(end, sourcePort) });
   }
 
@@ -123,10 +124,16 @@ export class Streams {
   /** @param {End} end @param {unknown} sourcePort */
   async #whose(end, sourcePort) {
     if (!Number.isInteger(sourcePort)) throw new TypeError("whose takes the port from which a connection comes, such as `socket.remotePort`");
-    const listed = end.handle.closed ? [] : await this.#list();
-    const ours = listed.find(({ stream }) => stream === end.number && end.run === this.#node.run());
+    /** @type {import("./schema.d.cts").StreamListResult} */
+    const listed = await this.#node.call("stream.list").catch((error) => {
+      if (!end.handle.closed) throw error;
+      return { streams: [], ended_ports: [sourcePort] };
+    });
+    const ours = listed.streams.find(({ stream }) => stream === end.number && end.run === this.#node.run());
     const found = ours?.connections.find(({ source_port }) => source_port === sourcePort);
-    return found ? { id: found.endpoint_id, ...(found.person && { person: found.person }) } : null;
+    if (found) return { id: found.endpoint_id, ...(found.person && { person: found.person }) };
+    // An error would let a member end a server whose handler does not catch it.
+    return listed.ended_ports?.includes(Number(sourcePort)) ? { id: "", ended: true } : null;
   }
 
   /** @returns {Promise<import("./schema.d.cts").StreamEnd[]>} */

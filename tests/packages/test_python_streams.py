@@ -131,3 +131,28 @@ def test_both_clients_ask_to_update_an_older_sidecar(options):
     line = ["node", "--input-type=module", "-e", code]
     said = subprocess.check_output(line, cwd=ROOT / "packages/node", text=True, timeout=DEADLINE_S)
     assert "no streams: update it" in said
+
+
+@pytest.mark.parametrize("case", ["ended", pytest.param("hanging", marks=pytest.mark.long)])
+def test_an_ended_stream_is_not_local_and_a_hanging_service_leaves_room(options, tmp_path, case):
+    with ExitStack() as stack:
+        keep = stack.enter_context
+        one, two = (keep(Kukuri.open("streams-test", data_dir=tmp_path / name, **options)) for name in "ab")
+        server = keep(socket.create_server(("127.0.0.1", 0)))
+        server.settimeout(DEADLINE_S)
+        ada, port = one.create("family"), server.getsockname()[1]
+        ben = two.join(ada.invite())
+        ben.admitted()
+        web, door = ada.expose("web", port), ben.forward(one.id, "web")
+        for _ in range(128 if case == "hanging" else 1):
+            socket.create_connection(("127.0.0.1", door.port)).close()
+            source_port = keep(server.accept()[0]).getpeername()[1]
+        if case == "hanging":
+            for _ in range(40):
+                socket.create_connection(("127.0.0.1", door.port)).close()
+            other = ada.expose("other", f"127.0.0.1:{port}")
+            assert caller(ben.forward(one.id, "other"), other, server).id == two.id
+        else:
+            web.close()
+            assert web.whose(source_port) is not None
+            assert (web.whose(source_port), web.whose(1)) == (Caller("", None, ended=True), None)

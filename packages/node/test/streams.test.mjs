@@ -106,3 +106,14 @@ test("two rooms expose one name, come back after restarts or report their port, 
   assert.deepEqual([await listed(one), await listed(two), other.closed, door.closed, await read(door)], [[], [], true, true, "ECONNREFUSED"]);
   await assert.rejects(ben.forward(one.id, "web"), /was left/);
 });
+
+test("a host is kept, and an ended connection is not taken for a local one", LIMIT, async (t) => {
+  const [ada, ben] = await group("ended");
+  const port = await service(t, ({ remotePort }) => String(remotePort));
+  const web = await ada.expose("web", `127.0.0.1:${port}`);
+  await ada.expose("six", `[::1]:${port}`);
+  assert.equal(await read(await ben.forward(one.id, "six")), "ECONNRESET");
+  const source = Number(await read(await ben.forward(one.id, "web")));
+  await until(async () => (await web.whose(source))?.id !== two.id);
+  assert.deepEqual(await web.whose(source), { id: "", ended: true });
+});

@@ -37,7 +37,7 @@ class Exposed(_Handle):
     """A local service that the members of a room can reach."""
 
     def whose(self, source_port: int) -> Caller | None:
-        """Return the member whose open connection comes from this port, or None if it is nobody's."""
+        """Return the member whose connection comes from this port. None must never grant anything."""
         return self._node._run(self._streams.whose(self, source_port))
 
 

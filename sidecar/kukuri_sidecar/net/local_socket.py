@@ -12,7 +12,7 @@ import socket
 import stat
 import struct
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 
 from kukuri_sidecar.errors import AddressInUse
@@ -21,6 +21,7 @@ Place = int | str
 """A port on loopback, or the path of a Unix socket."""
 
 BACKLOG = 128
+PORT_TRIES = 32
 RETRY_S = 0.1  # A listener stays readable while ``accept`` fails, so retrying at once would spin.
 _LINGER = struct.Struct("HH" if sys.platform == "win32" else "ii")
 _UNIX = getattr(socket, "AF_UNIX", None)
@@ -40,20 +41,34 @@ class LocalSocket:
                 raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     @classmethod
-    async def connect(cls, place: Place, created: Callable[[LocalSocket], None]) -> LocalSocket:
-        """Connect to a service. ``created`` gets each socket before the service sees it. Raises OSError."""
+    async def connect(
+        cls,
+        place: Place,
+        created: Callable[[LocalSocket], None],
+        host: str | None,
+        avoided: Container[int | None],
+    ) -> LocalSocket:
+        """Connect to a service. ``created`` gets each socket before the service sees it. Raises OSError.
+
+        The source port is none of ``avoided``, unless the system offers hardly any others.
+        """
         choices: list[tuple[int, str | tuple[str, int]]] = (
             [(_UNIX or 0, place)]
             if isinstance(place, str)
             # A server on `localhost` may have bound either.
             else [(socket.AF_INET, ("127.0.0.1", place)), (socket.AF_INET6, ("::1", place))]
         )
+        choices, tries = [one for one in choices if host in (None, one[1][0])], 0
         while True:
             family, address = choices.pop(0)
             made = cls(socket.socket(family))
             try:
                 if isinstance(address, tuple):
                     made._raw.bind((address[0], 0))
+                    if made.port(of_other=False) in avoided and (tries := tries + 1) < PORT_TRIES:
+                        made.close()
+                        choices.insert(0, (family, address))
+                        continue
                 created(made)
                 await made._loop.sock_connect(made._raw, address)
                 made._raw.getpeername()  # A Unix socket whose backlog is full seems to connect.

@@ -30,8 +30,9 @@ _CHANGES = {"joined": "has connected", "left": "has left", "timed_out": "is cut 
 class Service:
     """Keeps track of what answers at the port, as a Vite server may start there at any time."""
 
-    def __init__(self, port: int) -> None:
-        self.port = port
+    def __init__(self, host: str | None, port: int) -> None:
+        self.host, self.port = host, port
+        self._finder = local_service.Finder(host, port)
         self.kind: local_service.Kind = "none"
         self._address: local_service.Address | None = None
 
@@ -39,15 +40,21 @@ class Service:
         """Update ``kind``; with ``is_due``, ask any service again. Raises UnusableInput for our plugin."""
         if self.kind == "other" and not is_due:
             return  # A service such as sshd logs each look, and locks out whoever looks often.
-        before, self._address = self._address, local_service.find(self.port)
-        if self._address is None:
-            self.kind = "none"
+        finder = self._finder
+        is_due |= finder.is_busy  # Another server may have taken over while we waited.
+        if self.kind == "other":
+            finder.close()  # Only a web server is sure to hang up.
+        before, self._address = self._address, finder.find()
+        if self._address is None or (finder.is_full and self._address != before):
+            self.kind, self._address = "none", None
+        elif finder.is_busy and self._address == before and self.kind != "other":
+            return
         # Vite takes up a new plugin without a pause that we would notice.
         elif self._address != before or self.kind == "vite" or is_due:
             kind = local_service.kind_at(self._address)
             if kind == "vite_with_plugin":
                 raise UnusableInput(VITE.format(port=self.port))
-            if kind == "other" and local_service.find(self.port) is None:  # It has ended as we asked.
+            if kind == "other" and finder.find() is None:  # It has ended as we asked.
                 self.kind, self._address = "none", None
             elif kind != "other" or self._address != before:  # A web server may be busy for a moment.
                 self.kind = kind
@@ -55,7 +62,7 @@ class Service:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print an invitation, and pass the streams of its guests to the port until Ctrl-C."""
-    service = Service(local_service.read_port(decode_text(arguments.port, "the port")))
+    service = Service(*local_service.read_place(decode_text(arguments.port, "the port")))
     if not 1 <= arguments.uses <= MAX_USES:
         raise UnusableInput(f"--uses: give a number from 1 to {MAX_USES}")
     service.look()
@@ -94,6 +101,7 @@ def _own_group(host: Host, name: str) -> str:
         members = host.call("group.members", topic_id=one["topic_id"])
         if (members["role"], members["standing"]) == ("owner", "active"):
             warn(f"friends from earlier runs get in too: {len(members['people']) - 1}")
+            warn("so does whoever has an unused invitation of an earlier run, until it expires")
             return str(one["topic_id"])
     return str(host.call("group.create", name=name)["topic_id"])
 
@@ -102,7 +110,8 @@ def _follow(host: Host, topic_id: str, service: Service, listener: int | None) -
     """Listen only while the service runs, so that no stream reaches the next one before we have looked."""
     if service.kind != "none":
         if listener is None:
-            return int(host.call("stream.listen", topic_id=topic_id, alpn=NAME, port=service.port)["stream"])
+            place = {"host": service.host, "port": service.port}
+            return int(host.call("stream.listen", topic_id=topic_id, alpn=NAME, **place)["stream"])
     # Closing would cut off the last answers of a service that has ended.
     elif listener is not None and not any(one["connections"] for one in host.call("stream.list")["streams"]):
         host.call("stream.close", stream=listener)
@@ -119,7 +128,13 @@ def _invite(host: Host, topic_id: str, port: int, arguments: argparse.Namespace)
         who = "one friend" if arguments.uses == 1 else f"{arguments.uses} friends"
         warn(f"This invitation lets {who} reach port {port}, if it is used before {until:%Y-%m-%d %H:%M}:")
         print(made["invitation"], flush=True)  # noqa: T201 - the result of the command
-        warn("They run: kukuri-sidecar forward INVITATION. Ctrl-C ends the access.")
+        verb = "pauses" if arguments.data_dir else "ends"
+        warn(f"They run: kukuri-sidecar forward INVITATION. Ctrl-C {verb} the access.")
+    if arguments.data_dir:
+        warn(
+            f"Friends and unused invitations stay valid whenever you expose port {port} with this "
+            "--data-dir. To shut them all out, use another --data-dir, or none."
+        )
     warn("warning: the service sees every friend as localhost, and may trust them as it trusts you")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import socket
 import ssl
+import sys
 import time
 from contextlib import ExitStack, suppress
 from typing import Literal
@@ -18,15 +19,22 @@ Address = tuple[str, int]
 
 CONNECT_S = 0.5  # Windows takes 2 s to report a closed port.
 ANSWER_S = 3.0  # A service that speaks no HTTP may stay silent.
+RENEW_S = 60.0  # A server that never hangs up must not hide its successor for good.
 MAX_ANSWER_BYTES = 4 << 20  # Vite's client has about 200 kB with its source map.
 LOOPBACK = ("127.0.0.1", "::1")  # in the order in which the sidecar tries them
-_OWN_NAMES = (*LOOPBACK, "localhost", "0.0.0.0", "::")  # noqa: S104 - servers print these as their address
+# Servers print the last two as their address.
+_OWN_NAMES = {"localhost": None, "127.0.0.1": "127.0.0.1", "::1": "::1", "0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _PATH = rb"(/[!#-&(-~]*?)"  # printable, without quotes
 
 
 def read_port(typed: str) -> int:
     """Return the port of ``3000``, ``:3000``, ``localhost:3000`` or a URL. Raises UnusableInput."""
+    return read_place(typed)[1]
+
+
+def read_place(typed: str) -> tuple[str | None, int]:
+    """Like ``read_port``, but first return the address of loopback, if the text names one."""
     text = clean_address(typed)
     try:
         url = urlsplit(text if "://" in text else f"//:{text}" if text.isdecimal() else f"//{text}")
@@ -39,15 +47,57 @@ def read_port(typed: str) -> int:
         raise UnusableInput(
             f"only a service at localhost can be exposed, not one at {host}: run this on that computer"
         )
-    return port
+    return _OWN_NAMES[host or "localhost"], port
 
 
-def find(port: int) -> Address | None:
-    """Return the address at which the sidecar would reach the service. This sends it nothing."""
-    for host in LOOPBACK:
-        with suppress(OSError), socket.create_connection((host, port), CONNECT_S):
-            return host, port
-    return None
+class Finder:
+    """Probes a port with empty connections, one at a time, as more would fill a busy server's queue."""
+
+    def __init__(self, host: str | None, port: int) -> None:
+        self.is_busy = False  # The last probe is unanswered.
+        self.is_full = False  # It has not even been queued.
+        self._addresses = [(one, port) for one in LOOPBACK if host in (None, one)]
+        self._waiting: dict[Address, tuple[socket.socket, float]] = {}
+
+    def find(self) -> Address | None:
+        """Return the address at which the sidecar would reach the service."""
+        self.is_busy = self.is_full = False
+        for address in self._addresses:
+            try:
+                self.is_busy = self._is_waiting(address) or self._probe(address)
+            except TimeoutError:
+                if sys.platform == "win32":  # There, it is a closed port that takes long.
+                    continue
+                self.is_busy = self.is_full = True
+            except OSError:
+                continue
+            return address
+        return None
+
+    def close(self) -> None:
+        """Give up the unanswered probes."""
+        while self._waiting:
+            self._waiting.popitem()[1][0].close()
+
+    def _probe(self, address: Address) -> bool:
+        line = socket.create_connection(address, CONNECT_S)
+        self._waiting[address] = line, time.monotonic() + RENEW_S
+        with suppress(OSError):
+            line.shutdown(socket.SHUT_WR)  # The server hangs up when it gets to this connection.
+        return self._is_waiting(address)
+
+    def _is_waiting(self, address: Address) -> bool:
+        if address not in self._waiting:
+            return False
+        line, until = self._waiting[address]
+        try:
+            line.recv(1 << 16)
+        except OSError as exc:
+            if isinstance(exc, TimeoutError) and time.monotonic() < until:
+                return True
+        del self._waiting[address]
+        line.close()
+        return False
 
 
 def kind_at(address: Address) -> Kind:

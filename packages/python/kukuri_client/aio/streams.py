@@ -36,7 +36,7 @@ class AsyncExposed(_Handle):
     """A local service that the members of a room can reach."""
 
     async def whose(self, source_port: int) -> Caller | None:
-        """Return the member whose open connection comes from this port, or None if it is nobody's."""
+        """Return the member whose connection comes from this port. None must never grant anything."""
         return await self._node._run(self._streams.whose(self, source_port))
 
 

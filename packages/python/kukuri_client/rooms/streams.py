@@ -30,6 +30,8 @@ class Caller:
     id: str
     person: str | None
     """Whose device this is, in a group."""
+    ended: bool = False
+    """True if the connection has ended. ``id`` is then empty, as ports are reused."""
 
 
 class End:
@@ -136,11 +138,18 @@ class Streams:
         """Return the member behind a connection that the service has accepted."""
         if not isinstance(source_port, int):
             raise TypeError("whose takes the port from which a connection comes, such as client_address[1]")
-        for one in () if end.closed else (yield Call("stream.list", {}))["streams"]:
+        ended = Caller("", None, ended=True)
+        try:
+            listed = yield Call("stream.list", {})
+        except (RuntimeError, RpcError, SidecarExit):
+            if end.closed:
+                return ended
+            raise
+        for one in listed["streams"]:
             for connection in one["connections"] if end._key == self._key_of(one) else ():
                 if connection["source_port"] == source_port:
                     return Caller(connection["endpoint_id"], connection["person"])
-        return None
+        return ended if source_port in listed.get("ended_ports", ()) else None
 
     def restore(self) -> Steps[None]:
         """Open again what the sidecar has lost, by a restart or by a ``topic.leave`` past the room."""
@@ -215,6 +224,8 @@ def listen_params(name: str, place: Place) -> Json:
     """Return the params of ``stream.listen``. Raises TypeError."""
     if not isinstance(name, str):
         raise TypeError('expose takes a name, and then a port or a path: expose("web", 3000)')
+    if isinstance(place, str) and (named := re.fullmatch(r"(127\.0\.0\.1|\[::1\]):(\d+)", place.strip())):
+        return {"alpn": name, "host": named[1].strip("[]"), "port": int(named[2])}
     return {"alpn": name, **_place_of(place)}
 
 

@@ -22,6 +22,7 @@ class Listener(End, eq=False):
 
     peers: frozenset[EndpointId] | None
     names_peer: bool  # The service first gets a line with the peer's id.
+    host: str | None = None  # None stands for either address of loopback.
 
     @property
     def is_public(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from hmac import compare_digest
@@ -18,6 +19,7 @@ from kukuri_sidecar.net.local_socket import LocalListener, LocalSocket
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.streams import limits
+from kukuri_sidecar.node.streams.ended_ports import EndedPorts
 from kukuri_sidecar.node.streams.ends import End, Forward, Listener
 from kukuri_sidecar.node.streams.hub import Hub, Judge
 from kukuri_sidecar.node.streams.pipe import Budget, Pipe
@@ -57,6 +59,9 @@ class Exchange:
         self._doors: dict[int, LocalListener] = {}
         self._dials: dict[Pipe, anyio.CancelScope] = {}
         self._last_number = 0
+        self.ended_ports = EndedPorts()
+        self._calls: dict[Pipe, Hub] = {}
+        self._call_counts: dict[Hub, Counter[tuple[TopicId | None, str]]] = {}
         self._events = BucketPerKey(EVENTS_PER_S, EVENTS_PER_S, limits.MAX_ENDS)
         peers.outlast_outages(lambda alpn: alpn in map(_alpn_of, self.ends.values()))
 
@@ -145,7 +150,8 @@ class Exchange:
         if not (hub.is_refunded or listener.is_public):  # Some programs dial for each stream.
             self._peers.refund_handshake(connection)
         hub.is_refunded = True
-        connection.allow_bi(limits.MAX_STREAMS_PER_CONNECTION)
+        reserved = limits.RESERVED_STREAMS if listener.topic_id else 0
+        connection.allow_bi(limits.MAX_STREAMS_PER_CONNECTION + reserved)
         connection.send(stream_id, answer)
         hub.add(pipe := self._new_pipe(listener, connection.peer), stream_id)
         self._tasks.start_soon(self._connect, pipe, listener)
@@ -180,15 +186,17 @@ class Exchange:
         def note_port(local: LocalSocket) -> None:
             pipe.source_port = local.port(of_other=False)
 
+        if pipe.is_over:
+            return
         try:
             with anyio.fail_after(OPEN_S):
-                local = await LocalSocket.connect(listener.place, note_port) if not pipe.is_over else None
+                local = await LocalSocket.connect(listener.place, note_port, listener.host, self.ended_ports)
         except OSError:
             pipe.abort(Code.NO_SERVICE)
             return
-        if local and pipe.is_over:
+        if pipe.is_over:
             local.close()
-        elif local:
+        else:
             pipe.local = local
             pipe.start(f"{pipe.peer.hex()}\n".encode() if listener.names_peer else b"")
 
@@ -254,11 +262,17 @@ class Exchange:
         if topic_id and not keys:
             pipe.abort(Code.NOT_ADMITTED)
             return True
+        counts, service = self._call_counts.get(hub) or Counter(), (topic_id, forward.alpn)
+        is_crowded = topic_id and counts.total() >= limits.MAX_STREAMS_PER_CONNECTION
+        if is_crowded and counts[service] >= limits.RESERVED_PER_SERVICE:
+            return False
         head = (wire.head(keys, own_id, peer, forward.alpn) if keys else b"") + forward.preamble
         try:
             stream_id = hub.connection.open_bi(announces=not head)
         except LimitReached:
             return False
+        counts[service] += 1
+        self._calls[pipe], self._call_counts[hub] = hub, counts
         # Once a connection has shown the listener to be a member, its streams need not wait for that.
         may_start = topic_id is None or topic_id in hub.proven
 
@@ -293,6 +307,12 @@ class Exchange:
 
     def _ended(self, pipe: Pipe, code: Code | None) -> None:
         del self.pipes[pipe]
+        if isinstance(pipe.end, Listener) and pipe.source_port:
+            self.ended_ports.add(pipe.source_port)
+        if hub := self._calls.pop(pipe, None):
+            self._call_counts[hub] -= Counter([(pipe.end.topic_id, pipe.end.alpn)])
+            if not self._call_counts[hub]:
+                del self._call_counts[hub]
         self._context.timer_queue.cancel(pipe)
         if dial := self._dials.pop(pipe, None):
             dial.cancel()

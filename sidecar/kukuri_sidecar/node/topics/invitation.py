@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import unicodedata
 from typing import Annotated, Literal
 
 import msgspec
@@ -17,13 +18,16 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
 from kukuri_sidecar.wire.hashes import derive_topic_id
 from kukuri_sidecar.wire.ids import TopicId
-from kukuri_sidecar.wire.pasted import clean_id
+from kukuri_sidecar.wire.pasted import INVISIBLE
 from kukuri_sidecar.wire.private_topic import TopicKeys
 from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
 
 PREFIX = "kukuritopic"
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
+_LONGEST_CHARS = 1 << 16
+# What mail and terminals put into a long word: line breaks, quote marks, and the = of quoted-printable.
+_WRAPPING = rf"<w?br ?/?>|&gt;|[\s>|={INVISIBLE}]"
 # An invitation begins with an array, its version and its access, which shows even without the prefix.
 _MARKS = tuple(
     mark
@@ -128,19 +132,15 @@ def encode_invitation(invitation: Invitation | GroupInvitation) -> str:
 
 def decode_invitation(pasted: str) -> Invitation | GroupInvitation:
     """Read an invitation as people paste it. Raises DecodeError("invitation"), which never quotes it."""
-    _, *texts = clean_id(pasted).lower().split(PREFIX)
-    if len(texts) != 1:
+    _, *texts = _unwrapped(pasted).split(PREFIX)
+    bodies = set(map(_body_at_start, set(texts)))  # A reply may quote the same one again.
+    if len(bodies) != 1:
         reason = "give one invitation at a time" if texts else f"an invitation begins with {PREFIX!r}"
         if not texts and is_invitation(pasted):
             reason = f"its start is missing or altered: copy all of it, which begins with {PREFIX!r}"
         raise DecodeError("invitation", 0, reason)
-    try:
-        raw = decode_base32(texts[0])
-    except DecodeError:
-        raw = b""
-    body, check = raw[:-_CHECK_BYTES], raw[-_CHECK_BYTES:]
-    if check != _checksum(body):
-        raise DecodeError("invitation", 0, "cut short or altered: copy all of it, and nothing behind it")
+    if (body := bodies.pop()) is None:
+        raise DecodeError("invitation", 0, "cut short or altered: copy all of it")
     try:
         invitation: Invitation | GroupInvitation
         if body[1:2] == b"\x02":
@@ -159,8 +159,24 @@ def decode_invitation(pasted: str) -> Invitation | GroupInvitation:
 
 def is_invitation(text: str) -> bool:
     """Return whether a text is an invitation, perhaps a damaged one, and so must not become a name."""
-    plain = re.sub("[^a-z2-7]", "", clean_id(text).lower())
+    plain = re.sub("[^a-z2-7]", "", _unwrapped(text))
     return any(mark in plain for mark in _MARKS)
+
+
+def _unwrapped(pasted: str) -> str:
+    return re.sub(_WRAPPING, "", unicodedata.normalize("NFKC", pasted).lower())
+
+
+def _body_at_start(text: str) -> bytes | None:
+    """Find the end by the checksum, as nothing else tells it from the words that follow."""
+    letters = re.split("[^a-z2-7]", text[:_LONGEST_CHARS], maxsplit=1)[0]
+    raw, digest = decode_base32(letters + "a" * (-len(letters) % 8)), hashlib.sha256()
+    for size in range(len(letters) * 5 // 8 - _CHECK_BYTES + 1):
+        end = size + _CHECK_BYTES
+        if digest.digest()[:_CHECK_BYTES] == raw[size:end] and letters.startswith(encode_base32(raw[:end])):
+            return raw[:size]
+        digest.update(raw[size : size + 1])
+    return None
 
 
 def _checksum(body: bytes) -> bytes:

@@ -80,6 +80,10 @@ class StreamListenParams(EndParams, kw_only=True):
         Annotated[int, Meta(ge=1, le=65_535)] | None,
         Meta(description="The port of the service, on loopback."),
     ] = None
+    host: Annotated[
+        Literal["127.0.0.1", "::1"] | None,
+        Meta(description="The address of the service's `port`; null: the first of the two that answers."),
+    ] = None
     peers: Annotated[
         Annotated[list[PeerText], Meta(max_length=MAX_LISTED_PEERS)] | None,
         Meta(description="The endpoint ids of those who get in."),
@@ -149,6 +153,10 @@ class StreamListResult(Result):
     """Result of `stream.list`."""
 
     streams: Annotated[list[StreamEnd], Meta(description="The listeners and forwards.")]
+    ended_ports: Annotated[
+        list[int],
+        Meta(description="The `source_port` of each incoming stream that has ended in the last 5 minutes."),
+    ]
 
 
 class StreamCloseParams(Params):
@@ -176,6 +184,8 @@ def stream_listen(call: Call, params: StreamListenParams) -> StreamListenResult:
         raise invalid("topic_id", "say who gets in: pass exactly one of topic_id, peers and public")
     if not (place := params.place(params.port)):
         raise invalid("port", "pass the port or the path of the service")
+    if params.host and params.path:
+        raise invalid("host", "a path has no host: pass port, or leave host out")
     listener = Listener(
         alpn=params.alpn,
         place=place,
@@ -185,6 +195,7 @@ def stream_listen(call: Call, params: StreamListenParams) -> StreamListenResult:
         if params.peers is None
         else frozenset(read_peer(one, at).endpoint_id for at, one in enumerate(params.peers)),
         names_peer=params.name_peer,
+        host=params.host,
     )
     call.server.node.streams.exchange.open(listener)
     return StreamListenResult(listener.number)
@@ -237,7 +248,8 @@ def stream_list(call: Call, params: StreamListParams) -> StreamListResult:
                 [connection(pipe) for pipe in pipes if pipe.end is end],
             )
             for end in (exchange.ends.values() if exchange else ())
-        ]
+        ],
+        exchange.ended_ports.recent() if exchange else [],
     )
 
 
