@@ -176,6 +176,8 @@ async def test_an_invitation_survives_pasting_or_says_what_is_wrong():
             text.upper(),
             broken,
             f"join us: <{text}>",
+            "Ada wrote:\n> " + broken.replace("\n", "\n> > ") + "\n> See you",
+            f"{text} and again {text}",
             f"\ufeff{text}\u200b",
         ):
             assert await join(b, invitation=pasted) == topic
@@ -183,7 +185,7 @@ async def test_an_invitation_survives_pasting_or_says_what_is_wrong():
         for wrong, cause in (
             (text[:-9], "cut short"),
             (altered, "altered"),
-            (text + text, "one invitation"),
+            (text + altered, "one invitation"),
             (a.address, "begins with"),
         ):
             error = await refused(b, "invalid_params", "topic.join", invitation=wrong)
