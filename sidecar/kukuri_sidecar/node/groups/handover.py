@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-import anyio
-
 from kukuri_sidecar.errors import RateLimited, SidecarError
+from kukuri_sidecar.node.history.steps import PAUSE_S, Background, Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.group.access import GroupAccess
@@ -19,7 +18,7 @@ from kukuri_sidecar.wire.reconcile import Kind
 
 STEP_ROWS = 64
 MESSAGE_SECRETS = 1_024  # So many take 72 KiB of one message.
-PAUSE_S, SYNC_POLL_S, RETRY_S = 0.001, 0.05, 2.0
+SYNC_POLL_S, RETRY_S = 0.05, 2.0
 
 
 class Handover:
@@ -29,31 +28,18 @@ class Handover:
         self, history: TopicHistory, access: GroupAccess, topics: Topics, done: Callable[[bytes], None]
     ) -> None:
         self._history, self._access, self._topics, self._done = history, access, topics, done
-        self._steps: Iterator[float] | None = None
+        self._work = Background(history)
 
     def start(self, device: Grant) -> None:
         """Begin, unless a handover is under way."""
-        if self._steps is None:
-            self._steps = self._hand_over(device)
-            self._book(device, 0.0)
+        self._work.start(self._attempt(device), lambda has_all: self._done(device.id) if has_all else None)
 
-    def _book(self, device: Grant, wait_s: float) -> None:
-        at = anyio.current_time() + wait_s
-        self._history.topic.context.timer_queue.set(self, at, lambda _: self._step(device))
-
-    def _step(self, device: Grant) -> None:
-        history, wait_s = self._history, RETRY_S
-        if self._steps is None or history.is_closed:
-            return
-        if history.is_whole and history.store.is_writable:
-            try:
-                wait_s = next(self._steps)
-            except (StopIteration, SidecarError) as end:
-                self._steps = None
-                if isinstance(end, StopIteration):  # After an error, the group's next frame starts anew.
-                    self._done(device.id)
-                return
-        self._book(device, wait_s)
+    def _attempt(self, device: Grant) -> Steps[bool]:
+        try:
+            yield from self._hand_over(device)
+        except SidecarError:  # The group's next frame starts anew.
+            return False
+        return True
 
     def _hand_over(self, device: Grant) -> Iterator[float]:
         history, store = self._history, self._history.store

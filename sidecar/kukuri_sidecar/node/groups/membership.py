@@ -184,7 +184,8 @@ class Membership:
     def release(self) -> None:
         """Stop the timers."""
         self._is_released = True
-        for key in (self, (self, "chores"), self._retractions):
+        self._retractions.stop()
+        for key in (self, (self, "chores")):
             self._context.timer_queue.cancel(key)
         self.changed.set()
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 import anyio
 
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.history.steps import PAUSE_S, Background, Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.replication.follower import Follower
 from kukuri_sidecar.proto.group.access import GroupAccess
@@ -26,7 +27,6 @@ from kukuri_sidecar.wire.reconcile import Kind
 
 STEP_MESSAGES = 32  # Trying the keys on so many takes about 5 ms.
 LAG_ROWS = 256  # Fewer rows are read again at the next start, so that a message costs no writes of its own.
-PAUSE_S = 0.001
 _PROGRESS = b""  # Under this key the secrets have how far we have read, and with which keys.
 
 
@@ -38,21 +38,22 @@ class Opener:
         self._rows: Follower[Row] | None = None
         self._view = b""
         self._done = self._unsaved_rows = 0
-        self._steps: Iterator[None] | None = None
+        self._work = Background(history)
         history.opener, access.saved_secrets = self, self._saved
 
     def is_before(self, arrival: int) -> bool:
         """Return whether it is at work, and has not finished with the entries up to ``arrival``."""
         self.committed()
-        return self._steps is not None and self._can_work and self._done < arrival
+        return self._work.is_busy and self._work.can_work and self._done < arrival
 
     def committed(self) -> None:
         """Begin or go on, if there is something to read."""
-        if not self._can_work:
+        if not self._work.can_work:
             return
         if (view := self._present_view()) != self._view or self._rows is None:
             saved, store = self._store.secrets.get(_PROGRESS) or b"", self._store
-            self._view, self._steps = view, None
+            self._view = view
+            self._work.stop()
             self._done = int.from_bytes(saved[len(view) :]) if saved.startswith(view) else 0
             self._rows = Follower(
                 self._history,
@@ -60,10 +61,10 @@ class Opener:
                 lambda: store.last,
                 self._done,
             )
-        if self._steps is None and self._rows.is_behind:
-            self._steps = self._follow(self._rows)
-        if self._steps:
-            self._book(0.0)
+        if not self._work.is_busy and self._rows.is_behind:
+            self._work.start(self._follow(self._rows))
+        else:
+            self._work.wake()
 
     async def secure(self) -> None:
         """Wait until the disk has the secrets of all stored messages. Raises StorageError."""
@@ -72,15 +73,11 @@ class Opener:
             await anyio.sleep(PAUSE_S)
         await self._history.settle()
         await self._history.flush()
-        if not self._can_work:
+        if not self._work.can_work:
             raise StorageError(
                 "the key was kept, as the private messages that it opens cannot be saved: try again later",
                 operation="write",
             )
-
-    @property
-    def _can_work(self) -> bool:
-        return self._history.is_whole and self._store.is_writable and not self._history.is_closed
 
     def _present_view(self) -> bytes:
         """Return what changes whenever a message that we could not open may have become readable."""
@@ -93,17 +90,7 @@ class Opener:
         key = SecretKey(self._group.keys.person) if self._group.keys.person else None
         return key if key and key.endpoint_id in self._access.own_persons else None
 
-    def _book(self, wait_s: float) -> None:
-        self._history.topic.context.timer_queue.set(self, anyio.current_time() + wait_s, self._step)
-
-    def _step(self, _: float) -> None:
-        if self._steps and self._can_work:  # Otherwise the commit that ends the trouble goes on.
-            if next(self._steps, False) is False:
-                self._steps = None
-            else:
-                self._book(PAUSE_S)
-
-    def _follow(self, rows: Follower[Row]) -> Iterator[None]:
+    def _follow(self, rows: Follower[Row]) -> Steps[None]:
         store, key = self._store, self._person_key()
         while rows.is_behind:
             found = [row for _, row in rows.step() if row.kind == Kind.MESSAGE]
@@ -111,20 +98,20 @@ class Opener:
             for count, (number, secret) in enumerate(tries, 1):
                 while secret and number in store.unsaved:  # Only a saved row can arrive again.
                     self._history.save()
-                    yield
+                    yield 0
                 if secret:
                     self._save(number, secret)
                 if count % STEP_MESSAGES == 0:
-                    yield
+                    yield 0
             self._unsaved_rows += len(found)
             if store.secrets.unsaved or self._unsaved_rows >= LAG_ROWS:
                 self._unsaved_rows, store.secrets.unsaved[_PROGRESS] = 0, self._view + rows.cursor.to_bytes(8)
                 while store.secrets.unsaved:
                     self._history.save()
-                    yield
+                    yield 0
             self._done = rows.cursor
             if rows.is_behind:
-                yield
+                yield 0
 
     def _secrets_from(self, row: Row, key: SecretKey | None) -> Iterator[tuple[bytes, bytes | None]]:
         """Yield the secrets that a row gives us, with their messages' numbers; None for a vain attempt."""

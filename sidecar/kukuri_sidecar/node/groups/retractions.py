@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-
-import anyio
+from collections.abc import Callable
 
 from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.history.steps import Background, Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.group.access import GroupAccess
@@ -14,8 +13,6 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.group_log import Retract
 from kukuri_sidecar.wire.ids import MessageId
-
-PAUSE_S, RETRY_S = 0.001, 1.0
 
 
 class Retractions:
@@ -28,7 +25,7 @@ class Retractions:
         self._histories = history.open
         self._done = done
         self._applied: dict[Retract, bool] = {}  # Whether each counted when the history last followed it.
-        self._steps: Iterator[None] | None = None
+        self._work: Background | None = None
 
     def resume(self, size: int) -> None:
         """Take over from an earlier run that has followed so many records."""
@@ -45,9 +42,16 @@ class Retractions:
 
     def start(self) -> None:
         """Begin, if the log has something new for us. A device that is out keeps what it has."""
-        if self._steps is None and self._group.is_in and self._history and self._verdicts() != self._applied:
-            self._steps = self._follow(self._history)
-            self._step(0.0)
+        is_busy = self._work and self._work.is_busy
+        if not is_busy and self._group.is_in and self._history and self._verdicts() != self._applied:
+            self._work = Background(self._history)
+            self._work.start(self._follow(self._history), lambda _: self.start())
+            self._work.step()
+
+    def stop(self) -> None:
+        """Leave the rest to the next run."""
+        if self._work:
+            self._work.stop()
 
     @property
     def _history(self) -> TopicHistory | None:
@@ -61,16 +65,7 @@ class Retractions:
                 verdicts[body] = verdicts.get(body, False) or entry in roster.counted
         return verdicts
 
-    def _step(self, _: float) -> None:
-        history = self._history
-        is_ready = history and history.is_whole and not history.store.database.trouble
-        if self._steps and is_ready and next(self._steps, False) is False:
-            self._steps = None
-            return self.start()
-        wait_s = PAUSE_S if is_ready else RETRY_S
-        return self._topic.context.timer_queue.set(self, anyio.current_time() + wait_s, self._step)
-
-    def _follow(self, history: TopicHistory) -> Iterator[None]:
+    def _follow(self, history: TopicHistory) -> Steps[None]:
         size, verdicts, has_undone = len(self._group.log.entries), self._verdicts(), False
         for body, counts in verdicts.items():
             if self._applied.get(body) != counts:
@@ -78,10 +73,10 @@ class Retractions:
                     history.replace(self._access.retraction(body), tells_host=True)
                 else:
                     has_undone |= history.forget_retraction(self._access.retraction(body))
-                yield
+                yield 0
         while not history.store.is_saved:
             history.save()
-            yield
+            yield 0
         if has_undone:
             self._topic.refresh()
         self._applied |= verdicts

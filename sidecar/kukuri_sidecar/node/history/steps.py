@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Generator
-from typing import TypeVar, cast
+from collections.abc import Awaitable, Callable, Generator
+from typing import Any, TypeVar, cast
 
 import anyio
 
 from kukuri_sidecar.node.replication.local_copy import LocalCopy
+
+PAUSE_S, RETRY_S = 0.001, 1.0
 
 _T = TypeVar("_T")
 Steps = Generator[float, None, _T]
@@ -36,20 +38,52 @@ async def finish(steps: Steps[_T], turn: anyio.Lock) -> _T:
 
 
 class Background:
-    """Takes steps that nobody waits for, until the copy is closed."""
+    """Takes steps that nobody waits for. They rest while the disk fails, and end when the copy is closed."""
 
     def __init__(self, copy: LocalCopy) -> None:
         self._copy, self._timer_queue = copy, copy.topic.context.timer_queue
-        self._steps: Steps[None] | None = None
+        self._steps: Steps[object] | None = None
+        self._then: Callable[[Any], None] | None = None
 
-    def start(self, steps: Steps[None]) -> None:
-        """Begin, unless earlier work is under way."""
+    @property
+    def is_busy(self) -> bool:
+        """Whether work is under way, even if it rests."""
+        return self._steps is not None and not self._copy.is_closed
+
+    @property
+    def can_work(self) -> bool:
+        """Whether a step would find all that is stored, and could save its result."""
+        return not self._copy.is_closed and self._copy.is_whole and self._copy.store.is_writable
+
+    def start(self, steps: Steps[_T], then: Callable[[_T], None] | None = None) -> None:
+        """Begin, unless earlier work is under way. ``then`` gets the result, and may start new work."""
         if self._steps is None:
-            self._steps = steps
-            self._timer_queue.set(self, anyio.current_time(), self._step)
+            self._steps, self._then = steps, then
+            self.wake()
 
-    def _step(self, _: float) -> None:
-        if self._steps and not self._copy.is_closed and (pause_s := next(self._steps, None)) is not None:
-            self._timer_queue.set(self, anyio.current_time() + max(pause_s, 0.001), self._step)
-        else:
-            self._steps = None
+    def wake(self) -> None:
+        """Cut the present pause short."""
+        self._book(0.0)
+
+    def stop(self) -> None:
+        """Drop the work."""
+        self._steps = self._then = None
+        self._timer_queue.cancel(self)
+
+    def step(self) -> None:
+        """Take the next step now. The work itself must not call this."""
+        steps, then = self._steps, self._then
+        if steps is None or self._copy.is_closed:
+            self.stop()
+            return
+        try:
+            self._book(max(next(steps), PAUSE_S) if self.can_work else RETRY_S)
+        except StopIteration as end:
+            if self._steps is steps:  # The last step may have caused other work to replace it.
+                self.stop()
+                if then:
+                    then(end.value)
+
+    def _book(self, wait_s: float) -> None:
+        if self._steps:
+            self._timer_queue.set(self, anyio.current_time() + wait_s, lambda _: self.step())
