@@ -45,6 +45,7 @@ class Side:
             token_for=lambda _: None,
             changed=self.wake,
         )
+        self.paths.may_reach = lambda _url, ip: ip in ("127.0.0.1", "::1")
 
     def receive(self, batch: list[Datagram]) -> None:
         self.received += batch

@@ -72,7 +72,7 @@ class RelayPaths:
         # The URLs of the relays that stay connected even when idle: our home relay, or the candidates for it.
         self.kept: Sequence[str] = ()
         # Judges (relay URL, one of its IP addresses) before we connect there.
-        self.may_reach: Callable[[str, str], bool] = lambda _url, _ip: True
+        self.may_reach: Callable[[str, str], bool] = lambda _url, _ip: False
         self.bytes_sent = self.bytes_received = 0  # these count datagram payloads, without relay framing
         self._secret = secret
         self._rng = rng

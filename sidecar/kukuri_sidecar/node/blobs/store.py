@@ -67,7 +67,7 @@ class Store:
         self.is_loaded = False
         self.count = 0  # without caches
         self.releases = 0
-        self.keeps_all: Callable[[str], bool] = lambda _topic: False  # Whether it is joined without freeing.
+        self.keeps_all: Callable[[str], bool] = lambda _topic: True  # Whether it is joined without freeing.
         self.is_left: Callable[[str], bool] = lambda _topic: False  # for good
         self.unannounced: dict[BlobHash, float] = {}  # When each was recorded, until its call has ended.
         self._refused_bytes = 0
