@@ -18,9 +18,9 @@ from kukuri_sidecar.node.blobs.private_files import _pieces
 from kukuri_sidecar.node.blobs.records import Held
 from kukuri_sidecar.node.history import folding
 from kukuri_sidecar.node.history.content import Content, term_of
-from kukuri_sidecar.node.history.index_keys import emoji_column
-from kukuri_sidecar.node.history.position import Position
-from kukuri_sidecar.node.history.search import Search
+from kukuri_sidecar.node.history.queries.index_keys import emoji_column
+from kukuri_sidecar.node.history.queries.search import Search
+from kukuri_sidecar.node.history.timeline.position import Position
 from kukuri_sidecar.wire import private_files
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr

@@ -35,8 +35,9 @@ OF_ONE = """
     node.history.lookout.MAX_ASKED node.history.content.MAX_DEPTH node.history.content.MAX_DIGITS
     node.topics.private_sessions.MAX_TRIED rpc.methods.filters.MAX_INDEXED_FIELDS
     rpc.methods.history.MAX_READ_AUTHORS rpc.methods.filters.MAX_SENDERS
-    node.history.folding.MAX_EMOJIS node.history.folds.MAX_SCANNED node.history.folds.MAX_KNOWN_EMOJIS
-    node.history.read_marks.MAX_CACHED_SESSIONS node.history.read_marks.MAX_QUESTIONS
+    node.history.folding.MAX_EMOJIS node.history.queries.folds.MAX_SCANNED
+    node.history.queries.folds.MAX_KNOWN_EMOJIS
+    node.history.queries.read_marks.MAX_CACHED_SESSIONS node.history.queries.read_marks.MAX_QUESTIONS
     node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
     rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes
@@ -45,7 +46,7 @@ OF_ONE = """
     proto.delivery.clocks.MAX_ROUTES proto.delivery.cursor.MAX_STEPS proto.delivery.log.MAX_MARKS
     proto.delivery.number_set.MAX_RANGES proto.delivery.state.MAX_VIEWS proto.delivery.repair.MAX_SCANNED
     proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
-    proto.history.pull.MAX_OPEN_SURVEYS node.history.cursors.MAX_WAITING_BYTES
+    proto.history.pull.MAX_OPEN_SURVEYS node.history.timeline.cursors.MAX_WAITING_BYTES
     node.topics.publish_queue.MAX_STORED_BYTES proto.history.state_exchange.MAX_PUSH_BYTES
     proto.group.keyring.MAX_EARLIER node.room_files.tracker.MAX_UNSAVED
     proto.group.exchange.MAX_OFFERED_BYTES proto.group.exchange.MAX_KNOCKS

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LimitReached, NoNeighbors, RateLimited, UnknownMessage
 from kukuri_sidecar.events import Event, TopicEntryEvent, TopicGapEvent
-from kukuri_sidecar.node.history.position import Position
+from kukuri_sidecar.node.history.timeline.position import Position
 from kukuri_sidecar.node.replication.stream import HISTORY_STREAM
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kukuri_sidecar.node.history.index import Index
+from kukuri_sidecar.node.history.queries.index import Index
 from sim.timeline import TimelineLife
 from sim.town.town import run
 

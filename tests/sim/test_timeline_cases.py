@@ -10,8 +10,9 @@ from sqlite3 import connect
 import pytest
 
 from kukuri_sidecar.errors import InvalidParams, LimitReached, NotPermitted, UnknownMessage
-from kukuri_sidecar.node.history import folding, read_marks
-from kukuri_sidecar.node.history.retraction import _retract_own
+from kukuri_sidecar.node.history import folding
+from kukuri_sidecar.node.history.queries import read_marks
+from kukuri_sidecar.node.history.timeline.retraction import _retract_own
 from kukuri_sidecar.wire import read_mark
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark

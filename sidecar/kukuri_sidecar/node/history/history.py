@@ -20,7 +20,7 @@ from kukuri_sidecar.node.history.files import (
     file_name,
     other_names,
 )
-from kukuri_sidecar.node.history.following import MAX_CURSORS, Following
+from kukuri_sidecar.node.history.timeline.following import MAX_CURSORS, Following
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.service import Replication
 from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
@@ -41,8 +41,8 @@ from kukuri_sidecar.proto.history.limits import (
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.retraction import RetractOther
     from kukuri_sidecar.node.history.store import HistoryStore
+    from kukuri_sidecar.node.history.timeline.retraction import RetractOther
     from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.node.replication.hidden_state import HiddenState
     from kukuri_sidecar.node.replication.saver import Saver
@@ -102,7 +102,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
                 history.neighbor_up(peer)
         fields = () if topic.access.name == "keeper" else topic.settings.index
         if history and fields != (history.index.fields if history.index else ()):
-            from kukuri_sidecar.node.history.index import Index
+            from kukuri_sidecar.node.history.queries.index import Index
 
             history.index = Index(history, fields, is_kept=bool(fields))
         self.following.resume(topic, history)
@@ -170,7 +170,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         self, history: TopicHistory, name: MessageId, of_other: RetractOther | None = None
     ) -> None:
         """Take a message back, and erase its text. Raises UnknownMessage or StorageError."""
-        from kukuri_sidecar.node.history.retraction import retract
+        from kukuri_sidecar.node.history.timeline.retraction import retract
 
         if history.topic.is_leaving:
             raise UnknownTopic("this topic is being left")
@@ -239,11 +239,11 @@ class History(Replication["TopicHistory", "HistoryStore"]):
 def _resume(history: TopicHistory, _: float = 0.0) -> None:
     """Do the work that the history has noted, in this run or an earlier one."""
     if not history.is_closed and history.store.notes.below(DUE, 1):
-        from kukuri_sidecar.node.history.retraction import sweep
+        from kukuri_sidecar.node.history.timeline.retraction import sweep
 
         sweep(history)
     if not history.is_closed and history.store.notes.below(UNSENT, 1):
-        from kukuri_sidecar.node.history.read_marks import ReadMarks
+        from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 
         history.part(ReadMarks).sharing.resume()
 

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Protocol, TypeVar, cast
+from typing import Protocol, TypeVar, cast
 
 import anyio
 
@@ -39,9 +39,6 @@ from kukuri_sidecar.wire.history import TIME_BYTES, HistoryPage, HistoryRequest,
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 from kukuri_sidecar.wire.reconcile import Get, Kind, Outline, encode_reconcile
 
-if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.index_keys import Keys
-
 SAVE_S = 0.02  # New rows are saved together after this long, or once they have ``SAVE_BYTES``.
 SAVE_BYTES = 256 << 10
 FETCHED_SAVE_S = 0.2  # While more pages are to come, rows that made no event wait this long for that size.
@@ -68,7 +65,7 @@ class Watcher:
 
 
 class FieldIndex(Protocol):
-    """What a history and its queries need of ``index.Index``."""
+    """What is known of ``queries.index.Index`` without importing it."""
 
     fields: tuple[str, ...]
     is_kept: bool
@@ -77,15 +74,6 @@ class FieldIndex(Protocol):
     @property
     def is_working(self) -> bool:
         """Whether it is worth waiting for the index."""
-
-    def keep(self, *, is_timeline: bool) -> None:
-        """Keep the index, in its larger form if the timeline needs that."""
-
-    def reach(self, wanted: int) -> tuple[int, Keys | None]:
-        """Return up to which arrival number the index has all entries. Have it go on to ``wanted``."""
-
-    def covering(self, arrival: int) -> Keys | None:
-        """Return the keys if the index has all entries up to ``arrival``."""
 
     def committed(self) -> None:
         """Handle a commit."""

@@ -247,8 +247,8 @@ def topic_history(
 
 
 def _page(history: TopicHistory, params: TopicHistoryParams) -> Steps[TopicHistoryResult]:
-    from kukuri_sidecar.node.history.matching import Filter
-    from kukuri_sidecar.node.history.query import Query, beside
+    from kukuri_sidecar.node.history.queries.matching import Filter
+    from kukuri_sidecar.node.history.queries.query import Query, beside
     from kukuri_sidecar.proto.history.store import END
 
     places = [name for name in ("before", "after", "around") if getattr(params, name) is not None]
@@ -313,7 +313,7 @@ async def topic_count(call: Call, params: TopicCountParams) -> TopicCountResult:
     post of a page. Without an `index` on the fields of `where`, the call reads the whole history.
     """
     from kukuri_sidecar.node.history.content import term_of
-    from kukuri_sidecar.node.history.counting import Counting
+    from kukuri_sidecar.node.history.queries.counting import Counting
     from kukuri_sidecar.node.history.steps import finish
 
     history, wanted, names = readable(call, params.topic_id), params.wanted(), {}

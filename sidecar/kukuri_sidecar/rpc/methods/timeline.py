@@ -94,8 +94,8 @@ async def topic_edit(call: Call, params: TopicEditParams) -> TopicPublishResult:
     The edit is a message of its own, whose id is returned. It is private if its target is, and needs no
     connection. The target must be a JSON object, and keeps its `kind` and `target`.
     """
-    from kukuri_sidecar.node.history import amending
     from kukuri_sidecar.node.history.steps import finish
+    from kukuri_sidecar.node.history.timeline import amending
 
     history, name = readable(call, params.topic_id), read_id(params.message_id, "message_id")
     async with amending.turn_of(history):
@@ -110,9 +110,10 @@ async def topic_react(call: Call, params: TopicReactParams) -> TopicReactResult:
     Each person counts once for an emoji, and outside groups each device. Calls take effect in their order,
     and repeating one does no harm. A reaction is private if its target is, and needs no connection.
     """
-    from kukuri_sidecar.node.history import amending, folding
-    from kukuri_sidecar.node.history.retraction import retract_one
+    from kukuri_sidecar.node.history import folding
     from kukuri_sidecar.node.history.steps import finish
+    from kukuri_sidecar.node.history.timeline import amending
+    from kukuri_sidecar.node.history.timeline.retraction import retract_one
     from kukuri_sidecar.wire.hashes import message_id
 
     node, name = call.server.node, read_id(params.message_id, "message_id")
@@ -140,9 +141,9 @@ async def topic_mark_read(call: Call, params: TopicMarkReadParams) -> TopicMarkR
 
     A mark never moves back. In a group it reaches the person's other devices, whose hosts get `topic.marked`.
     """
-    from kukuri_sidecar.node.history.matching import Filter
-    from kukuri_sidecar.node.history.query import Query
-    from kukuri_sidecar.node.history.read_marks import ReadMarks
+    from kukuri_sidecar.node.history.queries.matching import Filter
+    from kukuri_sidecar.node.history.queries.query import Query
+    from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
     from kukuri_sidecar.node.history.steps import finish
     from kukuri_sidecar.proto.history.store import END
 

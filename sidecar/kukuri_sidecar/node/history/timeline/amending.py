@@ -9,10 +9,10 @@ import anyio
 from kukuri_sidecar.errors import InvalidParams, NotPermitted, UnknownMessage
 from kukuri_sidecar.node.history import folding
 from kukuri_sidecar.node.history.files import HAS_EDITED
-from kukuri_sidecar.node.history.folds import Folds
-from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import Found, writer_of
-from kukuri_sidecar.node.history.query import Query
+from kukuri_sidecar.node.history.queries.folds import Folds
+from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.query import Query
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
 from kukuri_sidecar.node.history.content import term_of
-from kukuri_sidecar.node.history.index_lookup import Lookup
-from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import Found
-from kukuri_sidecar.node.history.query import STEP_ROWS, Query
-from kukuri_sidecar.node.history.read_marks import ReadMarks
+from kukuri_sidecar.node.history.queries.index_lookup import Lookup
+from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.query import STEP_ROWS, Query
+from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END

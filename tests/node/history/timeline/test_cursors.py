@@ -10,9 +10,9 @@ import pytest
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history import topic_history
-from kukuri_sidecar.node.history.cursors import ENTRY_BYTES, MAX_WAITING_BYTES, STEP_ROWS
-from kukuri_sidecar.node.history.following import MAX_CURSORS
-from kukuri_sidecar.node.history.position import Position
+from kukuri_sidecar.node.history.timeline.cursors import ENTRY_BYTES, MAX_WAITING_BYTES, STEP_ROWS
+from kukuri_sidecar.node.history.timeline.following import MAX_CURSORS
+from kukuri_sidecar.node.history.timeline.position import Position
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.wire.hashes import message_id
 from sim.delivery import simulate

@@ -10,9 +10,9 @@ import anyio
 
 from kukuri_sidecar.errors import SidecarError, UnknownMessage
 from kukuri_sidecar.node.history.files import DUE, HAS_EDITED
-from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import Found, writer_of
-from kukuri_sidecar.node.history.query import STEP_ROWS, Query
+from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.query import STEP_ROWS, Query
 from kukuri_sidecar.node.history.steps import Background, Steps, run
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
@@ -96,7 +96,7 @@ def _numbered_edits(
     """Read only these devices' messages rather than build an index that the room may have no use for."""
     if not devices:
         return []
-    from kukuri_sidecar.node.history.folds import scan
+    from kukuri_sidecar.node.history.queries.folds import scan
 
     if history.index and history.index.is_timeline:
         folds = yield from Query(history, Filter(folded=True)).folds()

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import anyio
 
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.history import index_tables
-from kukuri_sidecar.node.history.fold_tables import Link
-from kukuri_sidecar.node.history.index_keys import Keys, id_column
-from kukuri_sidecar.node.history.index_tables import State
 from kukuri_sidecar.node.history.ledger import Ledger
 from kukuri_sidecar.node.history.opening import Found, content_of, id_of
+from kukuri_sidecar.node.history.queries import index_tables
+from kukuri_sidecar.node.history.queries.fold_tables import Link
+from kukuri_sidecar.node.history.queries.index_keys import Keys, id_column
+from kukuri_sidecar.node.history.queries.index_tables import State
 from kukuri_sidecar.node.storage.database import Values
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.reconcile import Kind
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.topic_history import FieldIndex, TopicHistory
+    from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 STEP_ROWS = 256
 COMMIT_ROWS = 4_096  # Rows that are written together share most of their pages.
@@ -28,9 +28,9 @@ LAG_ROWS = 256  # Fewer new rows wait for the next query, so that a message cost
 RETRY_S = 60.0  # After a failed write, the disk's room is left to the messages for this long.
 
 
-def keep_index(history: TopicHistory, *, is_timeline: bool) -> FieldIndex:
+def keep_index(history: TopicHistory, *, is_timeline: bool) -> Index:
     """Give a history an index from now on, even if the host has named no fields."""
-    index = history.index = history.index or Index(history, (), is_kept=True)
+    index = history.index = cast("Index | None", history.index) or Index(history, (), is_kept=True)
     index.keep(is_timeline=is_timeline)
     return index
 

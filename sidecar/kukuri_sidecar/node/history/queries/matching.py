@@ -12,7 +12,7 @@ from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.wire.envelope import Envelope
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.search import Search
+    from kukuri_sidecar.node.history.queries.search import Search
 
 Terms = frozenset[bytes | None]
 """Results of ``term_of``."""

@@ -7,9 +7,9 @@ from math import inf
 import anyio
 
 from kukuri_sidecar.node.history.content import Content
-from kukuri_sidecar.node.history.folds import Fold, Folds
-from kukuri_sidecar.node.history.index import keep_index
 from kukuri_sidecar.node.history.opening import Found
+from kukuri_sidecar.node.history.queries.folds import Fold, Folds
+from kukuri_sidecar.node.history.queries.index import keep_index
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import Row
 

@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.events import Reaction
-from kukuri_sidecar.node.history import fold_tables
 from kukuri_sidecar.node.history.content import Content
 from kukuri_sidecar.node.history.folding import MAX_EMOJIS, attachment_of, edited
-from kukuri_sidecar.node.history.index_keys import Keys, emoji_column
 from kukuri_sidecar.node.history.opening import Found, writer_of
+from kukuri_sidecar.node.history.queries import fold_tables
+from kukuri_sidecar.node.history.queries.index_keys import Keys, emoji_column
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.replication.sums import Query

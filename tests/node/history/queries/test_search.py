@@ -7,7 +7,7 @@ from unicodedata import normalize
 import pytest
 
 from kukuri_sidecar.node.history.content import Content
-from kukuri_sidecar.node.history.search import Search
+from kukuri_sidecar.node.history.queries.search import Search
 from kukuri_sidecar.wire.base_n import encode_base32
 from kukuri_sidecar.wire.private_files import Lock, encode_private_ticket
 

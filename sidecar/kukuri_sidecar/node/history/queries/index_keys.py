@@ -5,9 +5,9 @@ from __future__ import annotations
 from blake3 import blake3
 
 from kukuri_sidecar.node.history.content import Content, term_of
-from kukuri_sidecar.node.history.fold_tables import Link
 from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.node.history.opening import Found, Ours, writer_of
+from kukuri_sidecar.node.history.queries.fold_tables import Link
 from kukuri_sidecar.node.storage.database import Values
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import Envelope

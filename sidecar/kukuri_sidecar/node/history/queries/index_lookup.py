@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from copy import copy
 
-from kukuri_sidecar.node.history.index_keys import ID_BYTES, Keys, id_column
-from kukuri_sidecar.node.history.index_tables import (
+from kukuri_sidecar.node.history.queries.index_keys import ID_BYTES, Keys, id_column
+from kukuri_sidecar.node.history.queries.index_tables import (
     AUTHOR,
     ORDINARY,
     PERSON,
@@ -16,7 +16,7 @@ from kukuri_sidecar.node.history.index_tables import (
     SHOWN,
     columns_of,
 )
-from kukuri_sidecar.node.history.matching import Filter
+from kukuri_sidecar.node.history.queries.matching import Filter
 from kukuri_sidecar.node.replication.sums import Query
 from kukuri_sidecar.wire.access import TopicAccess
 

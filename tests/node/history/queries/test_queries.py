@@ -13,10 +13,10 @@ import pytest
 
 from kukuri_sidecar.errors import InvalidParams, StorageError, UnknownMessage, UnknownTopic
 from kukuri_sidecar.events import TopicEntryEvent
-from kukuri_sidecar.node.history import index_keys, index_lookup, index_tables
 from kukuri_sidecar.node.history.content import term_of
 from kukuri_sidecar.node.history.ledger import LATE, SORTED
-from kukuri_sidecar.node.history.query import STEP_ROWS, Query
+from kukuri_sidecar.node.history.queries import index_keys, index_lookup, index_tables
+from kukuri_sidecar.node.history.queries.query import STEP_ROWS, Query
 from kukuri_sidecar.node.history.steps import finish
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest

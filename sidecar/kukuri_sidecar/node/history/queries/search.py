@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from kukuri_sidecar.node.history.content import Content, levels
-from kukuri_sidecar.node.history.spelling import fold
+from kukuri_sidecar.node.history.queries.spelling import fold
 
 _APART = "\0"  # No word has it, so none is found across two strings.
 # A phrase, which may still be open, or a word. After a digit or a Hebrew letter, a quote is part of the word.

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from sqlite3 import Connection
 from typing import NamedTuple
 
-from kukuri_sidecar.node.history import fold_tables
-from kukuri_sidecar.node.history.fold_tables import Link
-from kukuri_sidecar.node.history.index_keys import ID_BYTES
+from kukuri_sidecar.node.history.queries import fold_tables
+from kukuri_sidecar.node.history.queries.fold_tables import Link
+from kukuri_sidecar.node.history.queries.index_keys import ID_BYTES
 from kukuri_sidecar.node.replication.sums import Query
 from kukuri_sidecar.node.storage.database import Values, execute_in_bulk
 from kukuri_sidecar.node.storage.sqlite_file import WRITE_CACHE_KIB

@@ -18,11 +18,11 @@ from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicEntryEvent
 from kukuri_sidecar.node.history.content import Content
 from kukuri_sidecar.node.history.ledger import HEARD, LATE, PRIVATE, SORTED
-from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import content_of
-from kukuri_sidecar.node.history.position import Position
-from kukuri_sidecar.node.history.query import Query, beside
-from kukuri_sidecar.node.history.read_marks import ReadMarks
+from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.query import Query, beside
+from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
+from kukuri_sidecar.node.history.timeline.position import Position
 from kukuri_sidecar.node.history.topic_history import TopicHistory, Watcher
 from kukuri_sidecar.node.topics.topic import Heard, Topic
 from kukuri_sidecar.proto.history.store import END, Row
@@ -31,7 +31,7 @@ from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.reconcile import POSITION_BYTES, Kind
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.folded_rows import Folding
+    from kukuri_sidecar.node.history.timeline.folded_rows import Folding
 
 STEP_ROWS = 64
 SORTED_ROWS = 10_000  # A burst is sorted in portions of this size.
@@ -244,7 +244,7 @@ class TopicCursors(Watcher):
         if not cursor.wanted.folded:
             return True
         if self._folding is None:
-            from kukuri_sidecar.node.history.folded_rows import Folding
+            from kukuri_sidecar.node.history.timeline.folded_rows import Folding
 
             self._folding = Folding(history)
         position, until = cursor.position, self._folding.reach()

@@ -9,9 +9,9 @@ from kukuri_sidecar.errors import LimitReached, SidecarError
 from kukuri_sidecar.events import TopicMarkedEvent
 from kukuri_sidecar.node.history.content import Content, term_of
 from kukuri_sidecar.node.history.files import COVERED, MARK, MAX_READ_MARKS
-from kukuri_sidecar.node.history.index_lookup import Lookup
-from kukuri_sidecar.node.history.mark_sharing import MarkSharing
-from kukuri_sidecar.node.history.matching import Filter
+from kukuri_sidecar.node.history.queries.index_lookup import Lookup
+from kukuri_sidecar.node.history.queries.mark_sharing import MarkSharing
+from kukuri_sidecar.node.history.queries.matching import Filter
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END

@@ -11,9 +11,9 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.cursors import Cursor, HasRoom, TopicCursors
-    from kukuri_sidecar.node.history.matching import Filter
-    from kukuri_sidecar.node.history.position import Position
+    from kukuri_sidecar.node.history.queries.matching import Filter
+    from kukuri_sidecar.node.history.timeline.cursors import Cursor, HasRoom, TopicCursors
+    from kukuri_sidecar.node.history.timeline.position import Position
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 MAX_CURSORS = 2_048  # A room takes two, and one for each filtered reader.
@@ -106,7 +106,7 @@ class Following:
         return [one.number for one in cursors if name is not None and one.name == name]
 
     def _of(self, topic: Topic, history: TopicHistory | None) -> TopicCursors:
-        from kukuri_sidecar.node.history.cursors import TopicCursors
+        from kukuri_sidecar.node.history.timeline.cursors import TopicCursors
 
         if topic.topic_id not in self.topics:
             self.topics[topic.topic_id] = TopicCursors(topic, history, lambda *of: self.has_room(*of))

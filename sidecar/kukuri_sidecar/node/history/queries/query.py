@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from kukuri_sidecar.errors import DecodeError, StorageError, UnknownMessage, UnknownTopic
-from kukuri_sidecar.node.history.index_lookup import Lookup
 from kukuri_sidecar.node.history.ledger import HEARD
-from kukuri_sidecar.node.history.matching import Filter
 from kukuri_sidecar.node.history.opening import Found, content_of, id_of
-from kukuri_sidecar.node.history.read_marks import ReadMarks
+from kukuri_sidecar.node.history.queries.index_lookup import Lookup
+from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END, Row
@@ -19,7 +19,8 @@ from kukuri_sidecar.wire.history import TIME_BYTES, time_of
 from kukuri_sidecar.wire.reconcile import Kind
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.folds import Fold, Folds
+    from kukuri_sidecar.node.history.queries.folds import Fold, Folds
+    from kukuri_sidecar.node.history.queries.index import Index
 
 STEP_ROWS = 512  # Opening so many takes about 5 ms.
 SEARCHED_ROWS = 2_000  # A step compares the ids of so many rows.
@@ -123,7 +124,7 @@ class Query:
 
     def folds(self) -> Steps[Folds]:
         """Return the edits and reactions. If the disk has no room for the index, that reads everything."""
-        from kukuri_sidecar.node.history.folds import Folds, scan
+        from kukuri_sidecar.node.history.queries.folds import Folds, scan
 
         if self._scanned is None:
             if lookup := (yield from self.indexed()):
@@ -238,7 +239,8 @@ class Query:
         """Return the index, if it has all that this query must cover."""
         if self._lookup is None:
             self._keep_index()
-            if (index := self._history.index) and (keys := index.covering(self._last)):
+            index = cast("Index | None", self._history.index)
+            if index and (keys := index.covering(self._last)):
                 self._lookup = Lookup(self._store.query, keys, self._wanted, self._access, self._last)
         return self._lookup
 
@@ -249,7 +251,7 @@ class Query:
     def _keep_index(self) -> None:
         """Without an index, each such query would open the whole history."""
         if (self._wanted.with_person or self._wanted.needs_timeline) and not self._is_impossible:
-            from kukuri_sidecar.node.history.index import keep_index
+            from kukuri_sidecar.node.history.queries.index import keep_index
 
             keep_index(self._history, is_timeline=self._wanted.needs_timeline)
 
