@@ -29,6 +29,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 NODE, PYTHON = ROOT / "packages" / "node", ROOT / "packages" / "python"
 TAURI_PAGE = ROOT / "host-example" / "tauri-plugin-kukuri" / "guest-js"
+NPM_FOLDERS = ("inspector", "page", "stores", "vite")  # the subfolders that are packed
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 VERSION = PROJECT["version"]
 TIME = 315_532_800  # 1980, the first year that a zip file can hold
@@ -182,11 +183,11 @@ def npm_sources(folder: Path, changes: dict[str, object]) -> Iterator[Entry]:
     about = json.loads((folder / "package.json").read_text()) | changes
     yield Entry("package/package.json", json.dumps(about, indent=2).encode())
     yield Entry("package/LICENSE", (ROOT / "LICENSE").read_bytes())
-    for path in sorted(folder.iterdir()):
+    inner = [path for name in NPM_FOLDERS for path in (folder / name).rglob("*")]
+    for path in sorted([*folder.iterdir(), *inner]):
         if path.suffix in (".mjs", ".cjs", ".mts", ".cts", ".ts", ".md", ".html", ".css"):
-            yield Entry(
-                f"package/{path.name}", read_source(path), EXECUTABLE if path.stem == "command" else PLAIN
-            )
+            name = path.relative_to(folder).as_posix()
+            yield Entry(f"package/{name}", read_source(path), EXECUTABLE if name == "command.mjs" else PLAIN)
 
 
 def node_client(version: str, built: list[Target], for_registry: bool) -> dict[str, object]:

@@ -14,7 +14,7 @@ import { listen } from "../../packages/node/bridge.mjs";
 import { Kukuri } from "../../packages/node/client.mjs";
 
 const FILES = { "": ["index.html", "text/html"], "page.js": ["page.js", "text/javascript"], "style.css": ["style.css", "text/css"] };
-const CLIENT = /^kukuri\/(\w+\.mjs)$/; // the modules of kukuri-sidecar/page, as no bundler is at work here
+const CLIENT = /^kukuri\/((?:page\/)?\w+\.mjs)$/; // the modules of kukuri-sidecar/page, as no bundler is at work here
 
 const end = process.argv.indexOf("--");
 const [dataDir, password] = process.argv.slice(2, end > 0 ? end : undefined);

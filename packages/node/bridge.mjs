@@ -3,10 +3,10 @@ import { randomBytes, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 
-import { Session } from "./bridge_session.mjs";
-import { Permissions } from "./permissions.mjs";
+import { Session } from "./page/bridge_session.mjs";
+import { Permissions } from "./page/permissions.mjs";
 import { openPort } from "./ports.mjs";
-import { SocketPort } from "./socket_port.mjs";
+import { SocketPort } from "./page/socket_port.mjs";
 
 /** @type {Record<string, string>} */
 const KINDS = { SidecarExit: "sidecar_ended", SidecarClosed: "closed", TimeoutError: "timeout", AbortError: "cancelled" };

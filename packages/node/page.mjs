@@ -1,11 +1,11 @@
 /** Rooms in a web page, whatever its host is. Types are in page.d.mts. */
-import { pageClient } from "./page_client.mjs";
-import { findLink, portLink } from "./page_port.mjs";
+import { pageClient } from "./page/client.mjs";
+import { findLink, portLink } from "./page/port.mjs";
 
 export { tidyName } from "./names.mjs";
-export { KukuriError } from "./page_client.mjs";
+export { KukuriError } from "./page/client.mjs";
 
-/** @type {WeakMap<object, { link: import("./page_port.mjs").Link, open: () => Promise<unknown> }>} */
+/** @type {WeakMap<object, { link: import("./page/port.mjs").Link, open: () => Promise<unknown> }>} */
 const clients = new WeakMap();
 const OWN_HOST = {};
 

@@ -5,7 +5,7 @@ import { Group, personOf } from "./group.mjs";
 import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED } from "./inside.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
-import { addBlob, isBlob, urlOf } from "./page_files.mjs";
+import { addBlob, isBlob, urlOf } from "./page/files.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
 import { countOptionsOf, explainOlder, filtersOf, isTable, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
 import { Requests } from "./requests.mjs";

@@ -2,11 +2,11 @@
 import { NAMED, onInside } from "./inside.mjs";
 import { countOptionsOf, filtersOf, isTable, unreadOptionsOf } from "./queries.mjs";
 import { warnIfPublic } from "./room_options.mjs";
-import { createStore, patiently, pause, requireRoom, reuse, reuseItems, shared, storeOf } from "./store_core.mjs";
-import { Counts } from "./store_count.mjs";
-import { Keys } from "./store_keys.mjs";
-import { MessageWindow, NO_MESSAGES } from "./store_messages.mjs";
-import { Timeline } from "./store_timeline.mjs";
+import { createStore, patiently, pause, requireRoom, reuse, reuseItems, shared, storeOf } from "./stores/core.mjs";
+import { Counts } from "./stores/count.mjs";
+import { Keys } from "./stores/keys.mjs";
+import { MessageWindow, NO_MESSAGES } from "./stores/messages.mjs";
+import { Timeline } from "./stores/timeline.mjs";
 import { warnOnce } from "./warnings.mjs";
 
 /** @import { JoinOptions, Room, RoomEntry } from "./rooms.d.cts" */
@@ -102,7 +102,7 @@ export function messagesStore(which, options = {}) {
   return shared(roomNumbers, `${numbers} ${name}`, () => createStore(NO_MESSAGES, (run) => new Timeline(run, rooms, wanted).follow()));
 }
 
-/** @param {Api.MaybeRoom} given @param {import("./store_count.mjs").Options} options */
+/** @param {Api.MaybeRoom} given @param {import("./stores/count.mjs").Options} options */
 export function countStore(given, options = {}) {
   const wanted = given ? countOptionsOf("countStore", options) : options.by === undefined ? {} : { by: "" };
   const data = wanted.by === undefined ? 0 : Counts.known(given, wanted, wanted.by);

@@ -3,10 +3,10 @@ import { isAbsolute, relative, resolve, sep } from "node:path";
 
 import { listen } from "./bridge.mjs";
 import { Kukuri, TestNetwork } from "./client.mjs";
-import { inspect } from "./inspector.mjs";
-import { failure, Permissions } from "./permissions.mjs";
-import { exposeSocket, serveChannel } from "./vite_channel.mjs";
-import { OwnPages } from "./vite_origins.mjs";
+import { inspect } from "./inspector/server.mjs";
+import { failure, Permissions } from "./page/permissions.mjs";
+import { exposeSocket, serveChannel } from "./vite/channel.mjs";
+import { OwnPages } from "./vite/origins.mjs";
 
 export const MAX_PROFILES = 16; // Each is a process, and any link to the page can ask for one.
 const PROFILE = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,23}$/u;

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { cp, mkdtemp, readFile, rm } from "node:fs/promises";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { startBrowser } from "../../packages/node/testing/chromium.mjs";
@@ -51,7 +51,7 @@ async function measure(version) {
   const clients = join(version.root, "packages/node");
   const { node, room } = await open(version);
   const server = createServer(async ({ url }, response) => {
-    if (url.endsWith(".mjs")) response.setHeader("content-type", "text/javascript").end(await readFile(join(clients, basename(url))));
+    if (url.endsWith(".mjs")) response.setHeader("content-type", "text/javascript").end(await readFile(join(clients, new URL(url, origin).pathname)));
     else response.setHeader("content-type", "text/html").end(`<meta name="kukuri-bridge" content="${bridge.url}">`);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");

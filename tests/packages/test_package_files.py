@@ -2,6 +2,8 @@
 
 import json
 import os
+import posixpath
+import re
 import shutil
 import struct
 import subprocess
@@ -156,6 +158,22 @@ def test_programs_of_several_systems_share_their_client(tmp_path: Path) -> None:
     assert {path.name for path in out.glob("kukuri-sidecar-*-*.tgz")} == wanted
     assert len(list(out.glob("*.whl"))) == len(PROGRAMS)
     subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=out, check=True)
+
+
+def test_the_npm_packages_hold_every_module_that_they_import_and_no_tests(tmp_path: Path) -> None:
+    out = pack(tmp_path, {"kukuri-sidecar": PROGRAMS["x86_64-unknown-linux-gnu"]})
+    for package in ("kukuri-sidecar", "tauri-plugin-kukuri-api"):
+        with tarfile.open(out / f"{package}-{__version__}.tgz") as archive:
+            texts = {one.name: archive.extractfile(one).read().decode() for one in archive}
+        imported = {
+            posixpath.normpath(f"{name}/../{path}")
+            for name, text in texts.items()
+            if name.endswith("js")
+            for path in re.findall(r'(?:from |import\(|require\()"(\.[^"]+js)"', text)
+        }
+        assert "package/page/port.mjs" in imported
+        assert imported <= texts.keys()
+        assert not [name for name in texts if name.startswith(("package/test/", "package/testing/"))]
 
 
 def test_windows_gets_no_one_file_program(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ GUIDES_AND_EXAMPLES = (
     "rpc-schema/README.md",
     "packages/*/*.md",
     "packages/node/*.[cm]js",
+    *(f"packages/node/{folder}/*.mjs" for folder in ("inspector", "page", "stores", "vite")),
     "packages/python/kukuri_client/*.py",
     "host-example/*.md",
     "host-example/*/*.md",

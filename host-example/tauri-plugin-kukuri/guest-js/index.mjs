@@ -7,12 +7,12 @@
  */
 import { invoke } from "@tauri-apps/api/core";
 
-import { pageClient } from "./page_client.mjs";
-import { socketLink, tauriLink } from "./page_port.mjs";
+import { pageClient } from "./page/client.mjs";
+import { socketLink, tauriLink } from "./page/port.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 export { tidyName } from "./names.mjs";
-export { KukuriError } from "./page_client.mjs";
+export { KukuriError } from "./page/client.mjs";
 
 let socket; // In a plain browser, the Vite plugin stands in for Tauri.
 const client = pageClient(() => (socket ??= socketLink()) ?? tauriLink(invoke));

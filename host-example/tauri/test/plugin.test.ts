@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 
 const PLUGIN = "../tauri-plugin-kukuri";
@@ -9,9 +10,9 @@ const below = (folder: string, ending: string) =>
 const client = below(`${PLUGIN}/guest-js`, ".mjs").filter((file) => !file.includes("node_modules"));
 
 test("the plugin's package has every module that it imports", () => {
-  const names = client.flatMap((file) => read(file).match(/(?<=(from |import\()"\.\/)[^"]+/g) ?? []);
-  assert.ok(names.includes("files.mjs"));
-  assert.deepEqual(names.filter((name) => !existsSync(`${PLUGIN}/guest-js/${name}`)), []);
+  const names = client.flatMap((file) => (read(file).match(/(?<=(from |import\()")\.\.?\/[^"]+/g) ?? []).map((name) => join(file, "..", name)));
+  assert.ok(names.includes(join(PLUGIN, "guest-js/files.mjs")));
+  assert.deepEqual(names.filter((name) => !existsSync(name)), []);
 });
 
 test("the window may call every method that the page or its rooms name", () => {

@@ -8,7 +8,7 @@ import { after, afterEach, test } from "node:test";
 import { serve } from "../bridge.mjs";
 import { Kukuri } from "../client.mjs";
 import { connect, KukuriError } from "../page.mjs";
-import { SETS } from "../permission_sets.mjs";
+import { SETS } from "../page/permission_sets.mjs";
 import { holds, portMain, until } from "../testing/ports.mjs";
 import { command, env, initialize } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";

@@ -18,7 +18,7 @@ import { createElement, memo, StrictMode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
-import { MAX_APPENDED, MAX_UNSTORED } from "../store_messages.mjs";
+import { MAX_APPENDED, MAX_UNSTORED } from "../stores/messages.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
 const network = await TestNetwork.start({ command, env });

@@ -4,10 +4,10 @@ import { once } from "node:events";
 import { Readable, Writable } from "node:stream";
 import { after, test } from "node:test";
 
-import { MAX_PAGES } from "../inspector.mjs";
-import { CALLS } from "../inspector_calls.mjs";
-import { InspectorFeed, MAX_WAITING_BYTES } from "../inspector_feed.mjs";
-import { content, mask, MAX_TEXT, shownEvent } from "../inspector_filter.mjs";
+import { MAX_PAGES } from "../inspector/server.mjs";
+import { CALLS } from "../inspector/calls.mjs";
+import { InspectorFeed, MAX_WAITING_BYTES } from "../inspector/feed.mjs";
+import { content, mask, MAX_TEXT, shownEvent } from "../inspector/filter.mjs";
 import { ask, send, startPlugin, subscriptions, watch } from "../testing/inspected.mjs";
 import { until } from "../testing/ports.mjs";
 

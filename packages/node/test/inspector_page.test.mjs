@@ -167,6 +167,6 @@ test("a released sidecar is shown without events, and the page is told why", LIM
 });
 
 test("the inspector does not keep a process alive", LIMIT, () => {
-  const code = `import { inspect } from "${new URL("../inspector.mjs", import.meta.url)}"; await inspect("garden", new Map());`;
+  const code = `import { inspect } from "${new URL("../inspector/server.mjs", import.meta.url)}"; await inspect("garden", new Map());`;
   execFileSync(process.execPath, ["--input-type=module", "-e", code], { timeout: 60_000 });
 });

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 
 import { Kukuri, TestNetwork } from "../client.mjs";
-import { PIECE_BYTES } from "../page_files.mjs";
+import { PIECE_BYTES } from "../page/files.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };

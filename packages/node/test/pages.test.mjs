@@ -11,7 +11,7 @@ import WebSocket from "ws";
 
 import { listen, serve } from "../bridge.mjs";
 import { connect } from "../page.mjs";
-import { MAX_MESSAGE_BYTES } from "../socket_port.mjs";
+import { MAX_MESSAGE_BYTES } from "../page/socket_port.mjs";
 import { startBrowser } from "../testing/chromium.mjs";
 import { holds, portMain, until } from "../testing/ports.mjs";
 import { guideFiles, makeProject, SIDECAR_SCRIPT, TOOLS } from "../testing/project.mjs";

@@ -10,7 +10,7 @@ import { after, test } from "node:test";
 import { serve } from "../bridge.mjs";
 import { Kukuri, TestNetwork } from "../client.mjs";
 import { connect } from "../page.mjs";
-import { PIECE_BYTES } from "../page_files.mjs";
+import { PIECE_BYTES } from "../page/files.mjs";
 import { fileUrlStore } from "../stores.mjs";
 import { until } from "../testing/ports.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";

@@ -10,7 +10,7 @@ import { after, test } from "node:test";
 import { serve } from "../bridge.mjs";
 import { Kukuri } from "../client.mjs";
 import { connect } from "../page.mjs";
-import { SETS } from "../permission_sets.mjs";
+import { SETS } from "../page/permission_sets.mjs";
 import { until } from "../testing/ports.mjs";
 import { command, env, initialize, killSidecar } from "../testing/real_sidecar.mjs";
 

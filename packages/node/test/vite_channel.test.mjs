@@ -149,7 +149,7 @@ test("code on the server can import the client, and is told when to connect", LI
 
 test("no module of a page names import.meta, which is a syntax error once it is bundled into a classic script", async () => {
   const folder = join(root, "node_modules/tauri-plugin-kukuri-api");
-  const names = (await readdir(folder)).filter((name) => name.endsWith(".mjs"));
-  assert.ok(names.includes("page_port.mjs"));
+  const names = (await readdir(folder, { recursive: true })).filter((name) => name.endsWith(".mjs"));
+  assert.ok(names.includes(join("page", "port.mjs")));
   for (const name of names) assert.ok(!(await readFile(join(folder, name), "utf8")).includes("import.meta"), name);
 });

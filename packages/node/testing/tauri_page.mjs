@@ -10,10 +10,10 @@ export async function loadPage(folder, sidecar, label, called = new Set()) {
   const root = await mkdtemp(join(folder, "page-"));
   const [page, api] = [join(root, "page"), join(root, "node_modules/@tauri-apps/api")];
   await cp(GUEST, page, { recursive: true, dereference: true });
-  for (const name of (await readdir(page)).filter((one) => one.endsWith(".mjs"))) {
+  for (const name of (await readdir(page, { recursive: true })).filter((one) => one.endsWith(".mjs"))) {
     // Without `core.symlinks`, git writes a link as a file that holds its path.
     const text = await readFile(join(page, name), "utf8");
-    if (text.startsWith("../")) await cp(new URL(`${GUEST}/${text}`), join(page, name));
+    if (text.startsWith("../")) await cp(new URL(text, `${GUEST}/${name}`), join(page, name));
   }
   await mkdir(api, { recursive: true });
   await writeFile(join(api, "package.json"), '{"exports": {"./core": "./core.mjs"}}');

@@ -2,12 +2,12 @@
  * All that the inspector's page can ask. Only `offline` changes anything.
  * Queries pass no `folded`, `from`, `unread` or `with_person`, as each of those would build an index.
  */
-import { content, pick, stateEntry } from "./inspector_filter.mjs";
+import { content, pick, stateEntry } from "./filter.mjs";
 
-/** @import { Row } from "./inspector_filter.mjs" */
+/** @import { Row } from "./filter.mjs" */
 /**
  * `call` names no topic, and `inRoom` the one that the page has chosen.
- * @typedef {{ node: import("./client.d.cts").Kukuri, query: Record<string, string | undefined>, call: Call, inRoom: Call }} Asked
+ * @typedef {{ node: import("../client.d.cts").Kukuri, query: Record<string, string | undefined>, call: Call, inRoom: Call }} Asked
  * @typedef {(method: string, params?: object) => Promise<Row>} Call
  */
 

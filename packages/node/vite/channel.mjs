@@ -1,13 +1,13 @@
 /** Serves pages over the WebSocket that Vite keeps to each of them. */
 import { EventEmitter } from "node:events";
 
-import { serve } from "./bridge.mjs";
+import { serve } from "../bridge.mjs";
 
 /**
  * The page's end. Its text is added to Vite's client, so it can use nothing else of this module.
  * `hot.on` hears nothing during a hot update, so a module that awaits a call would hang.
  * @param {Promise<WebSocket>} opened
- * @param {typeof import("./page_port.mjs").portLink} portLink
+ * @param {typeof import("../page/port.mjs").portLink} portLink
  * @param {string} profile
  */
 function viteLink(opened, portLink, profile) {
@@ -39,7 +39,7 @@ globalThis.__KUKURI_VITE__ = (${viteLink}).bind(null, new Promise((resolve) => c
 
 /**
  * Makes Vite's client keep its socket for the page, whose own modules may load after the event that names it.
- * @type {import("./vite.d.mts").KukuriPlugin["transform"]}
+ * @type {import("../vite.d.mts").KukuriPlugin["transform"]}
  */
 export const exposeSocket = (code, id) => {
   if (/vite[^/]*\/dist\/client\/client\.mjs(\?|$)/.test(id) && code.includes("function createHotContext")) return { code: code + EXPOSE, map: null };
@@ -49,10 +49,10 @@ export const exposeSocket = (code, id) => {
 
 /**
  * @param {any} ws Vite's `server.ws`
- * @param {(profile: string) => Promise<import("./client.d.cts").Kukuri>} open
- * @param {import("./vite_origins.mjs").OwnPages} ownPages
- * @param {import("./bridge.d.mts").ServeOptions} options
- * @returns {import("./bridge.d.mts").Served}
+ * @param {(profile: string) => Promise<import("../client.d.cts").Kukuri>} open
+ * @param {import("./origins.mjs").OwnPages} ownPages
+ * @param {import("../bridge.d.mts").ServeOptions} options
+ * @returns {import("../bridge.d.mts").Served}
  */
 export function serveChannel(ws, open, ownPages, options) {
   /**

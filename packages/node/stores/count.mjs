@@ -2,15 +2,15 @@
  * Numbers of messages that stay current. A list may have some in each row, so counts that differ only in the texts of `where`
  * share one listener and are asked for together. Only the sidecar counts.
  */
-import { isUnknown } from "./files.mjs";
-import { FROM_NOW, ON_INVALID, onInside, STORED } from "./inside.mjs";
-import { patiently, pause, reuse } from "./store_core.mjs";
+import { isUnknown } from "../files.mjs";
+import { FROM_NOW, ON_INVALID, onInside, STORED } from "../inside.mjs";
+import { patiently, pause, reuse } from "./core.mjs";
 
-/** @import { CountOptions, Room, RoomMessage } from "./rooms.d.cts" */
+/** @import { CountOptions, Room, RoomMessage } from "../rooms.d.cts" */
 /** @typedef {CountOptions & { by?: string }} Options */
 /**
  * With `by`, `fresh` has the numbers that nothing has touched since they were counted, so that a new row costs only its own.
- * @typedef {{ run: import("./store_core.mjs").Run<{ data: any }>, options: Options, texts: [string, Set<unknown>][], fresh: Map<unknown, number> }} Count
+ * @typedef {{ run: import("./core.mjs").Run<{ data: any }>, options: Options, texts: [string, Set<unknown>][], fresh: Map<unknown, number> }} Count
  */
 
 const REST_MS = 100; // Ours: a badge looks live, and a burst of messages costs few calls.

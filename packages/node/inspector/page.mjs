@@ -1,8 +1,8 @@
-/** The inspector's page. It runs in the browser, and only inspector.mjs serves it. */
-import { choice, code, cut, el, note, picture, plot, PLOT_MS, put, size, state, table, time } from "./inspector_draw.mjs";
-import { poll, renewing, showRoom, sleep } from "./inspector_room.mjs";
+/** The inspector's page. It runs in the browser, and only server.mjs serves it. */
+import { choice, code, cut, el, note, picture, plot, PLOT_MS, put, size, state, table, time } from "./draw.mjs";
+import { poll, renewing, showRoom, sleep } from "./room.mjs";
 
-/** @import { Row } from "./inspector_filter.mjs" */
+/** @import { Row } from "./filter.mjs" */
 
 const KEPT_EVENTS = 2000; // for each profile
 const SHOWN_EVENTS = 200;

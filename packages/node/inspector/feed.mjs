@@ -1,7 +1,7 @@
 /** Passes the events of all profiles to the inspector's pages, as lines of JSON. It subscribes only while a page is open. */
-import { mask, shownEvent } from "./inspector_filter.mjs";
+import { mask, shownEvent } from "./filter.mjs";
 
-/** @import { Kukuri } from "./client.d.cts" */
+/** @import { Kukuri } from "../client.d.cts" */
 /** @typedef {import("node:stream").Writable} Page */
 
 export const MAX_WAITING_BYTES = 1 << 20; // for each page

@@ -1,7 +1,7 @@
 /** The inspector's view of one room. */
-import { choice, code, cut, el, note, put, size, state, table, time } from "./inspector_draw.mjs";
+import { choice, code, cut, el, note, put, size, state, table, time } from "./draw.mjs";
 
-/** @import { Row } from "./inspector_filter.mjs" */
+/** @import { Row } from "./filter.mjs" */
 /**
  * `stamp` changes when the room's messages may have changed.
  * @typedef {{ ask(name: string, query: Row, signal: AbortSignal): Promise<Row>, room(): Row, stamp(): string, names: Map<string, string>, nameOf(id: string): string }} Page

@@ -1,5 +1,5 @@
 /** How a page reaches its host: with the Tauri plugin's commands, through Tauri itself or over a port. */
-import { openPort } from "./ports.mjs";
+import { openPort } from "../ports.mjs";
 import { isWrite, orderedWrites } from "./tauri_writes.mjs";
 
 /**

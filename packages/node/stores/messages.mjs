@@ -1,9 +1,9 @@
 /** The newest messages of a room, or those around one, as one list without holes, from pages of the history and a live loop. */
-import { FROM_NOW, ON_EARLY, ON_INVALID, UNASKED } from "./inside.mjs";
-import { patiently, reuseItems } from "./store_core.mjs";
+import { FROM_NOW, ON_EARLY, ON_INVALID, UNASKED } from "../inside.mjs";
+import { patiently, reuseItems } from "./core.mjs";
 
-/** @import { HistoryOptions, HistoryPage, MessageFilters, Room, RoomMessage } from "./rooms.d.cts" */
-/** @typedef {{ data: readonly RoomMessage[] } & import("./stores.d.mts").Paging} Fields */
+/** @import { HistoryOptions, HistoryPage, MessageFilters, Room, RoomMessage } from "../rooms.d.cts" */
+/** @typedef {{ data: readonly RoomMessage[] } & import("../stores.d.mts").Paging} Fields */
 /** @typedef {MessageFilters & { pageSize: number, around: string | null }} Options */
 
 export const MAX_APPENDED = 1000; // A window that stays open for weeks must not grow for ever.
@@ -57,7 +57,7 @@ export class MessageWindow {
   #restUntil = 0;
   #changedAt = 0;
 
-  /** @param {import("./store_core.mjs").Run<Fields>} run @param {Room} room @param {Options} options */
+  /** @param {import("./core.mjs").Run<Fields>} run @param {Room} room @param {Options} options */
   constructor(run, room, { pageSize, around, ...filters }) {
     this.#run = run;
     this.#room = room;

@@ -1,8 +1,8 @@
 /** Follows single keys of a room's state. A list may follow thousands, so they share one listener and take turns to read. */
-import { patiently, reuse } from "./store_core.mjs";
+import { patiently, reuse } from "./core.mjs";
 
-/** @import { Room, RoomEntry } from "./rooms.d.cts" */
-/** @typedef {import("./store_core.mjs").Run<{ data: RoomEntry | undefined }>} Run */
+/** @import { Room, RoomEntry } from "../rooms.d.cts" */
+/** @typedef {import("./core.mjs").Run<{ data: RoomEntry | undefined }>} Run */
 
 const READS_AT_ONCE = 16;
 

@@ -1,10 +1,10 @@
 /** The messages of several rooms as one list. Each room has a window of its own, and the list reaches as far back as all of them do. */
-import { createStore, reuseItems } from "./store_core.mjs";
-import { compare, isKept, MessageWindow, NO_MESSAGES } from "./store_messages.mjs";
+import { createStore, reuseItems } from "./core.mjs";
+import { compare, isKept, MessageWindow, NO_MESSAGES } from "./messages.mjs";
 
-/** @import { Room, RoomMessage } from "./rooms.d.cts" */
-/** @import { Fields, Options } from "./store_messages.mjs" */
-/** @typedef {{ room: Room, window?: MessageWindow, store: import("./stores.d.mts").Store<import("./stores.d.mts").Snapshot<Fields["data"], Fields>> }} Part */
+/** @import { Room, RoomMessage } from "../rooms.d.cts" */
+/** @import { Fields, Options } from "./messages.mjs" */
+/** @typedef {{ room: Room, window?: MessageWindow, store: import("../stores.d.mts").Store<import("../stores.d.mts").Snapshot<Fields["data"], Fields>> }} Part */
 
 export class Timeline {
   #run;
@@ -17,7 +17,7 @@ export class Timeline {
   /** @type {Promise<void> | null} */
   #loading = null;
 
-  /** @param {import("./store_core.mjs").Run<Fields>} run @param {Room[]} rooms @param {Options} options */
+  /** @param {import("./core.mjs").Run<Fields>} run @param {Room[]} rooms @param {Options} options */
   constructor(run, rooms, options) {
     this.#run = run;
     this.#pageSize = this.#paged = options.pageSize;

@@ -4,18 +4,18 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 
-import { CALLS } from "./inspector_calls.mjs";
-import { InspectorFeed } from "./inspector_feed.mjs";
-import { mask } from "./inspector_filter.mjs";
+import { CALLS } from "./calls.mjs";
+import { InspectorFeed } from "./feed.mjs";
+import { mask } from "./filter.mjs";
 
 /** @import { IncomingMessage, ServerResponse } from "node:http" */
-/** @typedef {Map<string, import("./client.d.cts").Kukuri>} Running the profiles that the app has opened, by name */
+/** @typedef {Map<string, import("../client.d.cts").Kukuri>} Running the profiles that the app has opened, by name */
 
 export const MAX_PAGES = 4; // Each holds one of the six connections that a browser opens to a server.
 const FILES = new Map([
-  ["/", ["inspector.html", "text/html"]],
-  ["/inspector.css", ["inspector.css", "text/css"]],
-  ...["page", "room", "draw"].map((name) => /** @type {[string, string[]]} */ ([`/inspector_${name}.mjs`, [`inspector_${name}.mjs`, "text/javascript"]])),
+  ["/", ["index.html", "text/html"]],
+  ["/style.css", ["style.css", "text/css"]],
+  ...["page", "room", "draw"].map((name) => /** @type {[string, string[]]} */ ([`/${name}.mjs`, [`${name}.mjs`, "text/javascript"]])),
 ]);
 const HEADERS = {
   "content-security-policy":
@@ -107,7 +107,7 @@ class Inspector {
     if (Object(node.sidecar).state.phase !== "running") return reply(response, 503, { error: "The sidecar has ended, and is being started again." });
     const gone = new AbortController();
     response.on("close", () => gone.abort()); // This ends a search that nobody waits for.
-    /** @type {import("./inspector_calls.mjs").Call} */
+    /** @type {import("./calls.mjs").Call} */
     const call = (method, params = {}) => Object(node).call(method, params, { signal: gone.signal });
     const inRoom = (/** @type {string} */ method, params = {}) => call(method, { ...params, topic_id: query.room || "none" });
     reply(response, 200, await CALLS[name]({ node, query, call, inRoom }));

@@ -1,5 +1,5 @@
 /** Decides what the inspector's page may see. Only named fields pass, so one that the sidecar gains later stays hidden. */
-import { decode } from "./payload.mjs";
+import { decode } from "../payload.mjs";
 
 /** @typedef {Record<string, any>} Row */
 

@@ -1,8 +1,8 @@
 /** What all stores share: subscribers, the status, and one store for equal arguments. */
-import { isUnedited } from "./copies.mjs";
+import { isUnedited } from "../copies.mjs";
 
-/** @import { Room } from "./rooms.d.cts" */
-/** @import { MaybeRoom, Snapshot, Store } from "./stores.d.mts" */
+/** @import { Room } from "../rooms.d.cts" */
+/** @import { MaybeRoom, Snapshot, Store } from "../stores.d.mts" */
 
 /**
  * What a source gets for one run. Its functions do nothing after the run has ended.

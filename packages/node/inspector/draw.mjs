@@ -1,6 +1,6 @@
 /** The inspector's elements, tables and pictures. Strings become text nodes, and never markup. */
 
-/** @import { Row } from "./inspector_filter.mjs" */
+/** @import { Row } from "./filter.mjs" */
 /** @typedef {Node | string} Child */
 
 export const PLOT_MS = 120_000;

@@ -1,10 +1,10 @@
 /** Moves a `Blob` to and from the sidecar in pieces, so that a page needs no path. */
-import { fromBase64, toBase64 } from "./payload.mjs";
-import { checkOptions } from "./warnings.mjs";
+import { fromBase64, toBase64 } from "../payload.mjs";
+import { checkOptions } from "../warnings.mjs";
 
 /**
- * @typedef {import("./rooms.d.cts").SharedFile} SharedFile
- * @typedef {import("./rooms.d.cts").BlobOptions} BlobOptions
+ * @typedef {import("../rooms.d.cts").SharedFile} SharedFile
+ * @typedef {import("../rooms.d.cts").BlobOptions} BlobOptions
  * @typedef {(method: string, params: object, options?: { signal?: AbortSignal }) => Promise<any>} Call
  * @typedef {{ call: Call, inTopic: Call, isDeath(error: unknown): boolean }} Node
  */
@@ -118,8 +118,8 @@ async function write({ call, inTopic }, blob, { onProgress, signal }) {
 /**
  * @param {Node} node
  * @param {SharedFile} file
- * @param {import("./rooms.d.cts").UrlOptions} options
- * @param {(options: import("./rooms.d.cts").FetchOptions) => Promise<import("./schema.d.cts").BlobGetResult>} download
+ * @param {import("../rooms.d.cts").UrlOptions} options
+ * @param {(options: import("../rooms.d.cts").FetchOptions) => Promise<import("../schema.d.cts").BlobGetResult>} download
  */
 export async function urlOf(node, file, options, download) {
   checkOptions("url", options, ["onProgress", "signal", "wait"]);

@@ -1,7 +1,7 @@
 /** A page's calls, events and rooms, on the commands that both the Tauri plugin and the bridge take. */
-import { tidyName } from "./names.mjs";
-import { eventFilter, Rooms } from "./rooms.mjs";
-import { checkOptions } from "./warnings.mjs";
+import { tidyName } from "../names.mjs";
+import { eventFilter, Rooms } from "../rooms.mjs";
+import { checkOptions } from "../warnings.mjs";
 
 /** The call failed. Switch on `kind`; `message` is for humans. */
 export class KukuriError extends Error {
@@ -41,12 +41,12 @@ function explained(error, { method, params } = {}) {
   return { kind: "invalid_params", message: reason, details: { path: "", reason } };
 }
 
-/** @param {() => import("./page_port.mjs").Link} link */
+/** @param {() => import("./port.mjs").Link} link */
 export function pageClient(link) {
   /** A page has one feed for rooms, so all callers share one node. @type {Promise<Rooms> | null} */
   let opened = null;
 
-  /** @type {import("./page_port.mjs").Link["invoke"]} */
+  /** @type {import("./port.mjs").Link["invoke"]} */
   const ask = (command, args, signal) =>
     link()
       .invoke(command, args, signal)

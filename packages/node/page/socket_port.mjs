@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { EventEmitter } from "node:events";
 
-export const MAX_MESSAGE_BYTES = 8 << 20; // more than page_port.mjs sends
+export const MAX_MESSAGE_BYTES = 8 << 20; // more than port.mjs sends
 const GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 const [CONTINUATION, TEXT, CLOSE, PING, PONG] = [0, 1, 8, 9, 10];
 const [FINAL, MASKED] = [0x80, 0x80];

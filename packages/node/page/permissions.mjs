@@ -19,7 +19,7 @@ export class Permissions {
   #methods = new Set();
   #allowPath;
 
-  /** @param {import("./bridge.d.mts").ServeOptions} options */
+  /** @param {import("../bridge.d.mts").ServeOptions} options */
   constructor({ permissions = ["default"], allowPath, ...others }) {
     // Whoever passes `deny` must not believe that it protects anything.
     for (const name of Object.keys(others)) throw new TypeError(`there is no option "${name}": use permissions or allowPath`);

@@ -1,1 +1,0 @@
-../../../packages/node/page_port.mjs

@@ -1,1 +1,0 @@
-../../../packages/node/store_timeline.mjs

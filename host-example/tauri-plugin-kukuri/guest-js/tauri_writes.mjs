@@ -1,1 +1,0 @@
-../../../packages/node/tauri_writes.mjs
