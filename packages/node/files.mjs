@@ -1,12 +1,10 @@
 /** The calls behind a room's files, also at an older sidecar, which refuses the params that it does not know. */
+import { isUnknown } from "./older.mjs";
 import { warn } from "./warnings.mjs";
 
 const FIRST_PAUSE_MS = 1000;
 const LONGEST_PAUSE_MS = 30_000;
 const NOBODY_HAS_IT = ["unknown_blob", "source_changed", "transfer_stalled", "dial_timeout", "no_addresses", "refused", "offline"];
-
-export const isUnknown = (error, param) =>
-  error.kind === "invalid_params" && error.details.path === param && /unknown/i.test(error.details.reason);
 
 /** Returns the params of `topic.join` for the option `mirror`. */
 export function mirrorParams(option) {

@@ -1,5 +1,5 @@
 /** Turns the options of `history`, `messages` and `count` into calls. Only the sidecar decides what matches. */
-import { isUnknown } from "./files.mjs";
+import { isUnknown } from "./older.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 /** @import { CountOptions, HistoryOptions, HistoryPage, MessageFilters } from "./rooms.d.cts" */
@@ -98,8 +98,7 @@ export const paramsOf = (checked) => Object.fromEntries(Object.entries(checked).
 
 /** @param {any} error @returns {never} */
 export function explainOlder(error) {
-  const lacksContains = error?.kind === "invalid_params" && /^where\b/.test(error.details.path) && /got `?object/.test(error.details.reason);
-  if (error && (error.kind === "method_not_found" || lacksContains || NEW_PARAMS.some((name) => isUnknown(error, name)))) error.message = OLDER;
+  if (error && (error.kind === "method_not_found" || NEW_PARAMS.some((name) => isUnknown(error, name)))) error.message = OLDER;
   throw error;
 }
 

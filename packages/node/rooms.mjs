@@ -1,7 +1,8 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
-import { clearFiles, isUnknown } from "./files.mjs";
+import { clearFiles } from "./files.mjs";
 import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
+import { isUnknown } from "./older.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
 import { isLikelyMistake, joinParams, localOptions, paramsOf, warnIfPublic } from "./room_options.mjs";

@@ -3,6 +3,7 @@ import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
 import { NAMED } from "./inside.mjs";
 import { isNameKey } from "./lasting_names.mjs";
+import { isUnknown } from "./older.mjs";
 import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
@@ -24,7 +25,7 @@ export function stateParams(option) {
 
 /** Adds what to do to the error of a `topic.join` whose `state` an older sidecar has refused. */
 export function explainJoin(error) {
-  if (error.details?.path === "state" && /unknown/i.test(error.details.reason)) error.message += `; ${OLDER}`;
+  if (isUnknown(error, "state")) error.message += `; ${OLDER}`;
 }
 
 export class State {

@@ -2,8 +2,8 @@
  * Numbers of messages that stay current. A list may have some in each row, so counts that differ only in the texts of `where`
  * share one listener and are asked for together. Only the sidecar counts.
  */
-import { isUnknown } from "../files.mjs";
 import { FROM_NOW, ON_INVALID, onInside, STORED } from "../inside.mjs";
+import { isUnknown } from "../older.mjs";
 import { patiently, pause, reuse } from "./core.mjs";
 
 /** @import { CountOptions, Room, RoomMessage } from "../rooms.d.cts" */

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -42,6 +43,17 @@ class SidecarClosed(SidecarExit):
     def __init__(self, code: int) -> None:
         super().__init__(code)
         self.args = ("this sidecar was closed",)
+
+
+def is_unknown(error: RpcError, param: str) -> bool:
+    """Whether an older sidecar has refused a call for ``param``, or for the operators of ``where``.
+
+    tests/rpc/test_contract.py pins the words that are read here.
+    """
+    path, reason = (str(error.details.get(name)) for name in ("path", "reason"))
+    if param == "where" and path.startswith("where") and re.search("got `?object", reason):
+        return True
+    return path == param and "unknown" in reason.lower()
 
 
 def explained(error: dict[str, Any], method: str, params: Mapping[str, Any]) -> dict[str, Any]:

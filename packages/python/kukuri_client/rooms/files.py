@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kukuri_client.errors import RpcError
+from kukuri_client.errors import RpcError, is_unknown
 from kukuri_client.rooms.state import LOG
 from kukuri_client.rooms.steps import Steps, Until
 from kukuri_client.session import Json
@@ -31,7 +31,7 @@ def add_copy(call: InTopic, path: str, is_required: bool) -> Steps[Json]:
         return (yield from call("blob.add", path=path, copy=True))
     except RpcError as error:
         is_full = error.kind == "disk_full" or error.details.get("limit") == "blob_store_bytes"
-        if is_required or not (is_full or _is_unknown(error, "copy")):
+        if is_required or not (is_full or is_unknown(error, "copy")):
             raise
         cause = str(error) if is_full else "the sidecar is older than this client"
     added = yield from call("blob.add", path=path)
@@ -44,7 +44,7 @@ def add_private(call: InTopic, person: str, content: Json) -> Steps[Json]:
     try:
         return (yield from call("blob.add", **content, for_person=person))
     except RpcError as error:
-        if _is_unknown(error, "for_person"):
+        if is_unknown(error, "for_person"):
             error.args = ("the sidecar is older than this client, and has no private files: update it",)
         raise
 
@@ -56,7 +56,7 @@ def remove_file(call: InTopic, file: Mapping[str, Any]) -> Steps[bool]:
     try:
         yield from call("blob.remove", hash=file["hash"])
     except RpcError as error:
-        if _is_unknown(error, "topic_id"):
+        if is_unknown(error, "topic_id"):
             LOG.warning("the sidecar is older than this client, so the file stays: update it")
         elif error.kind != "unknown_blob":
             raise
@@ -76,7 +76,7 @@ def get_file(
         try:
             return (yield from get({**params, "extension": found[1]}))
         except RpcError as error:
-            if not _is_unknown(error, "extension"):
+            if not is_unknown(error, "extension"):
                 raise
     return (yield from get(params))
 
@@ -86,7 +86,7 @@ def _get_waiting(call: InTopic, params: Json, is_over: Callable[[], object]) -> 
     try:
         return (yield from call("blob.get", **params, wait=True))
     except RpcError as error:
-        if not _is_unknown(error, "wait"):
+        if not is_unknown(error, "wait"):
             raise
     pause_s = FIRST_PAUSE_S
     while True:
@@ -97,7 +97,3 @@ def _get_waiting(call: InTopic, params: Json, is_over: Callable[[], object]) -> 
                 raise
         yield Until(is_over, pause_s)
         pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
-
-
-def _is_unknown(error: RpcError, param: str) -> bool:
-    return error.details.get("path") == param and "unknown" in error.details["reason"].lower()

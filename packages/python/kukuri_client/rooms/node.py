@@ -8,7 +8,7 @@ from collections import deque
 from contextlib import suppress
 from typing import Any
 
-from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.errors import RpcError, SidecarExit, is_unknown
 from kukuri_client.names import tidy_name
 from kukuri_client.rooms.group import GROUP_TYPES, create_group
 from kukuri_client.rooms.loops import Cursor, Loop
@@ -497,8 +497,8 @@ def _ask(params: Json) -> Steps[Json]:
         joined = yield Call("topic.join", params)
     except RpcError as error:
         explain_join(error)
-        path = error.details.get("path")
-        if path not in ("access", *OPTIONAL) or "unknown" not in error.details["reason"].lower():
+        path = error.details.get("path", "")
+        if path not in ("access", *OPTIONAL) or not is_unknown(error, path):
             raise
         if path in OPTIONAL and params[path]:
             LOG.warning("the sidecar is older than this client, so it %s: update it", OPTIONAL[path])

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Literal, Union
 
-from kukuri_client.errors import RpcError
+from kukuri_client.errors import RpcError, is_unknown
 from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.steps import Steps, T
 from kukuri_client.rooms.values import Page
@@ -114,13 +114,7 @@ def explaining_older(steps: Steps[T]) -> Steps[T]:
     try:
         return (yield from steps)
     except RpcError as error:
-        path, reason = (str(error.details.get(name)) for name in ("path", "reason"))
-        lacks_contains = path.startswith("where") and re.search("got `?object", reason)
-        if (
-            lacks_contains
-            or (path in NEW_PARAMS and "unknown" in reason.lower())
-            or error.kind == "method_not_found"
-        ):
+        if error.kind == "method_not_found" or any(is_unknown(error, name) for name in NEW_PARAMS):
             error.args = (OLDER,)
         raise
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Any, Protocol
 from weakref import WeakSet
 
-from kukuri_client.errors import RpcError
+from kukuri_client.errors import RpcError, is_unknown
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.group import Group
 from kukuri_client.rooms.steps import Steps
@@ -205,7 +205,7 @@ class SharedMap:
 
 def explain_join(error: RpcError) -> None:
     """Add what to do to the error of a ``topic.join`` whose ``state`` an older sidecar has refused."""
-    if error.details.get("path") == "state" and "unknown" in error.details["reason"].lower():
+    if is_unknown(error, "state"):
         error.args = (f"{error}; {OLDER}",)
 
 

@@ -1,0 +1,12 @@
+/** Recognises an older sidecar. tests/rpc/test_contract.py pins the words that are read here. */
+
+/**
+ * Whether the sidecar has refused a call because it does not know `param`, or the operators of `where`.
+ * @param {any} error @param {string} param
+ */
+export function isUnknown(error, param) {
+  if (error?.kind !== "invalid_params") return false;
+  const { path, reason } = error.details ?? {};
+  if (param === "where" && /^where\b/.test(path) && /got `?object/.test(reason)) return true;
+  return path === param && /unknown/i.test(reason);
+}
