@@ -89,9 +89,10 @@ host-example/%/node_modules/.package-lock.json: host-example/%/package-lock.json
 	@touch $@
 
 JS_TOOLS := packages/node_modules/.package-lock.json
-$(JS_TOOLS): packages/package-lock.json
+DHT_JS := tests/peers/dht-js/node_modules/.package-lock.json
+$(JS_TOOLS) $(DHT_JS): %/node_modules/.package-lock.json: %/package-lock.json
 	@build/need.sh node
-	cd packages && npm ci --no-audit --no-fund --ignore-scripts --loglevel=error
+	cd $* && npm ci --no-audit --no-fund --ignore-scripts --loglevel=error
 	@touch $@
 
 BOARD := host-example/board/node_modules/.package-lock.json
@@ -102,12 +103,14 @@ test-long: CHOSEN = not interop and not slow and (long or hypothesis)
 test-long: ## what test-all adds to make test, and the property tests with all their examples
 test-all: CHOSEN = not interop and not slow
 test-all: ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and released sidecars
-FOR_TESTS := $(BINARY) $(if $(ARGS),,.cache/compiled) .cache/iroh-wheels/.ready .cache/debian/.ready
+FOR_TESTS := $(BINARY) $(DHT_JS) $(if $(ARGS),,.cache/compiled) .cache/iroh-wheels/.ready .cache/debian/.ready
 test-long test-all $(if $(ARGS),test): $(CAN_LINT)
 test-long test-all $(if $(ARGS),test): FOR_TESTS += .cache/installers/.ready $(YJS) $(JS_TOOLS)
 test-long test-all: FOR_TESTS += .cache/runtimes/.ready released
 test-long test-all: EXAMPLES = --all-examples
-STAGE = $(PY) -m pytest -q -rfE --produced=.cache/produced $(EXAMPLES)
+# After its set-up, make test needs neither git history nor a registry, so it refuses releases and downloads.
+test: OFFLINE = KUKURI_TEST_NO_RELEASES=1 PIP_NO_INDEX=1 UV_OFFLINE=1 npm_config_offline=true
+STAGE = $(OFFLINE) $(PY) -m pytest -q -rfE --produced=.cache/produced $(EXAMPLES)
 test test-long test-all: $(CAN_TEST)
 	@build/need.sh node $(if $(filter-out test,$@),chromium links)
 	@$(MAKE) --silent --no-print-directory -j3 $(FOR_TESTS)

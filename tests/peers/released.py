@@ -49,6 +49,8 @@ def folder_of(commit: str) -> Path:
 @cache
 def command(frozen: bool = False, commit: str = FIRST) -> tuple[str, ...]:
     """Return the command that starts a release, which is set up on first use."""
+    if os.environ.get("KUKURI_TEST_NO_RELEASES"):
+        raise RuntimeError("a release needs git history, which make test does without: mark this test long")
     folder = CACHE / commit[:7]
     CACHE.mkdir(parents=True, exist_ok=True)
     with locked(CACHE / "lock"):

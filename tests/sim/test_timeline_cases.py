@@ -106,10 +106,12 @@ async def test_nobody_has_anothers_edits_retracted_by_naming_their_target(town):
     assert [data_of(one) for one in await listed(ada, folded=True)] == [{"text": "b"}]
 
 
+@pytest.mark.parametrize("carrier", ["ours", pytest.param("0.4.0", marks=pytest.mark.long)])
 @in_town
-async def test_a_restore_undoes_no_mark_and_forgets_no_edit_while_0_4_0_carries_them(town):
+async def test_a_restore_undoes_no_mark_and_forgets_no_edit_while_a_member_carries_them(town, carrier):
+    program = OURS if carrier == "ours" else released_program()
     ada = await founder(town)
-    ben, post = await guest(town, ada, program=released_program()), await send(ada, {"text": "a"})
+    ben, post = await guest(town, ada, program=program), await send(ada, {"text": "a"})
     await send(ben, {"text": "old"})
     await sleep(2)
     await ada.laptop.quit()
