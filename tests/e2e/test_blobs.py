@@ -165,6 +165,16 @@ async def test_a_file_outlives_its_authors_visit_and_a_restart(tmp_path):
         assert hash_of(tmp_path / "b") == added["hash"]
 
 
+async def test_a_private_file_needs_a_proof_of_its_topics_key(tmp_path):
+    async with nodes(2) as (author, reader):
+        topic = (await author.call("topic.join", topic="staff", key_hex="5a" * 32))["topic_id"]
+        added = await add(author, tmp_path / "a", 100, topic_id=topic)
+        wanted = {"hash": added["hash"], "peers": [author.address]}
+        await refused(reader, "unknown_blob", "blob.get", **wanted)
+        await reader.call("topic.join", topic="staff", key_hex="5a" * 32)
+        await reader.call("blob.get", **wanted, topic_id=topic)
+
+
 @pytest.mark.long
 async def test_only_members_get_the_file_of_a_private_topic(tmp_path):
     async with nodes(5) as (author, member, late, keeper, outsider):

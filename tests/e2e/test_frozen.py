@@ -183,23 +183,6 @@ def test_a_file_is_hashed_without_the_fallback(binary: Path, host: Host, tmp_pat
     assert (process["hashed_bytes"], process["hashed_fallback_bytes"]) == (len(data), 0)
 
 
-def test_two_of_them_understand_each_other(binary: Path) -> None:
-    """QUIC, the handshake and gossip as frozen: what no import tells."""
-    with Host(str(binary)) as one, Host(str(binary)) as other:
-        for host in (one, other):
-            host.result("initialize", api_version=1, ephemeral=True, config=LOOPBACK)
-            host.result("events.subscribe", types=["topic.neighbor_up", "topic.message"])
-        topic_id = one.result("topic.join", topic="smoke", mode="signed")["topic_id"]
-        info = one.result("node.info")
-        address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"
-        other.result("topic.join", topic="smoke", mode="signed", bootstrap=[address])
-        assert other.event()["endpoint_id"] == info["endpoint_id"]
-        other.result("topic.publish", topic_id=topic_id, payload_b64="aGVsbG8=")
-        assert one.event()["type"] == "topic.neighbor_up"
-        message = one.event()
-        assert (message["payload_b64"], message["verified"]) == ("aGVsbG8=", True)
-
-
 @pytest.mark.parametrize("other", ["itself", "the sources"])
 @pytest.mark.long
 def test_thousand_messages_each_way(binary: Path, other: str) -> None:
@@ -223,7 +206,7 @@ def test_stdout_stays_clean(binary: Path) -> None:
         assert host.wait() == 0
 
 
-def test_a_hostile_environment_changes_nothing(binary: Path, tmp_path: Path) -> None:
+def test_two_of_them_talk_and_a_hostile_environment_changes_nothing(binary: Path, tmp_path: Path) -> None:
     """No module, start-up file, option or key log of somebody else."""
     (tmp_path / "trap").write_text("")
     code = f"import os; os.unlink({str(tmp_path / 'trap')!r})\n"
@@ -240,8 +223,16 @@ def test_a_hostile_environment_changes_nothing(binary: Path, tmp_path: Path) -> 
     with Host(str(binary), env=hostile) as one, Host(str(binary), env=hostile) as other:
         for host in (one, other):
             host.result("initialize", api_version=1, ephemeral=True, config=LOOPBACK)
+            host.result("events.subscribe", types=["topic.neighbor_up", "topic.message"])
+        topic_id = one.result("topic.join", topic="smoke", mode="signed")["topic_id"]
         info = one.result("node.info")
-        other.result("peer.connect", peer=f"{info['endpoint_id']}@{info['addresses'][0]['address']}")
+        address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"
+        other.result("topic.join", topic="smoke", mode="signed", bootstrap=[address])
+        assert other.event()["endpoint_id"] == info["endpoint_id"]
+        other.result("topic.publish", topic_id=topic_id, payload_b64="aGVsbG8=")
+        assert one.event()["type"] == "topic.neighbor_up"
+        message = one.event()
+        assert (message["payload_b64"], message["verified"]) == ("aGVsbG8=", True)
         for host in (one, other):
             host.result("shutdown")
             assert host.wait() == 0

@@ -82,6 +82,10 @@ async def test_no_secret_is_ever_logged(tmp_path: Path) -> None:
         topic = secrets.token_hex(32)
         rendezvous = {"schemes": ["announce", "tracker"], "secret_b64": _b64(topic_secret)}
         await meet(topic, a, b, rendezvous=rendezvous, mode="signed", remember=True)
+        room = await a.call("topic.join", topic="staff", password=known.text("password").decode())
+        invited = await a.call("topic.invite", topic_id=room["topic_id"])
+        known.forms["invitation"] = invited["invitation"][:64]
+        await b.call("topic.join", **invited)
         await a.publish(topic, payload)
         await b.wait("topic.message", topic_id=topic)
         await try_all(

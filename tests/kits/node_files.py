@@ -24,6 +24,7 @@ FORKED = {
     "files",
     "inspector",
     "keep",
+    "page_guards",
     "provide",
     "requests",
     "rooms",

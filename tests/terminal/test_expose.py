@@ -27,8 +27,8 @@ class Hello(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def website(port):
-    with ThreadingHTTPServer(("127.0.0.1", port), Hello) as server:
+def website(port, handler=Hello):
+    with ThreadingHTTPServer(("127.0.0.1", port), handler) as server:
         Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
             yield
@@ -157,3 +157,18 @@ def test_the_plugin_is_recognised(tmp_path, case):
     commit = {"0.3.0": released.FIFTH, "0.4.0": released.SIXTH}.get(case)
     with vite(tmp_path, port, released.folder_of(commit) if commit else ROOT, **settings.get(case, {})):
         assert local_service.kind_at(("127.0.0.1", port)) == "vite_with_plugin"
+
+
+def test_a_server_with_the_plugins_mark_is_refused():
+    """`make test` installs no Vite; the long tests show that the real one has this mark."""
+
+    class Marked(Hello):
+        def do_GET(self):
+            super().do_GET()
+            self.wfile.write(b"globalThis.__KUKURI_VITE__ = {}")
+
+    port = free_port()
+    with website(port, Marked), running("expose", port) as ada:
+        ada.until(f"kukuri plugin|{INVITATION}")
+        assert "kukuritopic" not in ada.seen
+        assert ada.end() == 2

@@ -39,17 +39,6 @@ test("a File of any size reaches a member's URL, with progress on both sides", L
   assert.ok((await ours.call("blob.list")).blobs.every((blob) => !blob.public));
 });
 
-test("a URL never has a type that can hold a script", LIMIT, async () => {
-  const file = await ada.add(new Blob(["<script>alert(1)</script>"]));
-  const typeOf = async (claims) => resolveObjectURL(await ben.url({ ...file, ...claims })).type;
-  for (const type of ["text/html", "image/svg+xml", "application/pdf", "video/x+xml", "image/png,text/html", "", 5]) {
-    for (const name of ["a.png.html", "a.svg", "a.constructor", null]) assert.equal(await typeOf({ type, name }), "application/octet-stream");
-  }
-  assert.equal(await typeOf({ type: "image/png;,text/html" }), "image/png");
-  assert.equal(await typeOf({ type: "audio/webm;codecs=opus" }), "audio/webm");
-  assert.equal(await typeOf({ type: "text/html", name: "A.JPG" }), "image/jpeg");
-});
-
 test("a URL shows the ticket's file, and no folder", LIMIT, async () => {
   const bytes = randomBytes(PIECE_BYTES + 1);
   const [file, other] = [await ada.add(new Blob([bytes])), await ada.add(large())];

@@ -70,7 +70,9 @@ async def test_a_blocked_peer_is_sent_away_and_comes_in_by_no_door(world: World)
     for node in (a, b, c):
         await node.join(*([] if node is a else [a.hint]))
     await until(lambda: a.neighbors() == b.neighbors() == c.neighbors() == 2)
+    await a.peers.connect(b.hint, 1)  # This connection would not idle out.
     a.peers.judge(b.id, BLOCKED)
+    await until(lambda: a.peers.connection(b.id) is None, 2)
     await until(lambda: a.neighbors() == b.neighbors() == 1)
     with pytest.raises(PeerBlocked):
         await a.peers.connect(b.hint, 1)

@@ -371,9 +371,10 @@ READER = """
 """
 
 
-def test_a_thousand_files_are_replaced_under_a_reader(profile: Profile, folder: Path) -> None:
+@pytest.mark.parametrize("count", [50, pytest.param(1_000, marks=pytest.mark.long)])
+def test_files_are_replaced_under_a_reader(profile: Profile, folder: Path, count: int) -> None:
     """Virus scanners and indexers read files this way; on Windows they block the replacement."""
-    contents = [bytes([65 + number % 26]) * 100_000 for number in range(1_000)]
+    contents = [bytes([65 + number % 26]) * 100_000 for number in range(count)]
     profile.write("file", contents[0])
     with _child(READER, folder / "file") as reader:
         assert reader.stdout
@@ -386,8 +387,9 @@ def test_a_thousand_files_are_replaced_under_a_reader(profile: Profile, folder: 
         finally:
             reader.kill()
     assert reader.returncode == 0
-    assert int(output) > 50
-    assert profile.writes == 1_002
+    if count == 1_000:  # On a busy machine, a few writes can be over before the reader has its turn.
+        assert int(output) > 50
+    assert profile.writes == count + 2
 
 
 # --- crashes and full disks ---------------------------------------------------------------------------------

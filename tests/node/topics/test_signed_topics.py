@@ -163,19 +163,20 @@ async def test_nothing_false_is_delivered_or_passed_on(attacked: list[Node], nam
     assert (a.received, b.received) == ([b"here"], [b"genuine", b"still"])
 
 
-@pytest.mark.long
-async def test_recorded_messages_are_of_no_use_ever(attacked: list[Node]) -> None:
-    """Replayed after 0, 60, 91, 119, 121 and 3600 s, also to their author, in both scopes."""
+@pytest.mark.parametrize(("each", "last_s"), [(2, 130), pytest.param(75, 3600, marks=pytest.mark.long)])
+async def test_recorded_messages_are_of_no_use_ever(attacked: list[Node], each: int, last_s: int) -> None:
+    """Replayed after 0, 60, 91, 119, 121 s and later, also to their author, in both scopes."""
     a, m, b, c = attacked
     start = anyio.current_time()
-    for number in range(150):
+    for number in range(2 * each):
         (a, b)[number % 2].publish(b"%d" % number)
         await anyio.sleep(0.03)
     await until(
-        lambda: len(m.received) == len(c.received) == 150 and len(a.received) == len(b.received) == 75, 5
+        lambda: len(m.received) == len(c.received) == 2 * each and len(a.received) == len(b.received) == each,
+        5,
     )
     recorded = m.received[:]
-    for wait_s in (0, 60, 91, 119, 121, 3600):
+    for wait_s in (0, 60, 91, 119, 121, last_s):
         await anyio.sleep(max(0.0, start + wait_s - anyio.current_time()))
         if m.neighbors() < 2:
             await until(lambda: m.neighbors() == 2)
@@ -183,8 +184,8 @@ async def test_recorded_messages_are_of_no_use_ever(attacked: list[Node]) -> Non
             for victim in (a, b):
                 m.say(victim, gossip(content), gossip(content, None))
         await anyio.sleep(SETTLED_S)
-        assert len(a.received) == len(b.received) == 75, wait_s
-        assert len(c.received) == 150, wait_s
+        assert len(a.received) == len(b.received) == each, wait_s
+        assert len(c.received) == 2 * each, wait_s
     assert {reason for _, reason in invalid(a) + invalid(b)} == {"replayed"}
 
 
