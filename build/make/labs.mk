@@ -106,5 +106,5 @@ sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core 
 .cache/pypy/pypy3: tests/fuzz/fetch_pypy.sh
 	@$< $(@D) || echo "parsers will be fuzzed on CPython, at a fifth of the speed"
 
-mutants: $(CAN_TEST) ## [ONLY="backup freed"]: put faults into the code that deletes or seals data: does make test notice each?
+mutants: $(CAN_TEST) ## [ONLY="backup freed"]: put faults into the sidecar and the clients: does make test notice each?
 	PYTHONPATH=tests $(PY) -m mutants.report $(ONLY)

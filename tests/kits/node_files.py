@@ -34,6 +34,10 @@ FORKED = {
 SUFFIX = ".test.mjs"
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--node-test", help="run only the tests of a Node file whose name has this pattern")
+
+
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.File | None:
     return NodeFile.from_parent(parent, path=file_path) if file_path.name.endswith(SUFFIX) else None
 
@@ -59,6 +63,8 @@ class NodeFile(pytest.File):
 class NodeRun(pytest.Item):
     def runtest(self) -> None:
         line = ["node", "--test", "--test-reporter=tap", self.path]
+        if pattern := self.config.option.node_test:
+            line.insert(2, f"--test-name-pattern={pattern}")
         with stand_ins.served() if self.name == "forked" else nullcontext({}) as more:
             done = subprocess.run(
                 line, cwd=ROOT, env=os.environ | more, capture_output=True, encoding="utf-8", errors="replace"

@@ -1,59 +1,154 @@
-"""Puts each fault of `faults.toml` into a copy of the program: do the tests of `make test` notice it?
+"""Puts each fault of `faults.toml` into a copy of the program: do the tests of `make test` notice it?"""
 
-python -m mutants.report [PART_OF_A_NAME...]
-"""
-
+import argparse
+import os
+import re
+import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
+import time
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
+from queue import SimpleQueue
 
-from peers.launcher import ROOT
+from peers.launcher import BINARY, ROOT, from_source
 
-FAULTS = tomllib.loads(Path(__file__).with_name("faults.toml").read_text())
+LIST = Path(__file__).with_name("faults.toml")
+FAULTS = tomllib.loads(LIST.read_text("utf-8"))
 OF_MAKE_TEST = "not (interop or slow or long)"
+# Python and Node resolve links, so whatever imports the program by a relative path must be a real copy.
+COPIED = ("docs", "host-example", "packages", "rpc-schema", "sidecar", "tests")
+HANG = "a hang"
 
 
-def first_failure(copy: Path, tests: list[str]) -> str | None:
-    line = [sys.executable, "-m", "pytest", "-qx", "--tb=no", "-rf", "-m", OF_MAKE_TEST, *tests]
-    done = subprocess.run(line, cwd=copy / "tests", capture_output=True, text=True)
-    failed = [line.split()[1] for line in done.stdout.splitlines() if line.startswith("FAILED")]
-    if done.returncode and not failed:
-        sys.exit(done.stdout + done.stderr)
-    return failed[0] if failed else None
+def source_of(fault: dict) -> Path:
+    return Path("" if fault["file"].startswith("packages/") else "sidecar/kukuri_sidecar", fault["file"])
 
 
-def noticed_by(copy: Path, fault: dict) -> str | None:
-    file = copy / "sidecar/kukuri_sidecar" / fault["file"]
-    sound = file.read_text("utf-8")
-    if fault["old"] not in sound:
-        sys.exit(f"{fault['file']} no longer has {fault['old']!r}: update faults.toml")
-    file.write_text(sound.replace(fault["old"], fault["new"]), "utf-8")
-    try:
-        return first_failure(copy, fault["tests"].split())
-    finally:
-        file.write_text(sound, "utf-8")
+def arguments_of(tests: str) -> list[str]:
+    """Return the arguments for a pytest that runs in `tests/`."""
+    tests = re.sub(r"(?<!\S)packages/node/", "../packages/node/", tests)
+    file, _, name = tests.partition("::")
+    if file.endswith(".mjs") and name not in ("", "forked", "node"):
+        return [file, f"--node-test={name}"]
+    return shlex.split(tests)
 
 
-def main(parts: list[str]) -> int:
-    found = {}
-    with tempfile.TemporaryDirectory() as scratch:
-        copy = Path(scratch)
-        for folder in ("docs", "packages/python", "rpc-schema", "sidecar", "tests"):
-            shutil.copytree(ROOT / folder, copy / folder, ignore=shutil.ignore_patterns("node_modules"))
-        shutil.copy(ROOT / "pyproject.toml", copy)
-        for name, fault in FAULTS.items():
-            if not parts or any(part in name for part in parts):
-                found[name] = noticed_by(copy, fault)
-                print(f"{name}: {found[name] or 'NOT NOTICED'}", flush=True)
-        tests = [test.partition("[")[0] for test in found.values() if test]
-        if tests and (broken := first_failure(copy, tests)):
-            sys.exit(f"{broken} also fails without a fault")
-    print(f"{len(tests)} of {len(found)} faults are noticed")
-    return 0 if found and all(found.values()) else 1
+class Copy:
+    """A copy of the project, whose "frozen program" is a script that runs its sources."""
+
+    def __init__(self, root: Path, limit_s: float) -> None:
+        self._root, self._limit_s = root, limit_s
+        binary = root / BINARY.relative_to(ROOT)
+        binary.parent.mkdir(parents=True)
+        line = shlex.join(["env", f"PYTHONPATH={root / 'sidecar'}", *from_source()])
+        binary.write_text(f'#!/bin/sh\nexec {line} "$@"\n')
+        binary.chmod(0o755)
+        built = shutil.ignore_patterns("node_modules", "target")
+        for path in ROOT.iterdir():
+            if path.name in COPIED:  # The dates are kept, so the byte code stays valid.
+                shutil.copytree(path, root / path.name, symlinks=True, ignore=built)
+            elif path.name not in ("dist", ".git"):
+                (shutil.copy if path.is_file() else os.symlink)(path, root / path.name)
+
+    def first_failure(self, tests: str) -> str | None:
+        line = [sys.executable, "-m", "pytest", "-qx", "--tb=no", "-rfE", "-p", "no:cacheprovider"]
+        line += ["-m", OF_MAKE_TEST, *arguments_of(tests)]
+        env = os.environ | {"PYTHONPATH": str(self._root / "sidecar"), "PYTHONDONTWRITEBYTECODE": ""}
+        env |= {"KUKURI_TEST_GUARD": "1"}
+        env.pop("KUKURI_SIDECAR_BIN", None)
+        with tempfile.TemporaryFile("w+", errors="replace") as log:
+            run = subprocess.Popen(
+                line, cwd=self._root / "tests", env=env, stdout=log, stderr=log, start_new_session=True
+            )
+            try:
+                run.wait(self._limit_s)
+            except subprocess.TimeoutExpired:
+                return HANG
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(run.pid, signal.SIGKILL)
+                run.wait()
+            log.seek(0)
+            output = log.read()
+        failed = re.search(r"^(?:FAILED|ERROR) (\S+::[^\s\[]+)", output, re.MULTILINE)
+        if run.returncode and not failed:
+            raise ValueError(f"{tests} cannot run:\n{output}")
+        return failed and failed[1]
+
+    def noticed_by(self, fault: dict) -> str | None:
+        file = self._root / source_of(fault)
+        sound = file.read_text("utf-8")
+        if fault["old"] not in sound:
+            raise ValueError(f"{fault['file']} no longer has {fault['old']!r}: update the fault")
+        rewrite(file, sound.replace(fault["old"], fault["new"]))
+        try:
+            return self.first_failure(fault["tests"])
+        finally:
+            rewrite(file, sound)
+
+
+def rewrite(file: Path, text: str) -> None:
+    file.write_text(text, "utf-8")
+    # Python would trust byte code from the same second if the source has kept its length.
+    for cache in file.parent.glob(f"__pycache__/{file.stem}.*.pyc"):
+        cache.unlink()
+
+
+def control_runs(faults: dict, found: dict[str, str]) -> list[str]:
+    """Return the runs that must pass without a fault. A hang counts only if its tests then end in time."""
+    apart = {name for name, test in found.items() if test == HANG or ".mjs::" in test}
+    others = sorted({found[name] for name in found.keys() - apart})
+    batches = [" ".join(others[at : at + 10]) for at in range(0, len(others), 10)]
+    return batches + sorted({faults[name]["tests"] for name in apart})
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", help="only faults with one of these in their name or promise")
+    parser.add_argument("--faults", type=Path, default=LIST, help="another list of faults")
+    parser.add_argument("--workers", type=int, default=2, help="copies that run at once")
+    parser.add_argument("--limit", type=float, default=180, help="seconds after which a run is a hang")
+    options = parser.parse_args()
+    faults = {
+        name: fault
+        for name, fault in tomllib.loads(options.faults.read_text("utf-8")).items()
+        if any(part in name or part in fault.get("promise", "") for part in options.parts or [""])
+    }
+    idle: SimpleQueue[Copy] = SimpleQueue()
+
+    def in_a_copy(method, argument) -> str | None:
+        copy = idle.get()
+        try:
+            return method(copy, argument)
+        finally:
+            idle.put(copy)
+
+    def report(name: str) -> str | None:
+        began = time.monotonic()
+        try:
+            test = in_a_copy(Copy.noticed_by, faults[name])
+        except (ValueError, FileNotFoundError) as error:
+            print(f"{name}: NOT TRIED: {error}", flush=True)
+            return None
+        print(f"{name}: {test or 'NOT NOTICED'} ({time.monotonic() - began:.0f} s)", flush=True)
+        return test
+
+    with tempfile.TemporaryDirectory() as scratch, ThreadPoolExecutor(options.workers) as pool:
+        for number in range(min(options.workers, len(faults))):
+            idle.put(Copy(Path(scratch, str(number)), options.limit))
+        found = {name: test for name, test in zip(faults, pool.map(report, faults), strict=True) if test}
+        controls = control_runs(faults, found)
+        if broken := [*filter(None, pool.map(lambda one: in_a_copy(Copy.first_failure, one), controls))]:
+            sys.exit(f"also without a fault: {', '.join(broken)}")
+    print(f"{len(found)} of {len(faults)} faults are noticed")
+    return 0 if faults and len(found) == len(faults) else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

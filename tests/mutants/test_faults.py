@@ -2,14 +2,18 @@
 
 import pytest
 
-from mutants.report import FAULTS
+from mutants.report import FAULTS, arguments_of, source_of
 from peers.launcher import ROOT
 
 
 @pytest.mark.parametrize("name", FAULTS)
 def test_a_fault_fits_the_code(name):
     fault = FAULTS[name]
-    source = (ROOT / "sidecar/kukuri_sidecar" / fault["file"]).read_text("utf-8")
-    assert source.count(fault["old"]), "update faults.toml"
-    paths, _, _ = fault["tests"].partition(" -k ")
-    assert [path for path in paths.split() if not (ROOT / "tests" / path).exists()] == []
+    assert (ROOT / source_of(fault)).read_text("utf-8").count(fault["old"]), "update faults.toml"
+    tests = ""
+    for word in arguments_of(fault["tests"].partition(" -k ")[0]):
+        path, *names = word.replace("--node-test=", "::").partition("[")[0].split("::")
+        assert (ROOT / "tests" / path).exists()
+        if path.endswith((".py", ".mjs")):
+            tests = (ROOT / "tests" / path).read_text("utf-8")
+        assert [one for one in names if one not in tests] == []
