@@ -265,3 +265,11 @@ async def test_unix_sockets_are_private_name_their_peer_and_outlast_a_new_identi
             assert await server.read() == f"{new_id}\nhi".encode()
             assert await ben.call("stream.close", stream=door["stream"]) == {"was_open": True}
             assert not await door_path.exists()
+
+
+@pytest.mark.needs("proc")  # Only Linux has a second loopback address by default.
+async def test_a_forward_listens_at_one_loopback_address():
+    async with node() as ada, node() as ben:
+        port = (await forward(ben, ada))["port"]
+        with pytest.raises(ConnectionRefusedError), socket.create_connection(("127.0.0.2", port)):
+            pass

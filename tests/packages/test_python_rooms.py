@@ -19,7 +19,7 @@ from peers.sidecar import DEADLINE_S, ROOT, command
 pytestmark = pytest.mark.e2e
 
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
-KINDS = ["こんにちは", "12", 12, None, [1, {"a": True}], b"\0\xff", b"", "x" * 100_000]
+KINDS = ["こんにちは", "12", 12, None, [1, {"a": True}], b"\0\xff", b"", "x" * 250_000]
 
 
 @pytest.fixture(scope="module")
@@ -100,6 +100,13 @@ def test_a_slow_loop_loses_nothing_and_a_dropped_one_holds_nobody_up(pair):
         ada.send([number, "x" * 200_000])
     del dropped
     assert [number for number, _ in take(heard, count)] == [*range(count)]
+
+
+def test_a_private_file_is_stored_encrypted(open_node):
+    room = open_node().create("family")
+    file = room.share_private(room.person, b"secret")
+    assert file["hash"] != room.add(b"secret")["hash"]
+    assert room.fetch(file).path.read_bytes() == b"secret"
 
 
 def test_files_are_shared_and_fetched(pair, tmp_path):

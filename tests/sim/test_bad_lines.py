@@ -40,9 +40,8 @@ async def path_of(laptop):
     return (await laptop.call("peer.list", state="connected"))["peers"][0]["path"]
 
 
-@pytest.mark.parametrize(
-    "number", [2, 3, *(pytest.param(one, marks=long) for one in (4, 5, 7, 116, 138, 164))]
-)
+@pytest.mark.repeated
+@pytest.mark.parametrize("number", [2, 3, 4, 5, 7, 116, 138, 164])
 def test_a_story_keeps_its_promises(number):
     story = bad_lines.tell(number)
     assert not story.broken, str(story)

@@ -22,7 +22,7 @@ def room(count, seed, config=None):
     return sim
 
 
-@pytest.mark.long
+@pytest.mark.repeated
 @pytest.mark.parametrize("count", [2, 4, 7, 13, 25])
 def test_an_idle_room_sends_a_tenth_of_the_messages_at_most(count):
     def hourly(config):

@@ -9,8 +9,6 @@ from sim.town.stories import WAYS
 from sim.town.streams import FLOWS_S, OUTAGE_S, Stream
 from sim.town.town import in_town
 
-either_side = pytest.mark.parametrize("side", [0, 1], ids=["caller", "listener"])
-
 
 async def opened(town, config=None, router="cone"):
     laptops = [await town.laptop(config, router=router).start() for _ in range(2)]
@@ -24,8 +22,9 @@ async def opened(town, config=None, router="cone"):
     return stream, topic_id
 
 
-@either_side
-@pytest.mark.parametrize("router", ["cone", pytest.param("symmetric", marks=pytest.mark.long)])
+@pytest.mark.repeated
+@pytest.mark.parametrize("side", [0, 1], ids=["caller", "listener"])
+@pytest.mark.parametrize("router", ["cone", "symmetric"])
 @in_town
 async def test_a_stream_outlasts_outages_and_changes_of_address(town, side, router):
     stream, _ = await opened(town, router=router)
@@ -39,6 +38,7 @@ async def test_a_stream_outlasts_outages_and_changes_of_address(town, side, rout
         laptop.router.is_up = True
         assert await stream.flows_after_s() <= FLOWS_S, (outage_s, change)
         await sleep(35)
+        (laptop,) = (one for one in stream.laptops if one is not laptop)
     for end in stream.ends:
         end.send(b"")
     await sleep(1)
@@ -57,16 +57,17 @@ async def test_a_longer_outage_ends_in_a_reset(town, connect, limit_s):
     assert await stream.resets_after_s() < 8
 
 
-@either_side
 @in_town
-async def test_a_restart_resets_the_old_streams(town, side):
+async def test_a_restart_of_either_side_resets_the_old_streams(town):
     stream, topic_id = await opened(town)
-    await stream.laptops[side].kill()
-    await sleep(20)
-    await stream.laptops[side].start()
-    await town.talk([(topic_id, stream.laptops)])
-    assert await stream.resets_after_s() < 2
-    assert await (await Stream(*stream.laptops).open(topic_id)).flows_after_s() < 1
+    for laptop in stream.laptops:
+        await laptop.kill()
+        await sleep(20)
+        await laptop.start()
+        await town.talk([(topic_id, stream.laptops)])
+        assert await stream.resets_after_s() < 2
+        stream = await Stream(*stream.laptops).open(topic_id)
+        assert await stream.flows_after_s() < 1
 
 
 @in_town

@@ -1,9 +1,7 @@
 """Edits, reactions and read marks at their edges. `test_timeline.py` has the random lives."""
 
-import json
 import shutil
 from asyncio import gather, sleep
-from base64 import b64encode
 from contextlib import closing
 from sqlite3 import connect
 
@@ -16,50 +14,10 @@ from kukuri_sidecar.node.history.timeline.retraction import _retract_own
 from kukuri_sidecar.wire import read_mark
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark
-from sim.timeline import Device, data_of
-from sim.town.stories import WAYS
-from sim.town.system import OURS, released_program
+from sim.family import count, founder, guest, listed, send
+from sim.timeline import data_of
+from sim.town.system import released_program
 from sim.town.town import in_town
-
-
-async def start(town, **options):
-    device = Device(await town.laptop(WAYS["no DHT"], **options).start())
-    await sleep(2)
-    return device
-
-
-async def founder(town, *, is_group=True):
-    ada = await start(town)
-    if is_group:
-        made = await ada.laptop.call("group.create", name="family")
-        ada.topic_id, ada.who = made["topic_id"], made["person"]
-    else:
-        ada.topic_id = await ada.laptop.join(
-            topic="square", history={"forever": True}, max_message_bytes=1 << 18
-        )
-    return ada
-
-
-async def guest(town, inviter, role="member", program=OURS):
-    device = await start(town, program=program)
-    invitation = (await inviter.call("topic.invite", role=role))["invitation"]
-    device.topic_id = await device.laptop.join(invitation=invitation)
-    await sleep(5)
-    return device
-
-
-async def send(device, data, **private):
-    payload = b64encode(data if isinstance(data, bytes) else json.dumps(data).encode()).decode()
-    method, how = ("group.send_private", private) if private else ("topic.publish", {"if_isolated": "queue"})
-    return (await device.call(method, payload_b64=payload, **how))["message_id"]
-
-
-async def listed(device, **filters):
-    return [one async for one in device.pages(**filters)]
-
-
-async def count(device, **filters):
-    return (await device.call("topic.count", **filters))["count"]
 
 
 async def switch(*devices, is_up):
@@ -90,7 +48,7 @@ async def test_a_deleted_private_message_survives_in_no_edit(town):
 
 
 @in_town
-async def test_nobody_has_anothers_edits_retracted_by_naming_their_target(town):
+async def test_nobody_edits_anothers_message_or_has_its_edits_retracted(town):
     ada = await founder(town, is_group=False)
     eve, post = await guest(town, ada), await send(ada, {"text": "a"})
     await ada.call("topic.edit", message_id=post, fields={"text": "b"})
@@ -104,6 +62,10 @@ async def test_nobody_has_anothers_edits_retracted_by_naming_their_target(town):
     await sleep(5)
     assert len(ada.laptop.sidecar.node.history.of(bytes.fromhex(ada.topic_id)).store) == 3
     assert [data_of(one) for one in await listed(ada, folded=True)] == [{"text": "b"}]
+    await send(eve, folding.encode_edit(bytes.fromhex(post), 9, {"text": "forged"}))
+    await sleep(1)
+    assert await count(ada, search="forged") == 1
+    assert data_of((await listed(ada, folded=True))[0]) == {"text": "b"}
 
 
 @pytest.mark.parametrize("carrier", ["ours", pytest.param("0.4.0", marks=pytest.mark.long)])

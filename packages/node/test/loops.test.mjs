@@ -123,20 +123,6 @@ test("full loops of a lasting room hold up no other room, and lose nothing in a 
   assert.deepEqual(await take(live, count + 1, number), range(count + 1));
 });
 
-test("stored messages whose events were lost come all the same, once and in order", LIMIT, async (t) => {
-  const node = await open(t);
-  const full = await node.join("stuck", { history: { max_bytes: 20_000_000 } });
-  const room = await node.join("lagging", { history: { max_bytes: 20_000_000 } });
-  const [stuck, heard, gap] = [full.messages(), room.messages(), when(room, "gap")];
-  for (const _ of range(Math.ceil(MAX_UNREAD_BYTES / LARGE.length) + 1)) await full.send(LARGE);
-  const count = 320; // The client queues 256 events, and the sidecar 8 MiB.
-  for (const number of range(count)) await room.send([number, number < 260 ? "" : LARGE]);
-  await stuck.return();
-  assert.equal((await gap).author, null);
-  await room.send([count]);
-  assert.deepEqual(await take(heard, count + 1, ({ data }) => data[0]), range(count + 1));
-});
-
 test("a loop that was dropped holds nobody up", LIMIT, async (t) => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc");

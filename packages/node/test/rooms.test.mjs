@@ -95,6 +95,29 @@ test("a room survives a killed sidecar, and repeats no message", LIMIT, async (t
   await present(ben, "Ada,Ben");
 });
 
+test("a private file is stored encrypted", LIMIT, async (t) => {
+  const room = await (await open(t)).create("family");
+  const bytes = randomBytes(100);
+  const file = await room.sharePrivate(room.person, bytes);
+  assert.notEqual(file.hash, (await room.add(bytes)).hash);
+  assert.deepEqual(await readFile((await room.fetch(file)).path), bytes);
+});
+
+test("stored messages whose events were lost come all the same, once and in order", LIMIT, async (t) => {
+  const large = "x".repeat(200_000);
+  const node = await open(t);
+  const full = await node.join("stuck", { history: { max_bytes: 20_000_000 } });
+  const room = await node.join("lagging", { history: { max_bytes: 20_000_000 } });
+  const [stuck, heard, gap] = [full.messages(), room.messages(), when(room, "gap")];
+  for (let at = 0; at <= Math.ceil(MAX_UNREAD_BYTES / large.length); at++) await full.send(large);
+  const count = 320; // The client queues 256 events, and the sidecar 8 MiB.
+  for (let number = 0; number < count; number++) await room.send([number, number < 260 ? "" : large]);
+  await stuck.return();
+  assert.equal((await gap).author, null);
+  await room.send([count]);
+  for (let number = 0; number <= count; number++) assert.equal((await heard.next()).value.data[0], number);
+});
+
 test("a loop that reads late gets more than its queue holds", LIMIT, async (t) => {
   const { ada, ben } = await pair(t);
   const heard = ben.messages();

@@ -9,6 +9,7 @@ from typing import cast
 
 import anyio
 import pytest
+from anyio.abc import SocketAttribute
 
 from kukuri_sidecar.errors import DnsFailure, RateLimited, RelayUnavailable
 from kukuri_sidecar.net.clock import wall_ms
@@ -221,3 +222,10 @@ async def test_dns_failures_are_typed_and_one_origin_is_enough() -> None:
         assert len(both) == 1
         with pytest.raises(RateLimited):
             await found_often(dns(place.dns[0]))
+
+
+async def test_the_fallback_is_asked_when_our_dns_server_is_silent(rng: Random) -> None:
+    async with records() as place, await anyio.create_udp_socket(local_host="127.0.0.1") as silent:
+        ours = (SocketAddr(*silent.extra(SocketAttribute.local_address)),)
+        one = DnsRecords(("a.example",), ours, tuple, rng, Tally(), timeout_s=0.5, fallback=(place.dns[0],))
+        assert len(await found(one)) == 1

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.mark.parametrize("is_alone", [True, False])
-@pytest.mark.parametrize("count", [1, 64, 1000])
+@pytest.mark.parametrize("count", [1, 64, pytest.param(1000, marks=pytest.mark.long)])
 async def test_requests_stay_within_the_budget(rng, monkeypatch, count, is_alone):
     async with pkarr_world(rng, monkeypatch) as world:
         ada = world.member()
