@@ -83,3 +83,15 @@ def test_a_link_that_was_used_twice_hands_over_only_after_a_decision():
     assert conversations._next_heir() is None
     ada.end(ada.find(phone.device.endpoint_id))
     assert conversations._next_heir().key != phone.device.endpoint_id
+
+
+@in_town
+async def test_a_mark_clears_the_badge_until_the_next_message(town):
+    ada = await founder(town, is_group=False)
+    ben = await guest(town, ada)
+    for _ in range(2):
+        await send(ben, {"text": "hello"})
+        await sleep(1)
+        assert await count(ada, unread=True) == 1
+        await ada.call("topic.mark_read")
+        assert await count(ada, unread=True) == 0

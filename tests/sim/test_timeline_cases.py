@@ -16,7 +16,7 @@ from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark
 from sim.family import count, founder, guest, listed, send
 from sim.timeline import data_of
-from sim.town.system import released_program
+from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 
