@@ -104,12 +104,12 @@ async def test_an_invitation_never_becomes_a_name():
     async with nodes(2) as (ada, ben):
         topic = await join(ada, topic="staff", key_hex=KEY.hex())
         text = await invite(ada, topic)
-        for damaged in (text[:-9], text[:100], text[4:], text[:90] + text[91:], f"{text} {text}"):
+        for damaged in (text[:-9], text[:100], text[4:], text[:90] + text[91:]):
             details = await refused(ben, "invalid_params", "topic.join", topic=damaged)
             assert (details["path"], text[30:60] in details["reason"]) == ("topic", False)
         await refused(ben, "invalid_params", "topic.join", topic=text, password="x")
         assert await listed(ben) == []
-        for pasted in (text, f' "{text.upper()}"\n', f"{text[:7]}\n{text[7:]}"):
+        for pasted in (text, f"{text} {text}", f' "{text.upper()}"\n', f"{text[:7]}\n{text[7:]}"):
             joined = await ben.call("topic.join", topic=pasted)
             assert [joined[name] for name in ("topic_id", "access", "name", "note")] == [
                 topic,

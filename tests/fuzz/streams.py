@@ -47,7 +47,11 @@ async def _converse(script: Script) -> None:
     topic = SimpleNamespace(is_open=True, keys=KEYS, access=access)
     exchange = Exchange(
         _Silent(timer_queue=_Silent()),
-        _Silent(own_id=OWN, leases=_Silent()),
+        _Silent(
+            own_id=OWN,
+            leases=_Silent(),
+            links=_Silent(bandwidth=_Silent(up_bytes_per_s=0, down_bytes_per_s=0)),
+        ),
         SimpleNamespace(find=lambda _: topic, require=lambda _: topic),
         _Silent(),
     )

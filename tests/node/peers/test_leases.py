@@ -8,7 +8,7 @@ from kukuri_sidecar.errors import LimitReached, Refused
 from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.node.peers.dial_scheduler import MAX_PARALLEL_DIALS
-from kukuri_sidecar.node.peers.leases import IDLE_S
+from kukuri_sidecar.node.peers.leases import IDLE_S, LISTENER_IDLE_S
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.pool import MAX_SPARE_CONNECTIONS
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
@@ -112,7 +112,7 @@ async def test_another_protocols_connection_stays_for_its_own_leases_only(world)
     connection.send(0, b"more follows")
     await anyio.sleep(3 * IDLE_S)
     connection.send(0, b"", end=True)
-    assert await until(lambda: connection.is_closed) == pytest.approx(IDLE_S, rel=0.025)
+    assert await until(lambda: connection.is_closed) == pytest.approx(LISTENER_IDLE_S, rel=0.025)
     assert server.peers.connected == 1
 
 

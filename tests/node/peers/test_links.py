@@ -28,6 +28,7 @@ class Connection:
     is_closed: bool = False
     is_iroh: bool = False
     dialled_at: float = -inf
+    rtt_s: float | None = None
 
 
 def record(*connections, is_last_finishing=False):
