@@ -281,3 +281,14 @@ def test_a_few_messages_evict_at_once(count):
 def test_a_tombstone_has_the_highest_number_and_the_latest_date_of_what_was_evicted():
     store = store_of([(1, 1, NOW_MS - 5), (1, 2, NOW_MS - 9), (1, 3, NOW_MS)], HistoryLimits(1, 1, 999))
     assert store.database.query("SELECT evicted, evicted_time FROM sources") == [(2, NOW_MS - 5)]
+
+
+@pytest.mark.parametrize("max_bytes", [39, 40, 41])
+def test_only_a_raised_limit_asks_for_the_evicted_again(max_bytes):
+    numbers = [(1, seq, NOW_MS - 100 + seq) for seq in range(1, 61)]
+    store = store_of(numbers, HistoryLimits.forever(40))
+    evicted = sorted({position(*one) for one in numbers} - set(positions(store)))
+    store = new_store(HistoryLimits.forever(max_bytes), store.database)
+    settle(store)
+    assert set(store.wanted(Kind.MESSAGE, evicted)) == {max_bytes > 40}
+    assert (store.floor(Kind.MESSAGE) <= evicted[0]) == (max_bytes > 40)

@@ -93,3 +93,15 @@ def test_partners_are_bounded(table: RelayTable, monkeypatch: pytest.MonkeyPatch
     for secret in (TWO, THREE):
         table.receive("a", wire.encode_datagram(secret.endpoint_id, b"x"))
     assert table.closed("a") == [SendToClient("c", wire.encode_gone(ID_ONE))]
+
+
+@pytest.mark.parametrize("order", ["abc", "acb", "bac", "bca", "cab", "cba"])
+def test_the_newest_is_served_whichever_closes(rng: Random, order: str) -> None:
+    table = RelayTable(rng, max_clients=4)
+    join(table, "sender", TWO)
+    for name in "abc":
+        join(table, name, ONE)
+    for count, name in enumerate(order, 1):
+        table.closed(name)
+        reached = table.receive("sender", wire.encode_datagram(ID_ONE, b"x"))
+        assert [one.to for one in reached] == sorted(order[count:])[-1:]

@@ -1,0 +1,22 @@
+"""A subscription that is resumed in the middle of a replay."""
+
+import json
+from itertools import product
+from unittest.mock import Mock
+
+from kukuri_sidecar.rpc.event_queue import EventQueue
+
+
+def test_a_second_resume_loses_and_repeats_nothing():
+    for first, taken, second in product(range(4), repeat=3):
+        queue = EventQueue(1, None, None, Mock())
+        queue.is_released = True
+        for number in range(5):
+            queue.push("topic", b'"number":%d}}' % number)
+        for count, after_seq in ((3, first), (taken, second)):
+            for _ in range(count):
+                queue.take()
+            queue.resume(after_seq, 0)
+        numbers = [json.loads(one)["params"].get("number") for one in iter(queue.take, None)]
+        assert numbers == list(range(second, 5)), (first, taken)
+        assert (queue.length, queue.bytes, queue.undelivered) == (0, 0, 0)
