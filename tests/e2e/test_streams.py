@@ -58,6 +58,8 @@ async def test_only_members_get_in_and_a_removal_cuts_their_streams():
         await bring(ada, topic, keeper, "keeper")
         for room, service in ((topic, web), (second, other)):
             await ada.call("stream.listen", topic_id=room, **WEB, **service.place)
+        spare = await ada.call("stream.listen", topic_id=topic, alpn="spare", **web.place)
+        await ada.call("stream.close", stream=spare["stream"])  # The others must go on listening.
         await refused(keeper, "mode_mismatch", "stream.forward", peer=ada.address, topic_id=topic, **WEB)
         await ada.call("stream.listen", alpn="unused", peers=[], port=1)
         await fails(keeper, web, await forward(keeper, ada), "not_listening")

@@ -22,8 +22,11 @@ from kukuri_sidecar.errors import DiskFull
 from kukuri_sidecar.node.backup import earlier, encryption, restoring, summary, writing
 from kukuri_sidecar.node.backup.amounts import Amount
 from kukuri_sidecar.node.backup.archive import SMALL_BYTES, packed, unpacked
+from kukuri_sidecar.node.backup.new_device import settle_device
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.trees import is_tree_of
+from kukuri_sidecar.node.storage import identity
+from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.bao import GROUP_BYTES, group_values, tree_of
 from kukuri_sidecar.wire.chaining_values import chunk_values
 from kukuri_sidecar.wire.hashes import content_hash
@@ -499,3 +502,12 @@ async def test_the_trees_of_a_fetched_folder_and_file_are_sound(tmp_path):
     for name in ("ada", "ben"):
         assert len(list((tmp_path / name).rglob("*.tree*"))) == 2
         assert not night(tmp_path / name, to=f"{name}.backup").is_damaged
+
+
+def test_each_new_device_keeps_the_keys_of_all_before_it(tmp_path):
+    profile, seeds = Profile(tmp_path, -1), []
+    for _ in range(3):
+        seeds.insert(0, identity.from_profile(profile)[0].seed)
+        settle_device(tmp_path, is_new=True)
+        assert [one.seed for one in identity.former_keys(profile)] == seeds
+    assert len(set(seeds)) == 3

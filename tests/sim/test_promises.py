@@ -95,3 +95,18 @@ async def test_a_mark_clears_the_badge_until_the_next_message(town):
         assert await count(ada, unread=True) == 1
         await ada.call("topic.mark_read")
         assert await count(ada, unread=True) == 0
+
+
+@in_town
+async def test_read_times_in_a_group_are_those_of_devices(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    await send(ben, {"text": "hello"})
+    await sleep(1)
+    read = {ben.laptop.id: int(town.unix_s * 1000)}
+    await sleep(1)
+    await send(ben, {"text": "hello"})
+    await sleep(1)
+    for index in ([], ["text"]):
+        await ada.call("topic.join", index=index)
+        assert await count(ada, read=read) == await count(ada, read=read, where={"text": "hello"}) == 1

@@ -16,7 +16,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.node.shared_state import replica
 from kukuri_sidecar.node.shared_state.files import STATE_STREAM
-from kukuri_sidecar.node.shared_state.host_calls import AHEAD_MS
+from kukuri_sidecar.node.shared_state.host_calls import AHEAD_MS, HostCall, seal
 from kukuri_sidecar.node.shared_state.merge import Batch, Opened
 from kukuri_sidecar.proto.history import state_exchange
 from kukuri_sidecar.proto.history.limits import MEMORY_STATE_BYTES
@@ -383,3 +383,11 @@ async def test_a_read_shows_no_commit_whose_event_is_still_to_come(village, tmp_
         seen.add((page["version"], len(page["entries"])))
         await anyio.sleep(0.1)
     assert seen == {(0, 0), (1, 1)}
+
+
+async def test_writes_of_one_commit_win_in_their_order_by_any_shared_key(village):
+    ada = await device(village)
+    calls = [HostCall(dict.fromkeys(keys.split(), b"")) for keys in (b"a b", b"c b", b"c", b"c")]
+    writes = seal(ada.replica.topic, ada.member.id, ada.replica.store, calls)
+    stamps = [one.write.envelope.ts_ms for one in writes]
+    assert stamps == sorted(set(stamps))
