@@ -1,10 +1,14 @@
 """The rules of the Python client's rooms that need no sidecar."""
 
 import pytest
+from kukuri_client.errors import RpcError
+from kukuri_client.restarts import Restarts
+from kukuri_client.rooms.files import add_copy
 from kukuri_client.rooms.joins import MAX_WAYS, Joins
 from kukuri_client.rooms.queries import NOT_PRIVATE, filters_of
 from kukuri_client.rooms.values import Entry
 from kukuri_client.rooms.watch import View
+from kukuri_client.rooms.writes import Writes
 
 
 def entry(key, value=None):
@@ -52,3 +56,36 @@ def test_an_empty_or_missing_value_never_widens_a_filter():
     for name in ("from_", "not_from", "with_person", "unread"):
         with pytest.raises(TypeError, match=name):
             filters_of(None, None, None, **{"with_person": NOT_PRIVATE, name: None})
+
+
+def test_a_read_waits_for_all_earlier_writes_and_no_later_one():
+    writes = Writes(None, None)
+    first, second, later = (writes.call("state.set") for _ in range(3))
+    _, _, read, _ = map(next, (first, second, writes.pass_by(), later))
+    for write in (first, second):
+        assert not read.poll()
+        write.close()
+    assert read.poll()
+
+
+@pytest.mark.parametrize(
+    "full", [{"kind": "disk_full"}, {"kind": "limit_reached", "details": {"limit": "blob_store_bytes"}}]
+)
+def test_a_file_without_room_for_a_copy_is_shared_where_it_lies(full):
+    def call(_, **params):
+        return (yield params)
+
+    steps = add_copy(call, "film", is_required=False)
+    assert next(steps) == {"path": "film", "copy": True}
+    assert steps.throw(RpcError("blob.add", {"code": 1, "message": "full", "data": full})) == {"path": "film"}
+    with pytest.raises(StopIteration) as end:
+        steps.send({})
+    assert end.value.value == {"copied": False}
+
+
+def test_the_pause_grows_anew_after_each_long_run(monkeypatch):
+    monkeypatch.setattr("kukuri_client.restarts.GOOD_LIFE_S", 0)
+    restarts = Restarts(1, lambda: None)
+    for _ in range(2):
+        restarts.on_prepared()
+        assert [restarts.next_pause_s() for _ in range(7)] == [1, 2, 4, 8, 16, 30, 30]

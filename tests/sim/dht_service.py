@@ -37,7 +37,7 @@ class SimDht:
     is_up: bool = True
     puts: list[tuple[float, MutableItem]] = field(default_factory=list)
     attempts: list[float] = field(default_factory=list)
-    # Old items that hostile nodes return before any other answer.
+    # Items that single nodes return before any other answer.
     replays: list[MutableItem] = field(default_factory=list)
     cancelled: int = 0
     _kept: dict[Target, tuple[MutableItem, float]] = field(default_factory=dict)
@@ -68,6 +68,8 @@ class SimDht:
                 self.attempts.append(anyio.current_time())
             yield _finished(command, Ending.NO_NODES, None)
             return
+        for item in self.replays:
+            yield ItemFound(command.lookup, item, SENDER)
         if isinstance(command, PutMutable):
             self.attempts.append(anyio.current_time())
             kept = self.item(command.item.target)
@@ -80,8 +82,6 @@ class SimDht:
             yield _finished(command, Ending.COMPLETE, WriteReport(NODES, 0, 0, 0, 0))
             return
         assert isinstance(command, GetMutable)
-        for item in self.replays:
-            yield ItemFound(command.lookup, item, SENDER)
         kept = self.item(MutableItem(command.public_key, 0, b"", b"").target)  # type: ignore[arg-type]
         if kept:
             yield ItemFound(command.lookup, kept, SENDER)

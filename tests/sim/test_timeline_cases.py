@@ -9,12 +9,12 @@ import pytest
 
 from kukuri_sidecar.errors import InvalidParams, LimitReached, NotPermitted, UnknownMessage
 from kukuri_sidecar.node.history import folding
-from kukuri_sidecar.node.history.queries import read_marks
+from kukuri_sidecar.node.history.queries import mark_sharing, read_marks
 from kukuri_sidecar.node.history.timeline.retraction import _retract_own
 from kukuri_sidecar.wire import read_mark
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark
-from sim.family import count, founder, guest, listed, send
+from sim.family import count, founder, guest, listed, send, start
 from sim.timeline import data_of
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
@@ -213,3 +213,38 @@ async def test_a_room_has_no_index_until_its_first_folded_call(town):
     assert history.index is None
     assert await count(ada, folded=True) == 1
     assert history.index.is_timeline
+
+
+@in_town
+async def test_a_queued_message_with_a_time_limit_is_stored_once_it_is_sent(town):
+    ada = await founder(town, is_group=False)
+    await ada.call("topic.publish", payload_b64="e30=", if_isolated="queue", queue_ttl_ms=60_000)
+    assert await count(ada) == 0
+    ben = (await start(town)).laptop  # With a history, he would hand the message back.
+    assert await ben.join(topic="square", bootstrap=[ada.laptop.id]) == ada.topic_id
+    await sleep(10)
+    assert await count(ada) == 1
+
+
+@in_town
+async def test_a_mark_that_moves_while_it_is_written_reaches_the_other_device(town, monkeypatch):
+    monkeypatch.setattr(mark_sharing, "POLL_S", 3)
+    ada = await founder(town)
+    phone, ben = await guest(town, ada, "device"), await guest(town, ada)
+    for text in "ab":
+        await send(ben, {"text": text})
+        await sleep(1)
+        await ada.call("topic.mark_read")
+    await sleep(8)
+    assert [await count(phone, unread=one) for one in (None, True)] == [2, 0]
+
+
+@in_town
+async def test_the_mark_of_all_private_messages_stays_on_its_device(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    await send(ben, {"text": "psst"}, person=ada.who)
+    await sleep(1)
+    await ada.call("topic.mark_read", with_person=True)
+    await sleep(3)
+    assert ben.laptop.sidecar.node.shared_states.open[bytes.fromhex(ben.topic_id)].store.size_bytes == 0

@@ -7,7 +7,10 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
 import { Joins, MAX_PEERS } from "../joins.mjs";
+import { LastingNames } from "../lasting_names.mjs";
+import { Session } from "../page/bridge_session.mjs";
 import { Permissions } from "../page/permissions.mjs";
+import { encode, toBase64 } from "../payload.mjs";
 import { filtersOf } from "../queries.mjs";
 import { State } from "../state.mjs";
 
@@ -59,4 +62,29 @@ test("a rejoin has the peers and limits of all joins, and no link of a remembere
 test("an empty or missing value never widens a filter", () => {
   assert.deepEqual(filtersOf("count", { from: [], notFrom: "ada" }, []), { from: [], notFrom: ["ada"] });
   for (const name of ["from", "notFrom", "withPerson", "unread"]) assert.throws(() => filtersOf("count", { [name]: undefined }, []), TypeError);
+});
+
+test("a page frees only the cursors that it holds in the present process", async () => {
+  const freed = [];
+  let cursor = 0;
+  const sidecar = { state: {}, onState: new Set(), call: async (...call) => freed.push(call) };
+  const permissions = { requireCommand() {}, call: (pass, method, params) => pass(method, params) };
+  const session = new Session({ sidecar, call: async () => ({ cursor: ++cursor }) }, permissions);
+  const follow = () => session.answer("call", { method: "topic.follow" }, new AbortController());
+  await follow();
+  for (const restarted of sidecar.onState) restarted();
+  await follow();
+  await session.close();
+  assert.deepEqual(freed, [["topic.unfollow", { cursor: 2 }]]);
+});
+
+test("a name whose read has failed is read again", async () => {
+  const shown = [];
+  const room = { group: { view: { standing: "active", people: [] } }, renamed: (name) => shown.push(name) };
+  const names = Object.assign(new LastingNames(room), { isOn: true });
+  room.read = () => Promise.reject(new Error("the process has ended"));
+  await names.refresh();
+  room.read = async () => ({ value_b64: toBase64(encode("Family")) });
+  await names.refresh();
+  assert.deepEqual(shown, ["Family"]);
 });

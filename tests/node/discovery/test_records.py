@@ -286,3 +286,12 @@ async def test_without_any_node_the_source_is_offline_but_not_in_the_first_momen
     with pytest.raises(Offline):
         await world.found()
     assert BOOTSTRAP_PATIENCE_S <= anyio.current_time() - start < BOOTSTRAP_PATIENCE_S + 1
+
+
+async def test_a_later_record_on_a_single_node_is_outdated_at_once(rng: Random) -> None:
+    world = World(rng)
+    later = sign_endpoint_data(OURS, EndpointData((THERE,), ()), now_us() + 60_000_000).to_item()
+    world.dht.replays.append(later)
+    await world.records.publish(EndpointData((HERE,), ()))
+    assert world.kept
+    assert world.kept.seq > later.seq

@@ -229,3 +229,21 @@ async def test_the_fallback_is_asked_when_our_dns_server_is_silent(rng: Random) 
         ours = (SocketAddr(*silent.extra(SocketAttribute.local_address)),)
         one = DnsRecords(("a.example",), ours, tuple, rng, Tally(), timeout_s=0.5, fallback=(place.dns[0],))
         assert len(await found(one)) == 1
+
+
+async def test_a_record_from_the_future_hides_none_at_a_slower_relay() -> None:
+    now_us, has_first, seen = wall_ms() * 1000, anyio.Event(), []
+    stamps = [now_us + 3_600_000_000, now_us]
+    unsent = iter(stamps)
+
+    async def answer(_: HttpRequest) -> HttpReply:
+        if (stamp := next(unsent)) == now_us:
+            await has_first.wait()
+        packet = sign_endpoint_data(THEIRS, EndpointData((GLOBAL,), ()), stamp)
+        return HttpReply(200, body=packet.to_relay_payload())
+
+    async with relay(answer) as one, relay(answer) as other, provider(one, other) as we:
+        async for record in we.resolve(THEIRS.endpoint_id):
+            seen.append(record)
+            has_first.set()
+    assert seen == [Discovered(THEIRS.endpoint_id, (GLOBAL,), (), "pkarr", stamp) for stamp in stamps]

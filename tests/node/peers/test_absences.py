@@ -9,7 +9,7 @@ from kukuri_sidecar.errors import DialTimeout, Refused
 from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.node.peers.absences import MAX_SILENT_ADDRESSES, NUDGE_FOR_S
 from kukuri_sidecar.node.peers.dial_backoff import MAX_TRIED, QUICK_DIALS, REFUSED_PAUSE_S, DialBackoff
-from kukuri_sidecar.node.peers.nudges import ANSWERS_PER_S, MAX_NUDGED, NEWS_BURST, PAUSE_MAX_S
+from kukuri_sidecar.node.peers.nudges import ANSWERS_PER_S, MAX_NUDGED, NEWS_BURST, PAUSE_MAX_S, Nudges
 from kukuri_sidecar.node.service import NetworkChange
 from kukuri_sidecar.proto.demux import NUDGE_ANSWER_BYTES, NUDGE_BYTES, Kind, classify
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
@@ -219,3 +219,18 @@ async def test_so_many_silent_places_are_remembered(world, over):
     assert a.peers.fill()["silent_addresses"][0] == MAX_SILENT_ADDRESSES + min(over, 0)
     backoff.note_tried(range(MAX_TRIED + over))
     assert backoff.has_tried([0]) == (over <= 0)
+
+
+async def test_the_answer_of_each_nudged_host_name_is_heard(world, monkeypatch):
+    async def resolve_host(name):
+        return [SocketAddr(STRANGER.host, name.port)]
+
+    monkeypatch.setattr("kukuri_sidecar.node.peers.nudges.resolve_host", resolve_host)
+    node, sent, heard = await world.node(), [], []
+    nudges = Nudges(node.context, sent.extend, lambda _, peer: heard.append(peer))
+    async with anyio.create_task_group() as nudges.tasks:
+        nudges.start(HostPort("ada.example", 1), b"ada", QUIET_S)
+        nudges.start(HostPort("ben.example", 2), b"ben", QUIET_S)
+        await anyio.sleep(PAUSE_MAX_S + 1)
+    nudges.received([(ANSWER, address) for _, address in sent])
+    assert sorted(heard) == [b"ada", b"ben"]

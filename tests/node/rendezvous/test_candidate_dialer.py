@@ -9,7 +9,8 @@ import anyio
 import pytest
 
 from kukuri_sidecar.events import Event, PeerFoundEvent
-from kukuri_sidecar.node.peers.dial_backoff import QUICK_DIALS
+from kukuri_sidecar.node.peers.dial_backoff import QUICK_DIALS, DialBackoff
+from kukuri_sidecar.node.peers.records import PeerRecord
 from kukuri_sidecar.node.rendezvous.candidate_dialer import (
     ASK_AGAIN_S,
     FIRST_PARALLEL_DIALS,
@@ -274,3 +275,12 @@ async def test_the_id_of_a_neighbor_is_no_candidate() -> None:
         one.topic.neighbors = [PEER]
         await one.meet.run(every_second(PEER, other, seconds=1))
         assert one.topic.members == [other]
+
+
+@pytest.mark.parametrize(("after_join_s", "failures"), [(-1, 0), (1, 3)])
+async def test_a_join_ends_only_an_earlier_back_off_of_a_found_id(after_join_s: int, failures: int) -> None:
+    backoff = DialBackoff(failures=3, last_at=anyio.current_time() + after_join_s)
+    async with search() as one:
+        one.peers.absences._records[PEER] = PeerRecord(backoff=backoff)
+        await one.meet.run(every_second(PEER, seconds=1))
+    assert backoff.failures == failures

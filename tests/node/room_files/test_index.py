@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 
 from kukuri_sidecar.errors import DiskFull, StorageError
+from kukuri_sidecar.node.blobs.records import Held, Use
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.room_files import index as module
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE
@@ -263,3 +264,18 @@ def test_interrupted_files_are_bounded_and_go_with_their_reference(index, over):
         gone = index.failed(A, name, SHARED)
     assert gone == [(A, b"old")] * (over > 0)
     assert refer(index, b"new", 2) == [(A, b"new")]
+
+
+@pytest.mark.parametrize("uses", [(True, False), (False, True), (False, False)])
+def test_a_file_is_private_if_any_of_its_uses_is(uses):
+    held = Held(1, 0, None, (A.hex(),))
+    for is_encrypted in uses:
+        held = held.with_use(Use(A.hex(), A.hex(), is_encrypted=is_encrypted))
+    assert held.is_encrypted == any(uses)
+
+
+def test_each_room_has_its_own_trash(index):
+    for room in (A, B):
+        index.trash.put(room, b"f")
+    assert index.trash.take(A, b"f")
+    assert [index.trash.has(room, b"f") for room in (A, B)] == [False, True]

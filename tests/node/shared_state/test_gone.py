@@ -1,11 +1,13 @@
 """The allowance of devices that have gone, and the bound on the values that they replace."""
 
+from contextlib import closing
 from itertools import count
+from sqlite3 import connect
 
 import pytest
 
 from kits.group_kit import NOW_MS, admitted, founded
-from kukuri_sidecar.node.shared_state.gone import ROW_BYTES, Gone
+from kukuri_sidecar.node.shared_state.gone import ROW_BYTES, Gone, GoneTables
 from kukuri_sidecar.node.shared_state.layouts import Layouts
 from kukuri_sidecar.node.shared_state.merge import SCHEMA, Batch, Opened
 from kukuri_sidecar.node.shared_state.store import StateStore
@@ -75,3 +77,22 @@ def test_a_flood_of_deletion_marks_is_bounded(is_first, most, outcome):
         one.write(one.eve, {b"%d" % at: None}, is_first=is_first)
     assert most - 400 < one.store.size_bytes <= most
     assert one.write(one.ada, {b"plan": bytes(9_000)}).outcome == outcome
+
+
+def test_a_forgotten_value_gives_its_space_back():
+    one = Scene()
+    old, late = one.write(one.ada, {b"plan": b"ours"}).write, one.write(one.eve, {b"plan": None}).write
+    with closing(connect(":memory:")) as sql:
+        sql.execute("CREATE TABLE entries (write BLOB)")
+        tables = GoneTables(sql, None, Gone(allowance_bytes=LIMIT))
+        assert tables.keep(old, old.items[0].slot, late, b"") == "kept"
+        tables.forget(1)
+        assert tables.close().kept_bytes == (0, 0, 0)
+
+
+@pytest.mark.parametrize("deleted", [b"a", b"b"])
+def test_a_deletion_takes_no_value_past_the_limit(deleted):
+    one, small = Scene(), {b"a": b"1", b"b": b"2"}
+    assert one.write(one.ada, small | {b"filler": bytes(LIMIT // 2)}).outcome == "taken"
+    changes = {key: None if key == deleted else bytes(LIMIT // 2) for key in small}
+    assert one.write(one.ada, changes).outcome == "full"

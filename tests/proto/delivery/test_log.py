@@ -1,10 +1,13 @@
 """The bounds of the log and of the set of delivered numbers."""
 
+from types import SimpleNamespace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from kukuri_sidecar.proto.delivery import log as limits
+from kukuri_sidecar.proto.delivery.answers import _oldest
 from kukuri_sidecar.proto.delivery.log import ENTRY_BYTES, KEEP_S, MAX_LOG_BYTES, Log, Logged, Session
 from kukuri_sidecar.proto.delivery.number_set import MAX_RANGES, NumberSet
 
@@ -82,3 +85,13 @@ def test_a_session_never_overstates_how_far_it_was(pauses: list[float], share: f
     moment = share * now
     assert session.next_at(moment) <= max((number for at, number in moves if at < moment), default=0)
     assert len(session.marks) <= limits.MAX_MARKS
+
+
+@pytest.mark.parametrize(("awaited", "oldest"), [(1, 1), (2, 2), (4, 3)])
+def test_a_message_that_is_still_awaited_is_not_called_gone(awaited: int, oldest: int) -> None:
+    log = Log()
+    session = log.session(TOPIC, b"key")
+    log.add(session, 3, Logged(b"third", 0.0, PEER, 0))
+    session.next = awaited
+    without_history = SimpleNamespace(driver=SimpleNamespace(store=None))
+    assert _oldest(without_history, session, 1) == oldest
