@@ -796,7 +796,7 @@ export interface GroupChangeResult {
   note: string | null;
 }
 
-/** The result of `group.members` has changed: other people, or this node's own `standing`. */
+/** The result of `group.members` has changed: its people, `pending_handovers` or `standing`. */
 export interface GroupChangedEvent {
   type: "group.changed";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -955,6 +955,8 @@ export interface GroupMembersResult {
   doubt: "admitter_removed" | "invitation_withdrawn" | "inviter_removed" | "removed_meanwhile" | "remover_removed" | null;
   /** true: if this node leaves, no device can invite or remove. Ask the user before leaving. */
   is_last_admin: boolean;
+  /** Linked devices to which this node has yet to send earlier private messages' keys. */
+  pending_handovers: Array<string>;
 }
 
 /** Params of the methods that need only the group. */
@@ -2839,7 +2841,7 @@ export interface TopicLeaveParams {
 export interface TopicLeaveResult {
   /** `left` or, with `forget: false`, `paused`. Unchanged if a cursor remains. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** A warning for the user, if there is one: no member may hold what this device has written, or the group has lost its last admin. */
+  /** A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group has lost its last admin or this person's key. */
   note?: string;
 }
 

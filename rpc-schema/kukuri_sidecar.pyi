@@ -742,7 +742,7 @@ class GroupChangeResult(TypedDict, total=False):
     """A warning in English."""
 
 class GroupChangedEvent(EventHeader, total=False):
-    """The result of `group.members` has changed: other people, or this node's own `standing`."""
+    """The result of `group.members` has changed: its people, `pending_handovers` or `standing`."""
     type: Required[Literal["group.changed"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -888,6 +888,8 @@ class GroupMembersResult(TypedDict, total=False):
     """Why this node is in doubt; null: it is not."""
     is_last_admin: Required[bool]
     """true: if this node leaves, no device can invite or remove. Ask the user before leaving."""
+    pending_handovers: Required[list[str]]
+    """Linked devices to which this node has yet to send earlier private messages' keys."""
 
 class GroupParams(TypedDict, total=False):
     """Params of the methods that need only the group."""
@@ -2631,7 +2633,7 @@ class TopicLeaveResult(TypedDict, total=False):
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
     """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains."""
     note: str
-    """A warning for the user, if there is one: no member may hold what this device has written, or the group has lost its last admin."""
+    """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group has lost its last admin or this person's key."""
 
 class TopicListParams(TypedDict, total=False):
     """Params of `topic.list`."""

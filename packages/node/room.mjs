@@ -133,6 +133,10 @@ export class Room {
     return (this.#group.view.in_doubt ?? []).map(({ endpoint_id: id, device_only: deviceOnly, ...rest }) => ({ id, deviceOnly, ...rest }));
   }
 
+  get pendingHandovers() {
+    return [...(this.#group.view.pending_handovers ?? [])];
+  }
+
   get isLastAdmin() {
     return this.#group.view.is_last_admin ?? false;
   }

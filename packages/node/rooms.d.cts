@@ -489,6 +489,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly inDoubt: RoomDoubt[];
   /** If this device leaves, nobody can invite. */
   readonly isLastAdmin: boolean;
+  /** Linked devices to which this one has yet to send earlier private messages. `people` fires when it changes. */
+  readonly pendingHandovers: string[];
   /** It needs the option `state`, or an invitation to a room with it. */
   readonly state: SharedState<Value, ValueIn>;
   /** Returns a function that removes the listener. */

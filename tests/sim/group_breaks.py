@@ -69,6 +69,7 @@ BREAKS = {
     "older-invitations": (Group, "judge", "if asking.predates_removal(via, grants) or", "if False and"),
     "missed-removals": (Roster, "_does_count", "self.is_overtaken(entry)", "False"),
     "referrals": (Exchange, "_has_referral", "return is_level", "return False"),
+    "known-links": (Group, "end", 'in (None, "expired")', "in ()"),
     "known-invitations": (Group, "_known_invitations", "terms.uses > 1 or ", ""),
     "strangers-tried": (Exchange, "_try", "examine(group, peer, session.offered)", "True"),
     "strangers-heard": (Exchange, "_try", "examine(group, peer, session.offered)", "False"),

@@ -1,4 +1,4 @@
-"""The fourteen invariants of groups. Each check names its number; only honest devices are judged.
+"""The fifteen invariants of groups. Each check names its number; only honest devices are judged.
 
  1. Equal sets of records give equal states, in any order of arrival.
  2. No further record revives an ended grant.
@@ -14,6 +14,7 @@
 12. Nobody is out unless somebody named them, or they are listed as in doubt.
 13. What a staying member once held ends up at every staying member, unless it was lost in a restore.
 14. Whom a rightful admin has removed is active only by a decision or invitation that knew of the removal.
+15. A device's removal leaves no link of its person open that the remover knew.
 """
 
 from __future__ import annotations
@@ -137,6 +138,14 @@ class Judge(Watcher):
             require(
                 node.met[peer].all_ends <= node.view.names, 3, f"{node} hands over before it has heard {peer}"
             )
+
+    def links(self, node: Node, person: bytes) -> None:
+        """Judge a device that has just removed one of this person's."""
+        for name in node.view.live:
+            if self.model.rights[name].kind == "link" and self.model.rights[name].person == person:
+                require(
+                    not node.view.is_open(name, bytes(32), node.wall_ms()), 15, f"{node} leaves a link open"
+                )
 
     def stores(self) -> None:
         for node in self.net.honest:

@@ -412,8 +412,11 @@ class Run:
 
     def end(self, node: Node, target) -> None:
         is_removal = target.kind == "person" and target is not node.group.own.person
+        is_other_device = target.kind == "device" and target is not node.group.own
         node.group.end([target])
         node.note()
+        if is_other_device:
+            self.judge.links(node, target.person.id)
         rights = [self.net.model.rights[one] for one in node.view.live if is_removal]
         require(
             not any(one.terms and one.terms.uses > 1 for one in rights if one.kind == "invitation"),

@@ -80,9 +80,9 @@ def test_a_link_that_was_used_twice_hands_over_only_after_a_decision():
         request = phone.requests()[-1]
         member.admit(member.judge(request)[0], request)
     group_kit.level(ada, *members)
-    assert conversations._next_heir() is None
+    assert conversations.next_heir() is None
     ada.end(ada.find(phone.device.endpoint_id))
-    assert conversations._next_heir().key != phone.device.endpoint_id
+    assert conversations.next_heir().key != phone.device.endpoint_id
 
 
 @in_town

@@ -36,7 +36,7 @@ class GroupChange(Struct):
 
 
 class GroupChangedEvent(Event, tag="group.changed"):
-    """The result of `group.members` has changed: other people, or this node's own `standing`."""
+    """The result of `group.members` has changed: its people, `pending_handovers` or `standing`."""
 
     topic_id: TopicIdHex
     standing: StandingField

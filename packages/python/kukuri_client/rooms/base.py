@@ -98,6 +98,11 @@ class RoomBase:
         return self._state.group.view.in_doubt
 
     @property
+    def pending_handovers(self) -> list[str]:
+        """Linked devices to which this one has yet to send earlier private messages."""
+        return list(self._state.group.view.pending_handovers)
+
+    @property
     def is_last_admin(self) -> bool:
         """Whether nobody can invite once this device has left."""
         return self._state.group.view.is_last_admin

@@ -101,6 +101,7 @@ class View:
     doubt: DoubtReason | None = None
     in_doubt: list[Doubt] = field(default_factory=list)
     is_last_admin: bool = False
+    pending_handovers: list[str] = field(default_factory=list)
 
 
 class Room(Protocol):
@@ -227,6 +228,7 @@ class Group:
             told.get("doubt"),
             in_doubt,
             told.get("is_last_admin", False),
+            told.get("pending_handovers", []),
         )
         if view != self.view:
             before, self.view = self.view, view

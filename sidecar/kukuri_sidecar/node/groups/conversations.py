@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.events import GroupChangedEvent
 from kukuri_sidecar.node.groups.log_file import NOTE, LogFile
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.storage.writer import Writer
@@ -55,7 +56,7 @@ class Conversations:
             self._opener = Opener(history, group, self._access)
         if self._opener:
             self._opener.committed()
-        if history.topic.is_open and (heir := self._next_heir()):
+        if history.topic.is_open and (heir := self.next_heir()):
             from kukuri_sidecar.node.groups.handover import Handover
 
             self._handover = self._handover or Handover(history, self._access, self._topics, self._handed)
@@ -73,24 +74,38 @@ class Conversations:
         if self._opener:
             await self._opener.secure()
 
+    @property
+    def has_open_promise(self) -> bool:
+        """Whether a link that has promised a handover can still be used."""
+        return any(not self._group.obstacle(link) for link in self._promises())
+
+    def heirs(self) -> list[Grant]:
+        """Return the devices that still wait for a handover, also after this one has left."""
+        roster, own_id = self._group.roster, self._group.device.endpoint_id
+        users = (one for link in self._promises() for one in roster.users_of(link))
+        return [
+            one for one in users if one.key != own_id and roster.is_active(one) and one.id not in self.notes
+        ]
+
+    def next_heir(self) -> Grant | None:
+        """Return a device whose handover can be made now."""
+        # If a link was used twice, one of the two may be a thief, so both wait for an admin's decision.
+        sure = (one for one in self.heirs() if not self._group.roster.is_excess(one))
+        return next(sure, None) if self._group.own else None
+
+    def _promises(self) -> list[Grant]:
+        own, grants = self._group.own, filter(None, map(self._group.log.grants.get, self.notes))
+        return [one for one in grants if one.kind == "link" and (own is None or one.person is own.person)]
+
     def _has_come_later(self) -> bool:
         devices = (self._group.device, *self._group.keyring.former)
         grants = (grant for one in devices for grant in self._group.log.devices_with(one.endpoint_id))
         return any(one.kind == "device" and not is_first_device(one) for one in grants)
 
-    def _next_heir(self) -> Grant | None:
-        roster, own = self._group.roster, self._group.own
-        links = filter(None, map(roster.log.grants.get, self.notes))
-        for device in (one for link in links for one in roster.users_of(link)):
-            is_ours = own and device is not own and device.person is own.person
-            # If a link was used twice, one of the two may be a thief, so both wait for an admin's decision.
-            is_sure = roster.is_active(device) and not roster.is_excess(device)
-            if is_ours and is_sure and device.id not in self.notes:
-                return device
-        return None
-
     def _handed(self, device: bytes) -> None:
         self.notes.append(device)
         if self._file:  # If this fails, the next run hands over again.
             self._writer.submit(partial(self._file.append, [NOTE + device]))
+        if history := self._histories.get(topic_id := self._group.keys.topic_id):
+            history.topic.context.emit(GroupChangedEvent(topic_id.hex(), self._group.standing, []))
         self.update()

@@ -28,6 +28,7 @@ from kukuri_sidecar.node.replication.stream import BUSY_BYTES
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.joining import Joining
+from kukuri_sidecar.node.topics.leaving import CONNECT_S
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.core import sample
@@ -90,6 +91,7 @@ class Membership:
     def __init__(self, service: Owner, topic: Topic, group: Group, file: LogFile | None) -> None:
         self.group, self.access = group, _SavedAccess(group)
         self.people = People(group)
+        self._histories = service.history.open
         self._retractions = Retractions(topic, group, self.access, service.history, self._swept)
         self.changed = anyio.Event()  # Set, and replaced, after each event for the host.
         self.topic, self._context = topic, topic.context
@@ -165,6 +167,17 @@ class Membership:
         self.group.keys = keys
         self.topic.settings = replace(self.topic.settings, keys=keys)
 
+    async def finish_handovers(self) -> None:
+        """Wait for the promised handovers, as long as somebody is there to take them."""
+        conversations, met_at = self.conversations, anyio.current_time()
+        while self.topic.is_open and self.group.is_in and anyio.current_time() < met_at + CONNECT_S:
+            # Catching up may show that a link has been used.
+            if not (conversations.next_heir() or (conversations.has_open_promise and not self.has_caught_up)):
+                return
+            if self.topic.join.neighbors:
+                met_at = anyio.current_time()
+            await anyio.sleep(POLL_S)
+
     def farewell(self) -> None:
         """End this device, and with the last one its person."""
         if self.group.own and self.topic.is_open:
@@ -196,6 +209,12 @@ class Membership:
         """Whether the record that lets this device in is on its way to the disk."""
         own = self.group.own
         return self._is_saving and own is not None and own.made[0].index >= self.access.saved
+
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether this device has a neighbour, and has fetched what that holds."""
+        history = self._histories.get(self.topic.topic_id)
+        return bool(self.topic.join.neighbors and history and history.catch_up.synced is not None)
 
     async def saved(self, *, may_cancel: bool = False) -> None:
         """Wait until the records that there are now are on the disk, or that has failed."""
@@ -438,10 +457,12 @@ class Membership:
             self._has_chores = False
             if self.topic.join.neighbors:  # Somebody else may have done them.
                 self.group.do_chores()
+                if self.has_caught_up:
+                    self.group.withdraw_outdated_links()
                 self._pump(now)
             self._book_chores(RETRY_S)
 
-        if not self._has_chores and self.group.has_chores():
+        if not self._has_chores and (self.group.has_chores() or self.group.outdated_links()):
             self._has_chores = True
             self._context.timer_queue.set((self, "chores"), anyio.current_time() + wait_s, do)
 

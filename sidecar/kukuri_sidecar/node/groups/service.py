@@ -24,6 +24,7 @@ from kukuri_sidecar.node.topics.topics import Joined, Topics
 from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.private_topic import TopicKeys
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.groups.membership import Membership
@@ -92,9 +93,13 @@ class Groups(Service):
         membership = self.open.get(topic_id)
         return membership.group.standing if membership else None
 
-    def join_warning(self, topic_id: TopicId) -> str | None:
-        """Warn a restored device that was removed, until it is in again."""
+    def join_warning(self, topic_id: TopicId, offer: TopicKeys | None) -> str | None:
+        """Warn of a link that does nothing, and warn a restored device that was removed until it is back."""
         membership = self.open.get(topic_id)
+        if membership and membership.group.is_in and isinstance(offer, GroupKeys):
+            from kukuri_sidecar.node.groups.warnings import of_link
+
+            return of_link(membership.group, offer)
         if not (self._is_restored and membership) or membership.group.is_in:
             return None
         grants = membership.group.log.devices_with(self.context.secret.endpoint_id)
@@ -148,6 +153,11 @@ class GroupPart(Part):
         """Ask to be let in, now that the disk has the keys that an admission would be for."""
         if self._membership and not (self.topic.unsaved and self.topic.settings.remember):
             self._membership.keys_saved()
+
+    async def finish_writing(self) -> None:
+        """Hand over the private conversations that links have promised."""
+        if self._membership:
+            await self._membership.finish_handovers()
 
     def farewell(self) -> None:
         """Tell the members that this device leaves."""

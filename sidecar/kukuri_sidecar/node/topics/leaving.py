@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.proto.history.exchange import HistoryExchange
 
 LONGEST_S = 20.0
+WRITING_S = 15.0  # Last writes may take this much of it, so that there is time to deliver them.
 STALLED_S = 5.0  # The wait ends if no neighbour takes anything for this long.
 CONNECT_S = 5.0  # A topic may take this long after a join to get its first neighbour.
 POLL_S = 0.005
@@ -36,7 +37,7 @@ async def hand_over(topic: Topic, exchange: HistoryExchange, wake: Callable[[], 
             stalled_s = patience_s(STALLED_S, rtt_s, EXCHANGE_ROUND_TRIPS)
             is_moving = now < exchange.handover_moved_at(began_at, now) + stalled_s
             is_in = topic.is_open and topic.access.is_admitted
-            if not (is_in and (is_connecting or is_moving)) or now >= began_at + LONGEST_S:
+            if not (is_in and (is_connecting or is_moving)):
                 return False
             wake()
             await anyio.sleep(POLL_S)

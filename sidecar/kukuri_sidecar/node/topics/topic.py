@@ -109,6 +109,9 @@ class Part:
     def leaving(self) -> None:
         """Handle the start of a leave, which may wait and may still be cancelled."""
 
+    async def finish_writing(self) -> None:
+        """Write what must not be lost by leaving. It is cancelled if it takes too long."""
+
     async def hand_over(self) -> bool:
         """Wait for a neighbour to hold what we have written, and return whether one does."""
         return True

@@ -545,8 +545,15 @@ class Topics(Service):
     async def _hand_over(self, topic: Topic) -> bool:
         if not (topic.settings.history or topic.settings.state_bytes):
             return True
-        self._turns.close(topic.topic_id)
-        return await topic.hand_over()
+        from kukuri_sidecar.node.topics import leaving
+
+        with anyio.move_on_after(leaving.LONGEST_S):
+            with anyio.move_on_after(leaving.WRITING_S):
+                for part in topic.parts:
+                    await part.finish_writing()
+            self._turns.close(topic.topic_id)
+            return await topic.hand_over()
+        return False
 
     def _close(self, topic: Topic, state: TopicState) -> None:
         self.swarm.pump()  # The last batch needs the topic's size limit and its neighbours.

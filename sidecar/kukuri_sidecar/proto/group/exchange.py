@@ -17,7 +17,7 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import ENTRY_BYTES
 from kukuri_sidecar.proto.group.referrals import Referrals
 from kukuri_sidecar.proto.group.returns import awaits_decision
-from kukuri_sidecar.proto.group.strangers import MAX_CLAIMS, examine, examine_referred, is_news
+from kukuri_sidecar.proto.group.strangers import MAX_CLAIMS, examine, examine_referred, introduction, is_news
 from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.group_log import (
     MAX_NAMED,
@@ -315,7 +315,8 @@ class Exchange:
         if peer not in group.roster.active and peer not in group.doubts.recalls:
             exits = [end.id for one in log.devices_with(peer) for end in group.roster.exits_of(one)]
             claim = group.claims.get(peer)
-            allowed &= log.past_of([*exits, *(claim.exits if claim else ())])
+            offered = introduction(group, peer) if session.named else 0
+            allowed &= log.past_of([*exits, *(claim.exits if claim else ())]) | offered
         return allowed & ~session.has
 
     def _next(self, peer: EndpointId, session: _Session, saved: int) -> Frame | None:

@@ -219,6 +219,19 @@ class Group:
             return "withdrawn"
         return "expired" if terms and self.wall_ms() > terms.expires_ms else None
 
+    def open_links(self, person: Grant) -> list[Grant]:
+        """Return the links by which a further device can join as this person."""
+        return [one for one in _links_of(self.log, person) if not self.obstacle(one)]
+
+    def outdated_links(self) -> list[Grant]:
+        """Return the links that a device's removal by 0.5.0 or older has left open, and we can end."""
+        return [
+            link
+            for link in (self.log.grants.values() if self.can_write else ())
+            if link.kind == "link" and link not in self.log.sent and not self.obstacle(link)
+            if _predates_a_removal(self.roster, link) and self._could_end([link])
+        ]
+
     # --- what the host asks for; each may raise ``standing_error``, NotPermitted and LimitReached -------
 
     def invite(self, role: InvitedAs, uses: int, expires_ms: int) -> tuple[bytes, bytes]:
@@ -236,7 +249,7 @@ class Group:
             self.wrote()
 
     def end(self, targets: Sequence[Grant]) -> None:
-        """End grants. A person takes along the invitations that it may know."""
+        """End grants. A removal takes along the invitations and links that the removed one may know."""
         own = self._require_own()
         signer, office = self._ender(targets)
         doomed = dict.fromkeys(targets)
@@ -245,6 +258,10 @@ class Group:
         devices = [one for target in targets for one in (target, *target.below) if target in one.chain]
         sent = (via for one in devices if one.kind != "office" for via in self._tickets_of(one.key))
         doomed |= dict.fromkeys(via for via in sent if self._may_end(signer, office, via))
+        removed = (one for one in targets if one.kind == "device" and one is not own)
+        links = (link for one in removed for link in _links_of(self.log, one.person))
+        # A link that has expired here is still open at a member whose clock is behind.
+        doomed |= dict.fromkeys(one for one in links if self.obstacle(one) in (None, "expired"))
         marks = tuple(open_marks(one.id) for one in devices if one.kind == "device")[-MAX_NAMED:]
         names = [one.id for one in doomed]
         self._write(End(tuple(names[:MAX_NAMED]), marks, True), signer, office)
@@ -259,6 +276,8 @@ class Group:
         """End this device, and with the last one its person."""
         own = self._require_own()
         is_last = all(one is own or one.is_ended for one in own.person.below if one.kind == "device")
+        if self.open_links(own.person):  # A device that we have not heard of may have come by it.
+            is_last = False
         self.end([own.person if is_last and self.person_key and own.person is not self.log.owner else own])
 
     def confirm(self, name: bytes) -> None:
@@ -326,6 +345,12 @@ class Group:
             if is_open and self._has_new_ticket:
                 with suppress(LimitReached):
                     self.end([own])
+
+    def withdraw_outdated_links(self) -> None:
+        """Call it only after catching up, as it puts in doubt whoever has used one without our knowledge."""
+        with suppress(LimitReached):
+            for link in self.outdated_links():
+                self.end([link])
 
     def judge(self, request: Request) -> tuple[Grant | None, Reason | None]:
         """Return what a request can be admitted by, or why it cannot; neither if that is unknown."""
@@ -573,6 +598,16 @@ class Group:
         log.add(content, is_trusted=True)
         self.keyring.update()
         return log.entries[-1]
+
+
+def _links_of(log: Log, person: Grant) -> list[Grant]:
+    """Those sent through the log are left out, as each admits only one recalled device."""
+    return [one for one in person.below if one.kind == "link" and one not in log.sent]
+
+
+def _predates_a_removal(roster: Roster, link: Grant) -> bool:
+    removals = (end for one in link.person.below if one.kind == "device" for end in one.removals)
+    return any(end in roster.counted and end.sees(link.made[0]) for end in removals)
 
 
 def _takes_boxes(device: bytes) -> bool:

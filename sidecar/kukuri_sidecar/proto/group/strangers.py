@@ -25,6 +25,18 @@ def examine(group: Group, peer: bytes, contents: Sequence[bytes]) -> bool:
     return False
 
 
+def introduction(group: Group, peer: bytes) -> int:
+    """Return a bit for each record to offer a peer that claims to have records which we lack.
+
+    It may be a member who joined after our backup. It cannot prove that first, so it gets only the
+    admission that a restore has written, which nobody else could bring it.
+    """
+    own, former = group.own, [key.endpoint_id for key in group.keyring.former]
+    if own is None or peer in group.log.by_key or peer in group.claims or peer in group.refused:
+        return 0
+    return sum(1 << one.index for one in own.made if one.chain and one.chain[0].key in former)
+
+
 def is_news(group: Group, device: bytes) -> bool:
     """Return whether a claim that is passed on to us is worth a trial."""
     return (

@@ -38,16 +38,9 @@ from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.groups.membership import Membership
-    from kukuri_sidecar.proto.group.log import Grant
 
 _READ_ERRORS = (UnknownTopic, ModeMismatch)
 _WRITE_ERRORS = (*_READ_ERRORS, *OUTSIDE_GROUP, NotPermitted, UnknownMember, StorageError)
-
-BEHIND = (
-    "this device has not caught up with the group, so what it has missed of the removed device is undone: "
-    "members whom that let in are in doubt until group.confirm, and messages that it took back for others "
-    "return; always catch up with a member first, by topic.sync"
-)
 
 IdText = Annotated[str, Meta(max_length=256)]
 Whom = Annotated[IdText, Meta(description="The id of a device, a keeper or a person.")]
@@ -124,6 +117,10 @@ class GroupMembersResult(Result):
             description="true: if this node leaves, no device can invite or remove. Ask the user before "
             "leaving."
         ),
+    ]
+    pending_handovers: Annotated[
+        list[EndpointIdHex],
+        Meta(description="Linked devices to which this node has yet to send earlier private messages' keys."),
     ]
 
 
@@ -273,12 +270,15 @@ async def group_remove(call: Call, params: GroupRemoveParams) -> GroupChangeResu
     Admins can remove members and keepers, and the owner can also remove admins. A device with
     `has_person_key` can remove its person's other devices. Members who have heard of the removal use a new
     key, and accept nothing new from the removed devices. Nothing is erased. Invitations for several people
-    are withdrawn with it. Repeating the call does no harm.
+    are withdrawn with it, and so are the person's open links. Repeating the call does no harm.
 
     Use it also to turn down somebody who is in doubt.
     """
+    from kukuri_sidecar.node.groups.warnings import Departure, of_removal
+    from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
+
     name, membership = read_topic_id(params.endpoint_id, "endpoint_id"), _admitted(call, params)
-    group, topic, notes = membership.group, membership.topic, []
+    group, topic = membership.group, membership.topic
     if group.refuse_claims(name) and name not in group.log.by_key:
         await membership.commit()
         return GroupChangeResult("it stays out, but as the log does not know it, it may be listed again")
@@ -287,26 +287,19 @@ async def group_remove(call: Call, params: GroupRemoveParams) -> GroupChangeResu
         raise invalid("endpoint_id", "with device_only, the id of a device is expected, not that of a person")
     if not params.device_only:
         targets = [one for target in targets for one in group.find(target.person.key)]
-    elif any(_came_with_key(one) for one in targets):
-        notes.append("this device may hold its person's key, with which a thief can add another device")
-    if not topic.join.neighbors:
-        notes.append("no member is online: until one has heard of it, members write to the removed one")
-    if _is_own_other_device(membership, targets) and not (
-        topic.join.neighbors and _has_caught_up(call, params)
-    ):
-        notes.append(BEHIND)
+    notes, departure, is_handed_over = list(of_removal(membership, targets)), None, True
     if group.own and (group.own in targets or group.own.person in targets):
-        from kukuri_sidecar.node.topics.leaving import LAST_ADMIN, UNCONFIRMED
-
-        if group.is_last_admin:
-            notes.append(LAST_ADMIN)
-        if not await call.server.node.topics.hand_over(topic.topic_id):
-            notes.append(UNCONFIRMED)
+        departure = Departure(membership)
+        is_handed_over = await call.server.node.topics.hand_over(topic.topic_id)
         _admitted(call, params)  # It may have been removed meanwhile.
     # Whoever has only left could return by an older invitation, so a removal is still of use.
     if not all(any(end in group.roster.counted for end in one.removals) for one in targets):
         group.end(targets)
     await membership.commit()
+    if departure:
+        notes += departure.warnings(is_handed_over=is_handed_over)
+    if not is_handed_over:
+        notes.append(UNCONFIRMED)
     return GroupChangeResult("; ".join(notes) or None)
 
 
@@ -453,24 +446,5 @@ def _members(membership: Membership) -> GroupMembersResult:
         in_doubt=list(map(shown, group.in_doubt())),
         doubt=group.doubt,
         is_last_admin=group.is_last_admin,
+        pending_handovers=[one.key.hex() for one in membership.conversations.heirs()] if own else [],
     )
-
-
-def _is_own_other_device(membership: Membership, targets: list[Grant]) -> bool:
-    own = membership.group.own
-    return any(
-        own and one.kind == "device" and one is not own and one.person is own.person for one in targets
-    )
-
-
-def _has_caught_up(call: Call, params: GroupParams) -> bool:
-    return call.server.node.history.of(read_topic_id(params.topic_id, "topic_id")).catch_up.synced is not None
-
-
-def _came_with_key(device: Grant) -> bool:
-    """Return whether a device has made its person's key, or was restored from it."""
-    from kukuri_sidecar.wire.group_log import Admit
-
-    body = device.made[0].record.body
-    is_linked = isinstance(body, Admit) and not body.request.person and body.via != device.person.id
-    return device.kind == "device" and not is_linked

@@ -326,7 +326,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     warnings: list[str | None] = []
 
     def on_open(topic: Topic) -> None:
-        warnings.append(node.groups.join_warning(topic.topic_id))
+        warnings.append(node.groups.join_warning(topic.topic_id, request.keys))
         if params.visitor is not None:
             topic.is_visitor = params.visitor
         if params.follow and topic.access.name != "keeper":

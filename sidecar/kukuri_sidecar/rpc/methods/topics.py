@@ -79,7 +79,7 @@ class TopicLeaveResult(Result):
         str | UnsetType,
         Meta(
             description="A warning for the user, if there is one: no member may hold what this device has "
-            "written, or the group has lost its last admin."
+            "written, a handover is unfinished, or the group has lost its last admin or this person's key."
         ),
     ] = UNSET
 
@@ -170,17 +170,23 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     history and the state. If none does, it leaves all the same, and `note` says so.
 
     In a group, this device stops being a member. If it was its person's last device, the person leaves too,
-    unless that is the owner.
+    unless that is the owner or has an open link. The wait includes the `pending_handovers` of
+    `group.members`, and `note` names those that have not finished.
     """
-    from kukuri_sidecar.node.topics.leaving import LAST_ADMIN, UNCONFIRMED
+    from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 
     topic_id = read_topic_id(params.topic_id, "topic_id")
     following = call.server.node.history.following
     if params.cursor_prefix is not None and following.release(topic_id, params.cursor_prefix):
         return TopicLeaveResult(state=literal(call.server.node.topics.list([topic_id])[0].state))
     membership = call.server.node.groups.open.get(topic_id)
-    notes = [LAST_ADMIN] if params.forget and membership and membership.group.is_last_admin else []
+    departure = None
+    if params.forget and membership:
+        from kukuri_sidecar.node.groups.warnings import Departure
+
+        departure = Departure(membership)
     left = await call.server.node.topics.leave(topic_id, forget=params.forget)
+    notes = list(departure.warnings(is_handed_over=left.is_handed_over)) if departure else []
     if not left.is_handed_over:
         notes.append(UNCONFIRMED)
     if params.remove_blobs:

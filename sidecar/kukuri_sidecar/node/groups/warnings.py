@@ -1,0 +1,98 @@
+"""What a user should know after linking, removing or leaving."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from kukuri_sidecar.node.groups.membership import Membership
+from kukuri_sidecar.node.topics.leaving import LAST_ADMIN
+from kukuri_sidecar.proto.group.asking import public_key
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.log import Grant
+from kukuri_sidecar.wire.group_keys import GroupKeys
+
+OTHER_PERSON = (
+    "the link was not used, as this device is already in the group: to join as another person, leave the "
+    "group first or use another profile"
+)
+HOLDS_KEY = "this device may hold its person's key, with which a thief can add another device"
+RECOVERY_KEY = (
+    "from now on this person's recovery key opens no new private messages: to bring them to a new device, "
+    "use a link with private messages"
+)
+SAME_LINK = "these devices came by the same link and stay in the group, so check whose they are: {}"
+UNHEARD = "no member is online{}: until one has heard of it, members write to the removed one"
+BEHIND = (
+    "this device has not caught up with the group, so what it has missed of the removed device is undone: "
+    "members whom that let in are in doubt until group.confirm, and messages that it took back for others "
+    "return; always catch up with a member first, by topic.sync"
+)
+TAKES_KEY = (
+    "this device had the person's key, which a link does not pass on: the devices that stay can link and "
+    "remove devices only after joining with the recovery key"
+)
+UNFINISHED = "the handover of earlier private messages has not finished for these devices: {}"
+OPEN_PROMISE = "a link with private messages is still open, but a device that uses it will not get them"
+
+
+def of_link(group: Group, offer: GroupKeys) -> str | None:
+    """Warn a device that is in the group of a link, unless that is known to be its own person's."""
+    if offer.person or offer.is_keeper or not offer.ticket or not (own := group.own):
+        return None
+    links = group.log.by_key.get(public_key(offer.ticket), ())
+    return None if any(one.person.key == own.person.key for one in links) else OTHER_PERSON
+
+
+def of_removal(membership: Membership, targets: Sequence[Grant]) -> Iterator[str]:
+    """Yield the warnings for a removal that is about to be made."""
+    group, neighbors = membership.group, membership.topic.join.neighbors
+    own, active = group.own, group.roster.active.values()
+    devices = [one for one in targets if one.kind == "device"]
+    removed = [one for one in devices if one is not own]
+    staying = [one for one in active if one is not own and not any(up in targets for up in one.chain)]
+    if any(_link_of(group, one) is None for one in devices):
+        yield HOLDS_KEY
+    links = {_link_of(group, one) for one in removed} - {None}
+    if siblings := [one for one in staying if _link_of(group, one) in links]:
+        yield SAME_LINK.format(_ids(siblings))
+    if not neighbors:
+        yield UNHEARD.format("")
+    elif staying and not any(one.key in neighbors for one in staying):
+        yield UNHEARD.format(" except the removed one")
+    if own and any(one.person is own.person for one in removed) and not membership.has_caught_up:
+        yield BEHIND
+    if removed:
+        yield RECOVERY_KEY
+
+
+class Departure:
+    """Create it before this device leaves, and ask for the warnings after the wait."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._group, self._conversations = membership.group, membership.conversations
+        self._own, self._heirs = self._group.own, self._conversations.heirs()
+        self._had_key, self._was_last_admin = bool(self._group.person_key), self._group.is_last_admin
+
+    def warnings(self, *, is_handed_over: bool) -> Iterator[str]:
+        """A handover that no neighbour has confirmed counts as unfinished."""
+        group, own = self._group, self._own
+        if own is None:
+            return
+        if self._was_last_admin:
+            yield LAST_ADMIN
+        staying = [one for one in group.roster.active.values() if one.person is own.person and one is not own]
+        if self._had_key and staying and all(_link_of(group, one) for one in staying):
+            yield TAKES_KEY
+        if heirs := [*self._conversations.heirs(), *(() if is_handed_over else self._heirs)]:
+            yield UNFINISHED.format(_ids(heirs))
+        if self._conversations.has_open_promise:
+            yield OPEN_PROMISE
+
+
+def _link_of(group: Group, device: Grant) -> Grant | None:
+    via = group.log.via_of(device.made[0])
+    return via if via and via.kind == "link" else None
+
+
+def _ids(devices: Iterable[Grant]) -> str:
+    return ", ".join(sorted({one.key.hex() for one in devices}))

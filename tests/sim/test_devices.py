@@ -1,0 +1,121 @@
+"""Linking, removing, leaving and restoring, for a person with several devices."""
+
+from asyncio import sleep
+
+import pytest
+
+from kits.group_kit import NOW_MS, admitted, contents, founded, invited, level, talk
+from kukuri_sidecar.node.groups import warnings
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.wire.keys import SecretKey
+from peers import released
+from sim.family import count, founder, guest, send, start
+from sim.town.system import released_program
+from sim.town.town import in_town
+
+
+async def link(device, **terms):
+    return (await device.call("topic.invite", role="device", **terms))["invitation"]
+
+
+async def joined(town, invitation):
+    device = await start(town)
+    device.topic_id = await device.laptop.join(invitation=invitation)
+    while (await device.call("group.members"))["standing"] == "waiting":  # noqa: ASYNC110
+        await sleep(0.01)
+    return device
+
+
+async def standing_by(town, invitation):
+    return (await (await joined(town, invitation)).call("group.members"))["standing"]
+
+
+async def remove(remover, device):
+    return (await remover.call("group.remove", endpoint_id=device.laptop.id, device_only=True))["note"]
+
+
+def test_a_removal_withdraws_links_at_once():
+    ada = founded()
+    laptop, thief = admitted(ada, "device"), invited(ada, "device")
+    ada.end(ada.find(laptop.device.endpoint_id))
+    talk(ada, thief)
+    assert thief.standing == "withdrawn"
+
+
+@in_town
+async def test_a_removal_names_the_devices_of_the_same_link(town):
+    ada = await founder(town)
+    shared = await link(ada, uses=3)
+    laptop, other = await joined(town, shared), await joined(town, shared)
+    await other.laptop.quit()
+    await sleep(5)
+    note = await remove(ada, laptop)
+    assert all(one in note for one in (other.laptop.id, "except the removed one", warnings.RECOVERY_KEY))
+    assert await standing_by(town, shared) == "withdrawn"
+
+
+@pytest.mark.long
+@in_town
+async def test_only_links_older_than_a_removal_by_a_release_are_withdrawn(town):
+    ada = await founder(town)
+    ben = await guest(town, ada, program=released_program(released.SEVENTH))
+    older = await link(ben, uses=3)
+    await remove(ben, await joined(town, older))
+    newer = await link(ben)
+    await sleep(15)
+    assert [await standing_by(town, one) for one in (older, newer)] == ["withdrawn", "active"]
+
+
+@in_town
+async def test_moving_keeps_private_conversations(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    for number in range(30):
+        await send(ben, {"n": number}, person=ada.who)
+    invitation = await link(ada, private_messages=True)
+    assert (await ben.laptop.call("topic.join", invitation=invitation))["note"] == warnings.OTHER_PERSON
+    await sleep(2)
+    await ben.laptop.quit()
+    new = await joined(town, invitation)
+    assert (await ada.call("group.members"))["pending_handovers"] == [new.laptop.id]
+    assert (await ada.call("topic.leave"))["note"] == warnings.TAKES_KEY
+    await sleep(5)
+    assert await count(new, with_person=True) == 30
+    assert (await new.laptop.call("topic.join", invitation=invitation))["note"] is None
+
+
+@in_town
+async def test_leaving_names_an_unfinished_handover(town):
+    ada = await founder(town)
+    new = await joined(town, await link(ada, private_messages=True))
+    await new.laptop.kill()
+    began_s = town.unix_s
+    assert new.laptop.id in (await ada.call("topic.leave"))["note"]
+    assert town.unix_s - began_s < 21
+
+
+def test_leaving_spares_a_device_that_is_not_heard_of():
+    ada = founded()
+    ben = admitted(ada)
+    new = invited(ben, "device")
+    level(ada, ben)
+    talk(ada, new)
+    ben.leave()
+    level(ada, ben, new)
+    assert (ben.standing, new.standing) == ("removed", "active")
+
+
+def test_a_restored_owner_meets_a_keeper_that_came_after_the_backup():
+    ada = founded()
+    old, new = (Group(ada.keys, key, ada.rng, lambda: NOW_MS) for key in (ada.device, SecretKey(bytes(32))))
+    level(ada, old, new)
+    keeper, holder = admitted(ada, "keeper"), invited(ada)
+    new.keyring.former, request = [ada.device], new.requests()[0]
+    old.admit(old.judge(request)[0], request)
+    level(old, new)
+    taken = []
+    holder.log.add = lambda content, **_: taken.append(content)
+    talk(new, holder)
+    assert not taken
+    talk(new, keeper)
+    assert set(contents(new)) == set(contents(keeper))
