@@ -1035,7 +1035,7 @@ export interface GroupSendPrivateResult {
   author_seq: number | null;
   /** Likewise, the signed Unix time in milliseconds. */
   author_time_ms: number | null;
-  /** A warning, if the history could not save a `queued` message. */
+  /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
   /** In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet. */
   warnings: Array<string>;
@@ -1114,7 +1114,7 @@ export interface HistoryMessage {
   other_person: string | null;
   /** Only with `folded`: the id of the edit that the payload includes; null: there is none. */
   edited?: string | null;
-  /** Only with `folded`: the 32 most frequent emojis, in that order. */
+  /** Only with `folded`: the 32 most frequent emojis and your own, by count. */
   reactions?: Array<Reaction>;
 }
 
@@ -2506,7 +2506,7 @@ export interface TopicEntryEvent {
   other_person: string | null;
   /** Only with `folded`: the id of the edit that the payload includes; null: there is none. */
   edited?: string | null;
-  /** Only with `folded`: the 32 most frequent emojis, in that order. */
+  /** Only with `folded`: the 32 most frequent emojis and your own, by count. */
   reactions?: Array<Reaction>;
   /** Only with `folded`. true: it comes again, or is from before the cursor began, because it was edited or its reactions have changed. */
   changed?: boolean;
@@ -3004,7 +3004,7 @@ export interface TopicPublishResult {
   author_seq: number | null;
   /** Likewise, the signed Unix time in milliseconds. */
   author_time_ms: number | null;
-  /** A warning, if the history could not save a `queued` message. */
+  /** A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file. */
   note?: string;
 }
 

@@ -961,7 +961,7 @@ class GroupSendPrivateResult(TypedDict, total=False):
     author_time_ms: Required[int | None]
     """Likewise, the signed Unix time in milliseconds."""
     note: str
-    """A warning, if the history could not save a `queued` message."""
+    """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
     warnings: Required[list[str]]
     """In English: the message names a file that was added without `for_person`, or a device of the receiver is known to run a version that cannot show it yet."""
 
@@ -1034,7 +1034,7 @@ class HistoryMessage(TypedDict, total=False):
     edited: str | None
     """Only with `folded`: the id of the edit that the payload includes; null: there is none."""
     reactions: list[Reaction]
-    """Only with `folded`: the 32 most frequent emojis, in that order."""
+    """Only with `folded`: the 32 most frequent emojis and your own, by count."""
 
 class HistoryParams(TypedDict, total=False):
     """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. A limit that is left out is the highest of its default, the invitation's and the one with which the stored messages were kept."""
@@ -2314,7 +2314,7 @@ class TopicEntryEvent(EventHeader, total=False):
     edited: str | None
     """Only with `folded`: the id of the edit that the payload includes; null: there is none."""
     reactions: list[Reaction]
-    """Only with `folded`: the 32 most frequent emojis, in that order."""
+    """Only with `folded`: the 32 most frequent emojis and your own, by count."""
     changed: bool
     """Only with `folded`. true: it comes again, or is from before the cursor began, because it was edited or its reactions have changed."""
 
@@ -2786,7 +2786,7 @@ class TopicPublishResult(TypedDict, total=False):
     author_time_ms: Required[int | None]
     """Likewise, the signed Unix time in milliseconds."""
     note: str
-    """A warning, if the history could not save a `queued` message."""
+    """A warning: the history could not save a `queued` message, a public message has the ticket of a private file, or a private edit names a public file."""
 
 class TopicPublishedEvent(EventHeader, total=False):
     """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. A message in the history also gets `acked` or `expired` unasked, after `stored`, and after a restart."""

@@ -172,7 +172,7 @@ export interface RoomMessage<Data = any> {
   position: string | null;
   /** Only with `folded`: the id of the edit whose content `data` has, or null. */
   edited?: string | null;
-  /** Only with `folded`: the 32 most frequent emojis, in that order. */
+  /** Only with `folded`: the 32 most frequent emojis and your own, by count. */
   reactions?: RoomReaction[];
   /** Only from `messages({ folded: true })`: it is no new message, but was edited or its reactions have changed. */
   changed?: boolean;

@@ -56,7 +56,7 @@ def _message_edit(data: bytes) -> None:
         assert 0 <= attachment.number <= folding.LAST_NUMBER
         if attachment.emoji:
             emoji_column(_ACCESS, attachment.emoji)
-    if (payload := folding.edited(original, edit)) is not None:
+    if (payload := folding.edited(original, folding.changes_of(edit))) is not None:
         changes = {name: edit.field(name) for name in folding.changes_of(edit)}
         assert Content(payload).value == original.value | changes
         for value in changes.values():

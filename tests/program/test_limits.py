@@ -36,6 +36,7 @@ OF_ONE = """
     node.topics.private_sessions.MAX_TRIED rpc.methods.filters.MAX_INDEXED_FIELDS
     rpc.methods.history.MAX_READ_AUTHORS rpc.methods.filters.MAX_SENDERS
     node.history.folding.MAX_EMOJIS node.history.queries.folds.MAX_SCANNED
+    node.history.queries.folds.MAX_MERGED
     node.history.queries.folds.MAX_KNOWN_EMOJIS
     node.history.queries.read_marks.MAX_CACHED_SESSIONS node.history.queries.read_marks.MAX_QUESTIONS
     node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER

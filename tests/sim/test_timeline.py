@@ -26,14 +26,19 @@ def test_the_timeline_equals_its_model(seed, monkeypatch, is_group, index):
     lead_a_life(seed, 90, is_group, index)
 
 
+@pytest.mark.long
+def test_it_does_in_an_aged_group(seed):
+    lead_a_life(seed, 60, True, ["channel"], is_aged=True)
+
+
 def test_it_does_in_a_short_life(seed):
     lead_a_life(seed, 30, True, ["channel"])
 
 
-def lead_a_life(seed, steps, is_group, index):
+def lead_a_life(seed, steps, is_group, index, *, is_aged=False):
     async def live(town):
         life = await TimelineLife(town, is_group=is_group, index=index, has_lists=index is not None).live(
-            steps
+            steps, is_aged=is_aged
         )
         assert life.seen["edited"] + life.seen["reacted"]
 

@@ -64,7 +64,8 @@ async def test_nobody_edits_anothers_message_or_has_its_edits_retracted(town):
     assert [data_of(one) for one in await listed(ada, folded=True)] == [{"text": "b"}]
     await send(eve, folding.encode_edit(bytes.fromhex(post), 9, {"text": "forged"}))
     await sleep(1)
-    assert await count(ada, search="forged") == 1
+    assert len(ada.laptop.sidecar.node.history.of(bytes.fromhex(ada.topic_id)).store) == 4
+    assert [data_of(one)["text"] for one in await listed(ada)] == ["b", "a"]  # She has hidden only her own.
     assert data_of((await listed(ada, folded=True))[0]) == {"text": "b"}
 
 
@@ -144,13 +145,17 @@ async def test_calls_that_overlap_take_effect_in_their_order(town):
 @in_town
 async def test_the_bounds_of_reactions_marks_and_pages(town, monkeypatch):
     ada = await founder(town, is_group=False)
+    ben = await guest(town, ada)
     post, most = await send(ada, {}), folding.MAX_EMOJI_CHARS
     for emoji in ("", "x" * (most + 1)):
         with pytest.raises(InvalidParams):
             await ada.call("topic.react", message_id=post, emoji=emoji)
     for number in range(folding.MAX_EMOJIS + 1):
         await ada.call("topic.react", message_id=post, emoji="x" * (most - number))
-        assert len((await listed(ada, folded=True))[0]["reactions"]) == min(number + 1, folding.MAX_EMOJIS)
+        await sleep(1)
+        sizes = [len((await listed(one, folded=True))[0]["reactions"]) for one in (ada, ben)]
+        assert sizes == [number + 1, min(number + 1, folding.MAX_EMOJIS)]
+    await ben.laptop.quit()
     posts = [post, *[await send(ada, {"n": number}) for number in range(4)]]
     for one in posts:
         await ada.call("topic.edit", message_id=one, fields={"text": "x" * 200_000})

@@ -9,10 +9,12 @@ from contextlib import suppress
 import msgspec
 
 from kukuri_sidecar.errors import NotPermitted, UnknownMessage
+from kukuri_sidecar.wire.envelope import parse_envelope
 from sim.town.stories import WAYS
 
 CHANNELS, EMOJIS, WORDS = ["dogs", "cats", "fish"], ["👍", "🎉"], ["rose", "tulip", "fern"]
 SETTLE_S = 40
+PAST_STARTS = 66  # For each of four devices, which makes more sessions than a mark lists.
 
 
 def order(message):
@@ -32,8 +34,8 @@ def shown(message):
     return data_of(message), message["edited"], message["reactions"]
 
 
-def fold(stored, own):
-    """Return each post with what a list shows of it, newest first."""
+def fold(stored, own, present=None):
+    """Return each post with what a list shows of it, newest first. ``present`` has the edited ones."""
     attached, rows = defaultdict(list), []
     for one in stored:
         if (data := data_of(one)).get("kind") in ("edit", "reaction"):
@@ -41,11 +43,8 @@ def fold(stored, own):
     for post in sorted(stored, key=order, reverse=True):
         if (content := data_of(post)).get("kind") in ("edit", "reaction"):
             continue
-        its, edited, people = attached[post["message_id"], post["other_person"]], None, defaultdict(set)
-        if edits := [one for one in its if one[0]["kind"] == "edit" and writer(one[1]) == writer(post)]:
-            data, edit = max(edits, key=lambda one: (one[0].get("edit_number", 0), order(one[1])))
-            content |= {name: data[name] for name in data if name not in ("kind", "target", "edit_number")}
-            edited = edit["message_id"]
+        its, people = attached[post["message_id"], post["other_person"]], defaultdict(set)
+        content, edited = (present or {}).get(post["message_id"], (content, None))
         for data, one in its:
             if data["kind"] == "reaction":
                 people[data["emoji"]].add(writer(one))
@@ -80,17 +79,21 @@ class Device:
                     self.rows[event["message_id"]] = shown(event)
         self._heard = len(self.laptop.events)
 
-    async def pages(self, **filters):
+    async def pages(self, limit=9, **filters):
         page = {"before": None}
         while True:
-            page = await self.call("topic.history", before=page["before"], limit=9, **filters)
+            page = await self.call("topic.history", before=page["before"], limit=limit, **filters)
             for message in page["messages"]:
                 yield message
             if page["before"] is None:
                 return
 
+    async def present(self):
+        pages = (self.pages(64, folded=True, with_person=private) for private in (None, True))
+        return {one["message_id"]: shown(one)[:2] for some in pages async for one in some}
+
     async def stored(self):
-        return [one for private in (None, True) async for one in self.pages(with_person=private)]
+        return [one for private in (None, True) async for one in self.pages(64, with_person=private)]
 
 
 class TimelineLife:
@@ -101,9 +104,14 @@ class TimelineLife:
         self._is_group, self._index, self._has_lists = is_group, index, has_lists
         self.devices = [Device(town.laptop(WAYS["no DHT"])) for _ in range(4)]
         self._retracted, self._wished = set(), {}
+        self._edits = {}  # By id and in true order: what the user changed, and which edits the device had.
+        self._are_clocks_right = True
 
-    async def live(self, steps):
+    async def live(self, steps, *, is_aged=False):
         await self._found()
+        if is_aged:
+            await self._age()
+        await self._edit_apart()
         acts = [self._post] * 4 + [self._edit, self._react, self._mark] * 3
         acts += [self._retract, self._by_recipe, self._switch, self._kill, self._set_clock, self._compare]
         for _ in range(steps):
@@ -142,6 +150,20 @@ class TimelineLife:
             device.who = (await device.call("group.members"))["person"] if self._is_group else device.who
             await device.follow()
 
+    async def _age(self):
+        """Store one message for each past start, which is far cheaper than starting."""
+        payload = json.dumps({"kind": "reaction", "target": "0" * 64, "emoji": "👍"}).encode()
+        for device in self.devices:
+            with device.laptop._running():
+                history = device.laptop.sidecar.node.history.of(bytes.fromhex(device.topic_id))
+                access, context = history.topic.access, history.topic.context
+                for start in range(1, PAST_STARTS + 1):
+                    place = {"ts_ms": context.wall_ms() - start * 3_600_000, "session": start, "seq": 1}
+                    content = access.seal(context.secret, payload, self.rng.getrandbits, **place)
+                    history.record_alone(content, parse_envelope(content))
+        await sleep(SETTLE_S)
+        assert len(await self.devices[0].stored()) == PAST_STARTS * len(self.devices)
+
     # --- living --------------------------------------------------------------------------------------------
 
     async def _send(self, device, data, person=None):
@@ -157,10 +179,33 @@ class TimelineLife:
         data = {"channel": self.rng.choice(CHANNELS), "text": self.rng.choice(WORDS), "n": self.rng.random()}
         await self._send(device, data, self._some_person())
 
+    async def _edit_apart(self):
+        """In a group, the first two devices are one person's."""
+        pair = self.devices[:2]
+        await self._send(pair[0], {"channel": "dogs", "text": "first"})
+        await sleep(1)
+        ((post, _),) = fold(await pair[0].stored(), None)
+        for is_up in (True, False, False, False, False, False, False):
+            pair[1].laptop.router.is_up = is_up
+            with suppress(UnknownMessage):
+                await self._edit(self.rng.choice(pair), post)
+            await sleep(1)
+        pair[1].laptop.router.is_up = True
+        await sleep(SETTLE_S)
+        await self._compare(pair[1], None)
+
     async def _edit(self, device, post):
         fields = {self.rng.choice(["text", "channel", "note"]): self.rng.choice(WORDS)}
+        await sleep(1)  # Nothing is on its way, so the device knows what the model reads.
+        had = {
+            one["message_id"]
+            for one in await device.stored()
+            if data_of(one).get("target") == post["message_id"]
+        }
+        before = (await device.present()).get(post["message_id"], [{}])[0]
         try:
-            await device.call("topic.edit", message_id=post["message_id"], fields=fields)
+            sent = await device.call("topic.edit", message_id=post["message_id"], fields=fields)
+            self._edits[sent["message_id"]] = dict(fields.items() - before.items()), had & self._edits.keys()
         except NotPermitted:
             assert writer(post) != device.who
         else:
@@ -212,6 +257,7 @@ class TimelineLife:
 
     async def _set_clock(self, device, _):
         device.laptop.ahead_s = self.rng.choice([0, 0, -20, 3 * 3_600])
+        self._are_clocks_right &= not device.laptop.ahead_s
 
     # --- judging -------------------------------------------------------------------------------------------
 
@@ -219,7 +265,9 @@ class TimelineLife:
         was_up, device.laptop.router.is_up = device.laptop.router.is_up, False
         await sleep(3)
         stored = await device.stored()
-        rows = fold(stored, device.who)
+        rows = fold(stored, device.who, await device.present())
+        for post, (content, edited, _) in rows:
+            self._compare_edits(post, content, edited, stored)
         for person in (None, True) if self._is_group else (None,):
             await self._compare_pages(
                 device, [one for one in rows if bool(one[0]["other_person"]) == bool(person)], person
@@ -231,6 +279,26 @@ class TimelineLife:
         if is_settled:
             self._compare_wishes(device, stored, rows)
         device.laptop.router.is_up = was_up
+
+    def _compare_edits(self, post, content, edited, stored):
+        """A field has what the user last put there. Wrong clocks excuse only changes that were made apart."""
+        held = {
+            one["message_id"]
+            for one in stored
+            if (writer(one), one["other_person"]) == (writer(post), post["other_person"])
+            and data_of(one).items() >= {"kind": "edit", "target": post["message_id"]}.items()
+        }
+        assert edited in (held or {None})
+        edits = [(name, *one) for name, one in self._edits.items() if name in held]
+        if any(had - held for _, _, had in edits):
+            return  # Some are still on their way.
+        for field in {*content, *data_of(post), "note"}:
+            changes = [(name, fields[field], had) for name, fields, had in edits if field in fields]
+            due = [value for name, value, _ in changes if not any(name in had for _, _, had in changes)]
+            due = (due[-1:] if self._are_clocks_right else due) or [data_of(post).get(field)]
+            if field == "text" and not changes and len(held) > len(edits):  # An older app has edited it.
+                due = ["old", *due] if edits else ["old"]
+            assert content.get(field) in due, field
 
     async def _compare_pages(self, device, rows, person):
         channel, word, other = (

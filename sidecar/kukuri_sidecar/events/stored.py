@@ -42,7 +42,8 @@ class Reaction(Struct):
 
 
 Reactions = Annotated[
-    list[Reaction], Meta(description="Only with `folded`: the 32 most frequent emojis, in that order.")
+    list[Reaction],
+    Meta(description="Only with `folded`: the 32 most frequent emojis and your own, by count."),
 ]
 
 

@@ -58,7 +58,7 @@ class Message:
     edited: str | None = None
     """With ``folded``: the id of the edit whose content ``data`` has."""
     reactions: tuple[Reaction, ...] = ()
-    """With ``folded``: the 32 most frequent emojis, in that order."""
+    """With ``folded``: the 32 most frequent emojis and your own, by count."""
     changed: bool = False
     """From a folded loop: it is no new message, but was edited or its reactions have changed."""
 

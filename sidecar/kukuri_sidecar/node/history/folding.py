@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -16,6 +16,7 @@ FIXED_FIELDS = ("kind", "target", NUMBER)  # An edit needs them for itself.
 LAST_NUMBER = 2**53 - 1
 MAX_EMOJI_CHARS = 64  # Ours: the longest emoji has 10, and the rest is for names such as `:party_parrot:`.
 MAX_EMOJIS = 32
+EMOJI_STYLE = "\ufe0f"  # Keyboards differ in whether they add this variation selector.
 
 Fields = dict[str, msgspec.Raw]
 _ID = re.compile("[0-9a-f]{64}")
@@ -63,19 +64,43 @@ def fields_of(content: Content) -> Fields | None:
 
 
 def changes_of(edit: Content) -> Fields:
-    """Return what an edit changes."""
+    """Return the fields that an edit changes or repeats."""
     return {name: value for name, value in (fields_of(edit) or {}).items() if name not in FIXED_FIELDS}
 
 
-def edited(original: Content, edit: Content) -> bytes | None:
+def merged(heads: Iterable[Content], edits: Iterable[Content]) -> Fields:
+    """Return each field's latest change, given the last edit of each session and all edits, newest first.
+
+    An edit repeats all that its device knew, so ``edits`` is read only while the heads disagree.
+    """
+    fields: Fields = {}
+    disputed: set[str] = set()
+    for head in heads:
+        disputed.update(name for name, one in changes_of(head).items() if fields.setdefault(name, one) != one)
+    for edit in edits if disputed else ():
+        for name, value in reversed((fields_of(edit) or {}).items()):
+            if name == NUMBER:
+                break
+            if name in disputed:
+                disputed.remove(name)
+                fields[name] = value
+        if not disputed:
+            break
+    return fields
+
+
+def edited(original: Content, changes: Fields) -> bytes | None:
     """Return a message's present payload, or None if it is no JSON object and so cannot be edited."""
     fields = fields_of(original)
-    return None if fields is None else _encode(fields | changes_of(edit))
+    return None if fields is None else _encode(fields | changes)
 
 
-def encode_edit(target: bytes, number: int, changes: Mapping[str, object]) -> bytes:
-    """Return the payload of an edit."""
-    return _encode({"kind": "edit", "target": target.hex(), NUMBER: number, **changes})
+def encode_edit(
+    target: bytes, number: int, changes: Mapping[str, object], known: Mapping[str, object] | None = None
+) -> bytes:
+    """Return the payload of an edit. It repeats ``known`` before its number, as 0.5.0 reads only one edit."""
+    repeated = {name: one for name, one in (known or {}).items() if name not in changes}
+    return _encode({"kind": "edit", "target": target.hex(), **repeated, NUMBER: number, **changes})
 
 
 def encode_reaction(target: bytes, emoji: str) -> bytes:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import UNSET, Meta, UnsetType
+from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
@@ -152,7 +153,11 @@ class TopicPublishResult(Result):
     author_seq: Annotated[int | None, Meta(description="Likewise, the message's number in that session.")]
     author_time_ms: Annotated[int | None, Meta(description="Likewise, the signed Unix time in milliseconds.")]
     note: Annotated[
-        str | UnsetType, Meta(description="A warning, if the history could not save a `queued` message.")
+        str | UnsetType,
+        Meta(
+            description="A warning: the history could not save a `queued` message, a public message has the "
+            "ticket of a private file, or a private edit names a public file."
+        ),
     ] = UNSET
 
 
@@ -238,7 +243,37 @@ def topic_publish(
         keep=params.keep,
         wait=params.if_busy == "wait",
     )
-    return answer_publish(call, topic_id, outcome)
+    answer = answer_publish(call, topic_id, outcome)
+    warning = public_warning(params.payload_b64)
+    return with_warning(answer, warning) if warning else answer
+
+
+def public_warning(payload: bytes) -> str | None:
+    """Return what the sender of a message to everybody should know."""
+    if b"private." not in payload:  # Other messages need neither the parser nor its import.
+        return None
+    from kukuri_sidecar.wire.private_files import private_names_in
+
+    if not private_names_in(payload):
+        return None
+    return (
+        "the message is not private, but has the ticket of a private file, and so gives its key to all "
+        "members. Retract it, and use `sendPrivate` (`send_private` in Python, `group.send_private`)"
+    )
+
+
+def with_warning(
+    answer: TopicPublishResult | Awaitable[TopicPublishResult], warning: str
+) -> TopicPublishResult | Awaitable[TopicPublishResult]:
+    """Add a warning to an answer's note."""
+
+    def add(result: TopicPublishResult) -> TopicPublishResult:
+        return replace(result, note=warning if result.note is UNSET else f"{result.note}; {warning}")
+
+    async def later(result: Awaitable[TopicPublishResult]) -> TopicPublishResult:
+        return add(await result)
+
+    return add(answer) if isinstance(answer, TopicPublishResult) else later(answer)
 
 
 def answer_publish(

@@ -22,7 +22,7 @@ class Link(NamedTuple):
     talk: int  # The other person of a private conversation, or 0.
     emoji: int | None
     writer: int
-    number: int
+    number: int  # Of a reaction, it stands for the spelling.
     position: bytes | None
 
 

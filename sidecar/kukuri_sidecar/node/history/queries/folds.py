@@ -5,13 +5,13 @@ from __future__ import annotations
 import sqlite3
 import weakref
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.events import Reaction
 from kukuri_sidecar.node.history.content import Content
-from kukuri_sidecar.node.history.folding import MAX_EMOJIS, attachment_of, edited
+from kukuri_sidecar.node.history.folding import MAX_EMOJIS, Fields, attachment_of, changes_of, edited, merged
 from kukuri_sidecar.node.history.opening import Found, writer_of
 from kukuri_sidecar.node.history.queries import fold_tables
 from kukuri_sidecar.node.history.queries.index_keys import Keys, emoji_column
@@ -24,23 +24,37 @@ from kukuri_sidecar.wire.hashes import message_id
 
 MAX_SCANNED = 100_000  # So many links take about 15 MB of memory.
 MAX_KNOWN_EMOJIS = 1_024
+MAX_MERGED = 256  # Bounds the edits that one message can make a reader open.
 
 _POSTS = "WITH posts(at, name, conversation, whose) AS (VALUES {})"
 _OF_POST = "target = name AND talk = conversation"
 _EDITS = f"""{_POSTS} SELECT at, (SELECT arrival FROM folds_links WHERE {_OF_POST} AND emoji IS NULL
     AND writer = whose ORDER BY number DESC, position DESC LIMIT 1) AS edit FROM posts WHERE edit NOT NULL"""  # noqa: S608
-_TALLIES = f"""{_POSTS} SELECT at, -count, tally.emoji, EXISTS (SELECT 1 FROM folds_links
-    WHERE {_OF_POST} AND emoji = tally.emoji AND writer = whose)
+_NUMBERED = "FROM folds_links WHERE target = ? AND talk = ? AND emoji IS NULL AND writer = ? AND number > 0"
+_NEWEST = f"ORDER BY 2 DESC, position DESC LIMIT {MAX_MERGED}"
+_ALL_EDITS = f"SELECT arrival, number {_NUMBERED} {_NEWEST}"
+# By session rather than by device, as a device that is restored has forgotten its own edits.
+_HEADS = f"SELECT arrival, max(number) {_NUMBERED} GROUP BY substr(position, 7, 36) {_NEWEST}"
+_SPELLING = f"SELECT max(number) FROM folds_links WHERE {_OF_POST} AND emoji = tally.emoji"  # noqa: S608
+_TALLIES = f"""{_POSTS} SELECT at, -count, tally.emoji, ({_SPELLING}), ({_SPELLING} AND writer = whose)
     FROM posts CROSS JOIN folds_tallies AS tally ON {_OF_POST}"""  # noqa: S608
 _WITH_EMOJI = "SELECT arrival FROM folds_links WHERE target = ? AND talk = ? AND emoji = ?"
 
 
 class Fold(NamedTuple):
-    """A message as it is now. ``edited`` is the id of the edit that counts."""
+    """A message as it is now. ``edited`` is the id of its latest edit."""
 
     payload: bytes
     edited: str | None
     reactions: list[Reaction]
+
+
+class Edit(NamedTuple):
+    """The id and number of a message's latest edit, and what all its edits have changed."""
+
+    name: bytes
+    number: int
+    fields: Fields
 
 
 class Folds:
@@ -50,6 +64,7 @@ class Folds:
         self._history, self._access, self._query, self._keys = history, history.topic.access, query, keys
         own_id = history.topic.context.secret.endpoint_id
         self._own = keys.name(self._access.person_of(own_id) or own_id)
+        self._own_id, self._former = own_id, set(map(keys.name, self._access.own_persons)) - {self._own}
 
     def of(self, messages: Sequence[Found]) -> list[Fold]:
         """Fold messages."""
@@ -60,8 +75,8 @@ class Folds:
         folds = []
         for at, one in enumerate(messages):
             reactions = self._reactions(posts[at], tallies[at]) if at in tallies else []
-            if (edit := edits.get(at)) and (payload := edited(one.content, edit.content)):
-                folds.append(Fold(payload, message_id(edit.row.content).hex(), reactions))
+            if (edit := edits.get(at)) and (payload := edited(one.content, edit.fields)):
+                folds.append(Fold(payload, edit.name.hex(), reactions))
             else:
                 folds.append(Fold(one.content.payload, None, reactions))
         return folds
@@ -70,43 +85,69 @@ class Folds:
         """Return what messages say now."""
         contents = [one.content for one in messages]
         for at, edit in self._edits(messages, self._posts(messages)).items():
-            contents[at] = Content(edited(contents[at], edit.content) or contents[at].payload)
+            contents[at] = Content(edited(contents[at], edit.fields) or contents[at].payload)
         return contents
 
-    def edit_of(self, message: Found) -> Found | None:
-        """Return the edit that counts."""
+    def edit_of(self, message: Found) -> Edit | None:
+        """Return the sum of a message's edits."""
         return self._edits([message], self._posts([message])).get(0)
 
     def numbered_edits(self, name: bytes, writer: bytes) -> list[Found]:
-        """Return somebody's numbered edits of the message with an id, in whichever conversation."""
+        """Return somebody's numbered edits of the message with an id, in any conversation, oldest first."""
         read = "SELECT arrival FROM folds_links WHERE target = ? AND emoji IS NULL AND writer = ? AND number"
-        return self._open(self._query(read, (self._keys.name(name), self._keys.name(writer))))
+        edits = self._open(self._query(read, (self._keys.name(name), self._keys.name(writer))))
+        return sorted(edits, key=lambda one: (_number_of(one), one.row.position))
 
     def own_reactions(self, message: Found, emoji: str) -> list[Found]:
         """Return the messages by which this device or its person has reacted so."""
-        values = (*self._posts([message])[0][1:], emoji_column(self._access, emoji), self._own)
-        return self._open(self._query(f"{_WITH_EMOJI} AND writer = ?", values))
+        values = (*self._posts([message])[0][1:], emoji_column(self._access, emoji))
+        return self._reactions_by(self._own, values) + self._former_reactions(values)
+
+    def _reactions_by(self, writer: int, values: Values) -> list[Found]:
+        return self._open(self._query(f"{_WITH_EMOJI} AND writer = ?", (*values, writer)))
+
+    def _former_reactions(self, values: Values) -> list[Found]:
+        """Of what the user wrote as another person, a device can retract only its own."""
+        found = (one for person in self._former for one in self._reactions_by(person, values))
+        return [one for one in found if one.envelope.author == self._own_id]
 
     def _posts(self, messages: Sequence[Found]) -> list[tuple[int, int, int]]:
         name, talk = self._keys.name, self._keys.talk
         return [(at, name(message_id(one.row.content)), talk(one.content)) for at, one in enumerate(messages)]
 
-    def _edits(self, messages: Sequence[Found], posts: Sequence[Values]) -> dict[int, Found]:
+    def _edits(self, messages: Sequence[Found], posts: Sequence[Values]) -> dict[int, Edit]:
         asked = [(*post, self._keys.name(writer_of(messages[post[0]].envelope))) for post in posts]
         places = {arrival: at for at, arrival in self._read(_EDITS, asked)}
-        return {places[one.row.arrival]: one for one in self._open([(one,) for one in places])}
+        edits = {}
+        for last in self._open([(one,) for one in places]):
+            at, fields = places[last.row.arrival], changes_of(last.content)
+            if len(heads := self._query(_HEADS, asked[at][1:])) > 1:
+                fields = merged(self._in_order(heads), self._in_order(self._query(_ALL_EDITS, asked[at][1:])))
+            edits[at] = Edit(message_id(last.row.content), _number_of(last), fields)
+        return edits
+
+    def _in_order(self, links: Sequence[Values]) -> Iterator[Content]:
+        return (one.content for link in links for one in self._open([link[:1]]))
 
     def _reactions(self, post: Values, tallies: list[Values]) -> list[Reaction]:
         texts, reactions = self._history.part(_emoji_texts), []
-        for fewer, emoji, is_own in sorted(tallies)[:MAX_EMOJIS]:
-            if emoji not in texts:  # The index has no text, so one of the reactions must tell.
+        for rank, (fewer, emoji, fullest, own) in enumerate(sorted(tallies)):
+            if own is None and self._former and (former := self._former_reactions((*post[1:], emoji))):
+                reactions.append(Reaction(str(former[0].content.field("emoji")), -fewer, True))
+                continue
+            if own is None and rank >= MAX_EMOJIS:
+                continue
+            key = emoji, fullest if own is None else own
+            if key not in texts:  # The index has no text, so one of the reactions must tell.
                 if len(texts) >= MAX_KNOWN_EMOJIS:
                     texts.clear()
-                for one in self._open(self._query(f"{_WITH_EMOJI} LIMIT 2", (*post[1:], emoji))):
+                for one in self._open(
+                    self._query(f"{_WITH_EMOJI} AND number = ? LIMIT 2", (*post[1:], *key))
+                ):
                     if (attachment := attachment_of(one.content)) and attachment.emoji:
-                        texts[emoji] = attachment.emoji
-            if emoji in texts:
-                reactions.append(Reaction(texts[emoji], -fewer, bool(is_own)))
+                        texts[key] = attachment.emoji
+            if key in texts:
+                reactions.append(Reaction(texts[key], -fewer, own is not None))
         return sorted(reactions, key=lambda one: (-one.count, one.emoji))
 
     def _read(self, statement: str, rows: Sequence[Values]) -> list[Values]:
@@ -123,7 +164,11 @@ class Folds:
         return list(filter(None, (Found.of(self._access, row) for row in found)))
 
 
-def _emoji_texts(_: TopicHistory) -> dict[int, str]:
+def _number_of(edit: Found) -> int:
+    return attachment.number if (attachment := attachment_of(edit.content)) else 0
+
+
+def _emoji_texts(_: TopicHistory) -> dict[tuple[int, int], str]:
     return {}
 
 

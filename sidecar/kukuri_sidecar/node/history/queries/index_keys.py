@@ -5,7 +5,7 @@ from __future__ import annotations
 from blake3 import blake3
 
 from kukuri_sidecar.node.history.content import Content, term_of
-from kukuri_sidecar.node.history.folding import attachment_of
+from kukuri_sidecar.node.history.folding import EMOJI_STYLE, attachment_of
 from kukuri_sidecar.node.history.opening import Found, Ours, writer_of
 from kukuri_sidecar.node.history.queries.fold_tables import Link
 from kukuri_sidecar.node.storage.database import Values
@@ -16,6 +16,7 @@ from kukuri_sidecar.wire.read_mark import NAME_BYTES
 # An id is stored below the number of its run of so many rows. New ids then change a few pages rather than
 # pages all over the file, and a look-up costs one seek for each run.
 RUN_ROWS, ID_BYTES = 16_384, 4
+TIMELINE_FORMAT = 2  # It is part of the seal, so an index of another format is rebuilt.
 
 
 class Keys:
@@ -26,8 +27,9 @@ class Keys:
         self._key, self._ours = key, ours
         self._heads = {name: (b"o%c" % at, b"p%c" % at) for at, name in enumerate(fields)}
         self._known: dict[bytes, int] = {}  # It stays small, as keys serve only one step or query.
+        form = is_timeline and TIMELINE_FORMAT
         self.seal = self._hash(
-            b"s" + ascii((fields, is_timeline, [[one.hex() for one in some] for some in ours])).encode()
+            b"s" + ascii((fields, form, [[one.hex() for one in some] for some in ours])).encode()
         )
 
     def renewed(self) -> Keys:
@@ -77,7 +79,7 @@ class Keys:
         return Link(
             *(found.row.arrival, id_column(target), self.name(target), self.talk(found.content), emoji),
             self.name(writer_of(found.envelope)),
-            attachment.number,
+            attachment.number if attachment.emoji is None else spelling_column(access, attachment.emoji),
             found.row.position if emoji is None else None,
         )
 
@@ -93,7 +95,14 @@ class Keys:
 
 def emoji_column(access: TopicAccess, emoji: str) -> int:
     """Return what stands for an emoji. It has no salt, so that all members choose alike among too many."""
-    return int.from_bytes(access.tag(b"\0emoji" + emoji.encode())[:8], signed=True)
+    return int.from_bytes(access.tag(b"\0emoji" + emoji.replace(EMOJI_STYLE, "").encode())[:8], signed=True)
+
+
+def spelling_column(access: TopicAccess, emoji: str) -> int:
+    """Return what stands for one spelling of an emoji. The fullest has the highest number."""
+    if not (count := emoji.count(EMOJI_STYLE)):
+        return 0
+    return count << 32 | int.from_bytes(access.tag(b"\0spelling" + emoji.encode())[:4])
 
 
 def id_column(name: bytes, added: int = 0) -> int:

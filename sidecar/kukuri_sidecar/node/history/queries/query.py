@@ -10,6 +10,7 @@ from kukuri_sidecar.node.history.ledger import HEARD
 from kukuri_sidecar.node.history.opening import Found, content_of, id_of
 from kukuri_sidecar.node.history.queries.index_lookup import Lookup
 from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.orphans import Orphans, edited_id
 from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
@@ -87,6 +88,7 @@ class Query:
             found = [
                 one for one in found if self._store.kind_of(one.row.position[TIME_BYTES:]) == Kind.MESSAGE
             ]
+            found = [one for one in found if not self._history.part(Orphans).has(one.content)]
         page = Page(found, before, after, folds.of(found) if folds else None)
         self._require_whole()
         return page
@@ -137,11 +139,21 @@ class Query:
     def matching(self, rows: Iterable[Row]) -> Steps[Iterable[Found]]:
         """Return the messages among these rows that pass."""
         found = filter(None, map(self._match, rows))
-        if not (self._wanted.folded and self._wanted.search):
+        if not self._wanted.folded:
+            return (yield from self._without_orphans(list(found)))
+        if not self._wanted.search:
             return found
         selected = list(found)
         contents = (yield from self.folds()).contents(selected) if selected else []
         return [one for one, now in zip(selected, contents, strict=True) if self._wanted.finds(now)]
+
+    def _without_orphans(self, found: list[Found]) -> Steps[list[Found]]:
+        if not any(edited_id(one.content) for one in found):
+            return found
+        orphans = self._history.part(Orphans)
+        while orphans.read_on():
+            yield from self._pause(0)
+        return [one for one in found if not orphans.has(one.content)]
 
     def each(self, arrivals: list[int]) -> Iterator[list[Row]]:
         """Yield the entries with these arrival numbers, in batches."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 
 import anyio
@@ -38,11 +39,21 @@ def edit(history: TopicHistory, name: bytes, fields: Mapping[str, object]) -> St
     for field in folding.FIXED_FIELDS:  # A host may pass all that the message has.
         if changes.pop(field, was := target.content.field(field)) != was:
             raise _invalid(f"fields.{field}", "an edit cannot change this field: send a new message")
-    number = 0
-    if (last := folds.edit_of(target)) and (attachment := folding.attachment_of(last.content)):
-        number, changes = attachment.number, {**folding.changes_of(last.content), **changes}
+    last = folds.edit_of(target)
+    # The time ranks edits that know nothing of each other, and the count overrules a wrong clock.
+    number = min(max(last.number + 1 if last else 1, history.topic.context.wall_ms()), folding.LAST_NUMBER)
+    known = {**changes, **last.fields} if last else changes
+    present = folds.contents([target])[0].value
+    changes = {field: one for field, one in changes.items() if not _has(present, field, one)}
     history.store.notes.unsaved[HAS_EDITED] = b""
-    return target, folding.encode_edit(name, min(number + 1, folding.LAST_NUMBER), changes)
+    return target, folding.encode_edit(name, number, changes, known)
+
+
+def _has(message: object, field: str, value: object) -> bool:
+    """Compare as JSON, in which 1 is not true."""
+    if not isinstance(message, dict) or field not in message:
+        return False
+    return json.dumps(message[field], sort_keys=True) == json.dumps(value, sort_keys=True)
 
 
 def reactions(history: TopicHistory, name: bytes, emoji: str) -> Steps[tuple[Found, list[Found]]]:

@@ -20,6 +20,7 @@ from kukuri_sidecar.node.history.content import Content
 from kukuri_sidecar.node.history.ledger import HEARD, LATE, PRIVATE, SORTED
 from kukuri_sidecar.node.history.opening import content_of
 from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.orphans import Orphans
 from kukuri_sidecar.node.history.queries.query import Query, beside
 from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.node.history.timeline.position import Position
@@ -386,6 +387,8 @@ class TopicCursors(Watcher):
             return True
         # A folded row is searched later, with its present content.
         if not (wanted.selects if wanted.folded else wanted.matches)(content):
+            return False
+        if not wanted.folded and self._history and self._history.part(Orphans).has(content):
             return False
         return (
             wanted.unread is None

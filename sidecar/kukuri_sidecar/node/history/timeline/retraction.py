@@ -74,7 +74,7 @@ def _sweep(history: TopicHistory) -> Steps[None]:
 def _doomed(
     history: TopicHistory, name: MessageId, *, may_be_other: bool
 ) -> Steps[list[tuple[Envelope, MessageId]]]:
-    """Return what to retract. The edits come first, so that a call that was cut short can be repeated."""
+    """Return what to retract. The message comes first, so that it never lives on without its edits."""
     access, own_id = history.topic.access, history.topic.context.secret.endpoint_id
     row = yield from Query(history, Filter()).find(name)
     if (message := parse_envelope(row.content)) is None:
@@ -83,11 +83,15 @@ def _doomed(
         return []
     if message.author != own_id and not may_be_other:
         raise UnknownMessage("this message has another author, and only its author can take it back")
+    if access.is_private(message) and not history.ours.wrote(message):
+        return [(message, name)]  # To know its edits would reveal the receiver.
     devices = access.devices_of(message.person) if message.person else [own_id]
     has_edited = history.store.notes.get(HAS_EDITED) is not None
     editors = [one for one in devices if one != own_id or has_edited]
     edits = yield from _numbered_edits(history, name, message, editors)
-    return [*((one.envelope, message_id(one.row.content)) for one in edits), (message, name)]
+    # Another device's edit costs a record in the group's log for ever, so ``sweep`` there erases the others.
+    due = [one for one in edits[:-1] if one.envelope.author == own_id or access.has_gone(one.envelope.author)]
+    return [(message, name), *((one.envelope, message_id(one.row.content)) for one in edits[-1:] + due)]
 
 
 def _numbered_edits(
