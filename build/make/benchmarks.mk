@@ -76,6 +76,9 @@ bench-history: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: how soon a late join
 bench-archive: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore/node_modules/.package-lock.json ## [ARGS="--tenth --only newcomer far"]: a history of a million messages: memory, pages, catching up beside Hypercore
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/archive.py $(ARGS)
 
+bench-marks: $(CAN_TEST) ## the traffic and disk writes of read marks in a simulated group with 264 past starts
+	PYTHONPATH=sidecar:tests $(PY) -m sim.mark_costs
+
 bench-timeline: $(CAN_TEST) $(BINARY) ## [ARGS="--messages 20000"]: folded pages and badges among 100,000 messages, half of them reactions
 	PYTHONPATH=sidecar:tests:packages/python $(PY) tests/bench/timeline.py $(ARGS)
 

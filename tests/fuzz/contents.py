@@ -28,7 +28,7 @@ from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_tic
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretStream
 from kukuri_sidecar.wire.private_files import KEY_BYTES, PIECE_BYTES, Lock
-from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark
+from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_supplement, encode_whole
 from kukuri_sidecar.wire.room_files import tickets_in
 from samples.decoders import BLOB_HASH, ENDPOINT_ID
 
@@ -38,14 +38,19 @@ if TYPE_CHECKING:
 NOW_MS = 1_700_000_000_000
 _ACCESS, _KEY, _ID = TopicAccess(TopicId(bytes(32))), bytes(KEY_BYTES), bytes(range(32))
 _FULL_MARK = ReadMark(1, {number.to_bytes(12): (1, NOW_MS - number) for number in range(MAX_SESSIONS)})
+_MARK_BASE = encode_whole(ReadMark(5))[0]
 _FULL_PIECE = bytes(PIECE_BYTES)
 
 
-def _read_mark(data: bytes) -> None:
+def _read_mark(*values: bytes) -> None:
     """Another device's mark joins a full one of ours, which must still be there after it was saved."""
-    mark = _FULL_MARK.merged(decode_mark(data, NOW_MS)).trimmed(NOW_MS)
+    mark = _FULL_MARK.merged(decode_mark(*values, now_ms=NOW_MS)).trimmed(NOW_MS)
     assert _FULL_MARK.floor_ms <= mark.floor_ms < NOW_MS
-    assert decode_mark(encode_mark(mark), NOW_MS) == mark
+    assert decode_mark(*encode_whole(mark), now_ms=NOW_MS) == mark
+
+
+def _read_mark_supplement(data: bytes) -> None:
+    _read_mark(_MARK_BASE, data)
 
 
 def _message_edit(data: bytes) -> None:
@@ -127,6 +132,7 @@ def _backup_amounts(data: bytes) -> None:
 
 CONTENTS: dict[str, Target] = {
     "read_mark": _read_mark,
+    "read_mark_supplement": _read_mark_supplement,
     "message_edit": _message_edit,
     "message_search": _message_search,
     "private_ticket": _private_ticket,
@@ -159,8 +165,12 @@ def content_seeds() -> dict[str, list[bytes]]:
     held = Held(5, 1, None, (_ID.hex(),), trashed=((_ID.hex(), False),), left_days=(1, 2), is_encrypted=True)
     return {
         "read_mark": [
-            encode_mark(ReadMark(floor_ms, {bytes([at]) * 12: (at, NOW_MS + at) for at in range(count)}))
+            encode_whole(ReadMark(floor_ms, {bytes([at]) * 12: (at, NOW_MS + at) for at in range(count)}))[0]
             for floor_ms, count in ((0, 0), (NOW_MS - 1, 1), (NOW_MS, 5))
+        ],
+        "read_mark_supplement": [
+            encode_supplement(ReadMark(1, {_ID[:12]: (3, NOW_MS)}, dates), base)
+            for dates, base in (({}, b""), ({_ID[:8]: 7, bytes(8): NOW_MS}, _MARK_BASE))
         ],
         "message_edit": [one + b"\n" + other for one in posts for other in attachments],
         "message_search": [

@@ -38,7 +38,7 @@ OF_ONE = """
     node.history.folding.MAX_EMOJIS node.history.queries.folds.MAX_SCANNED
     node.history.queries.folds.MAX_MERGED
     node.history.queries.folds.MAX_KNOWN_EMOJIS
-    node.history.queries.read_marks.MAX_CACHED_SESSIONS node.history.queries.read_marks.MAX_QUESTIONS
+    node.history.queries.read_marks.MAX_CACHED_BYTES node.history.queries.read_marks.MAX_QUESTIONS
     node.blobs.records.MAX_PATHS node.blobs.providers.MAX_PROVIDERS node.blobs.uploads.MAX_UPLOADS_PER_PEER
     rpc.methods.blobs.MAX_INLINE_BYTES proto.presence.records.MAX_STATE_BYTES
     rpc.methods.blobs.max_bytes node.blobs.wanted.max_bytes

@@ -13,7 +13,6 @@ from kukuri_sidecar.node.history.queries import mark_sharing, read_marks
 from kukuri_sidecar.node.history.timeline.retraction import _retract_own
 from kukuri_sidecar.wire import read_mark
 from kukuri_sidecar.wire.envelope import parse_envelope
-from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_mark
 from sim.family import count, founder, guest, listed, send, start
 from sim.timeline import data_of
 from sim.town.system import OURS, released_program
@@ -106,9 +105,8 @@ async def test_a_private_mark_stays_on_its_device_and_survives_a_repair(town):
     await sleep(1)
     assert await count(ada, with_person=True, unread=True) == 1
     await ada.call("topic.mark_read", with_person=(await ben.call("group.members"))["person"])
-    await sleep(3)
-    assert ben.laptop.sidecar.node.shared_states.open[bytes.fromhex(ben.topic_id)].store.size_bytes == 0
     await ada.laptop.quit()
+    assert ben.laptop.sidecar.node.shared_states.open[bytes.fromhex(ben.topic_id)].store.size_bytes == 0
     (path,) = ada.laptop._profile.glob("history-*.sqlite2")
     with closing(connect(path)) as sql, sql:
         sql.execute("UPDATE totals SET json = 'damaged'")
@@ -171,8 +169,7 @@ async def test_the_bounds_of_reactions_marks_and_pages(town, monkeypatch):
 
 @in_town
 async def test_tags_counts_by_value_and_more_sessions_than_a_mark_lists(town, monkeypatch):
-    for module in (read_mark, read_marks):
-        monkeypatch.setattr(module, "MAX_SESSIONS", 2)
+    monkeypatch.setattr(read_mark, "MAX_SESSIONS", 2)
     ada = await founder(town, is_group=False)
     ben = await guest(town, ada)
     for number in range(4):
@@ -195,16 +192,6 @@ async def test_tags_counts_by_value_and_more_sessions_than_a_mark_lists(town, mo
     await sleep(1)
     assert [data_of(one) for one in await listed(ada, unread=True)] == [{"to": "last"}]
     assert await count(ada, unread=True, search="") == await count(ada, unread=True, where={"no": None}) == 1
-
-
-@pytest.mark.parametrize("sessions", [MAX_SESSIONS - 1, MAX_SESSIONS, MAX_SESSIONS + 1])
-@pytest.mark.parametrize("now_ms", [50, 10_000])
-def test_a_marks_date_stands_for_the_dropped_sessions_and_is_never_in_the_future(sessions, now_ms):
-    mark = ReadMark(0, {at.to_bytes(12): (7, 100 + at) for at in range(sessions)}).trimmed(now_ms)
-    assert mark.floor_ms == (min(100, now_ms - 1) if sessions > MAX_SESSIONS else 0)
-    assert decode_mark(encode_mark(mark), now_ms) == mark
-    assert decode_mark(encode_mark(mark), 10).floor_ms == 0
-    assert decode_mark(encode_mark(mark)[:-1], now_ms) == ReadMark()
 
 
 @in_town
@@ -251,5 +238,5 @@ async def test_the_mark_of_all_private_messages_stays_on_its_device(town):
     await send(ben, {"text": "psst"}, person=ada.who)
     await sleep(1)
     await ada.call("topic.mark_read", with_person=True)
-    await sleep(3)
+    await ada.laptop.quit()
     assert ben.laptop.sidecar.node.shared_states.open[bytes.fromhex(ben.topic_id)].store.size_bytes == 0

@@ -48,6 +48,8 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.replication.saver import Saver
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
 
+LAST_MARKS_S = 0.5  # An exit waits at most this long for read marks, and a quarter of its time.
+
 
 class History(Replication["TopicHistory", "HistoryStore"]):
     """Keeps the history of each topic that asks for one, and the cursors of all topics."""
@@ -76,6 +78,18 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         """Also take over the cursors."""
         super().adopt(predecessor)
         self.following.adopt(predecessor.following)
+
+    async def send_last_marks(self, deadline: float) -> None:
+        """Write the read marks that the person's other devices lack, before an exit leaves the topics."""
+        if unsent := [one for one in self.open.values() if one.store.notes.below(UNSENT, 1)]:
+            from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
+
+            with anyio.move_on_after(min(LAST_MARKS_S, (deadline - anyio.current_time()) / 4)):
+                async with anyio.create_task_group() as tasks:
+                    for history in unsent:
+                        tasks.start_soon(history.part(ReadMarks).sharing.flush)
+                # A neighbour ignores what arrives after our goodbye, which travels on another stream.
+                await self._peers.links.wait_acknowledged()
 
     # --- for each topic's part -----------------------------------------------------------------------------
 

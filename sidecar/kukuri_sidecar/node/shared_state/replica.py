@@ -116,6 +116,11 @@ class Replica(LocalCopy):
         """Whether we have a neighbour, and all that it has."""
         return bool(self.exchange.partners and self.catch_up.synced)
 
+    @property
+    def is_pushing(self) -> bool:
+        """Whether a write still waits to be sent to a neighbour."""
+        return any(one.contents for one in self.exchange.outboxes.values())
+
     def hidden(self, owner: bytes, key: bytes) -> bytes | None:
         """Return the value of a key that no host sees."""
         return self.store.hidden(owner, key)

@@ -8,18 +8,19 @@ from math import inf
 from kukuri_sidecar.errors import LimitReached, SidecarError
 from kukuri_sidecar.events import TopicMarkedEvent
 from kukuri_sidecar.node.history.content import Content, term_of
-from kukuri_sidecar.node.history.files import COVERED, MARK, MAX_READ_MARKS
+from kukuri_sidecar.node.history.files import COVERED, DATES, MARK, MAX_READ_MARKS
 from kukuri_sidecar.node.history.queries.index_lookup import Lookup
 from kukuri_sidecar.node.history.queries.mark_sharing import MarkSharing
 from kukuri_sidecar.node.history.queries.matching import Filter
+from kukuri_sidecar.node.history.queries.packed_mark import PackedMark
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.proto.history.store import END
 from kukuri_sidecar.wire.history import numbering_of, time_of
-from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, NAME_BYTES, ReadMark, decode_mark, encode_mark
+from kukuri_sidecar.wire.read_mark import NAME_BYTES, ReadMark, decode_mark, encode_whole
 
 STEP_SESSIONS = STEP_ROWS = 512
-MAX_CACHED_SESSIONS = 16_384  # of all cached marks; so many take 3 MB
+MAX_CACHED_BYTES = 3_000_000  # A count can name 256 marks, and the largest takes 8.5 kB.
 MAX_QUESTIONS = 1_024
 _LATEST = (1 << 62, b"")
 
@@ -32,8 +33,8 @@ class ReadMarks:
 
     def __init__(self, history: TopicHistory) -> None:
         self._history, self._store, self._context = history, history.store, history.topic.context
-        self._cached: dict[tuple[str, bytes | bool], tuple[ReadMark, int]] = {}
-        self._cached_sessions = 0
+        self._cached: dict[tuple[str, bytes | bool], PackedMark] = {}
+        self._cached_bytes = 0
         # Up to these arrival numbers, earlier questions have found nothing unread, and so never will.
         self._read_until: dict[object, int] = {}
         self.sharing = MarkSharing(history, self._load, self._changed)
@@ -44,20 +45,23 @@ class ReadMarks:
         if envelope is None or name is None or self._history.ours.wrote(envelope):
             return False
         name = name if isinstance(name, str) else name[term_of(content.field(wanted.by or ""))]
-        mark, _ = self._get(name, content.other_person or False)
-        return envelope.ts_ms > mark.floor_ms and envelope.seq > mark.read_of(envelope.session_key)
+        person, message = content.other_person or False, (envelope.session_key, envelope.seq, envelope.ts_ms)
+        return all(mark.is_unread(*message) for mark in self._applying(name, person))
 
     def unread_rows(self, lookup: Lookup, wanted: Filter, name: str) -> Iterator[list[tuple[int, int]]]:
         """Yield time and arrival number of the unread messages that the index finds, in batches."""
         access, start_ms = self._history.topic.access, time_of(self._store.start())
         for person in access.persons() if wanted.with_person is True else [wanted.with_person]:
-            mark, covered = self._get(name, person)
+            marks = self._applying(name, person)
             narrowed = lookup.with_person(person) if isinstance(person, bytes) else lookup
             question = (name, person, access.secret_count, hash(narrowed.question))
-            after = max(covered, self._read_until.get(question, 0))
+            after = max(self._read_until.get(question, 0), *(mark.covered for mark in marks))
             first_unread: float = inf
-            for found in narrowed.arrived(after, max(mark.floor_ms, start_ms - 1)):
-                unread = [(time_ms, at) for at, time_ms, source, seq in found if seq > mark.read_of(source)]
+            for found in narrowed.arrived(after, max(start_ms - 1, *(mark.floor_ms for mark in marks))):
+                rows = found
+                for mark in marks:
+                    rows = [row for row in rows if mark.is_unread(row[2], row[3], row[1])]
+                unread = [(time_ms, at) for at, time_ms, _, _ in rows]
                 first_unread = min(first_unread, unread[0][1]) if unread else first_unread
                 yield unread
             if len(self._read_until) >= MAX_QUESTIONS:
@@ -72,28 +76,32 @@ class ReadMarks:
             text = "this topic has too many read marks: use the same names again"
             raise LimitReached(text, limit="read_marks", max=MAX_READ_MARKS, retry_at_ms=None)
         covered = (self._store.first_arrival_after(up_to) or self._store.totals.last + 1) - 1
-        seen = yield from self._seen(up_to)
+        seen = yield from self._seen(up_to, self._get(name, person))
         before = self._load(key, is_shared=not person)
         if (after := before.merged(seen).trimmed(self._context.wall_ms())) != before:
-            notes.unsaved[MARK + key] = encode_mark(after)
+            self._save(key, after)
             notes.unsaved[COVERED + key] = max(covered.to_bytes(8), notes.get(COVERED + key) or b"")
             if not person:
                 self.sharing.send(key)
-            self._changed()
+            if stale := self._cached.pop((name, person), None):
+                self._cached_bytes -= stale.size_bytes
+            self._tell_host()
 
-    def _seen(self, up_to: bytes) -> Steps[ReadMark]:
+    def _seen(self, up_to: bytes, known: PackedMark) -> Steps[ReadMark]:
         """A session's dates need not rise, as its author's clock may have been corrected."""
         mark, until_ms = ReadMark(), time_of(up_to) if up_to != END else _LATEST[0]
         for sessions in self._sessions():
             found = {}
             for time_ms, source, high in sessions:
+                if not known.is_unread(source, high, time_ms):
+                    continue
                 read = (
                     (high, time_ms) if time_ms < until_ms else (yield from self._last_by(source, high, up_to))
                 )
                 if read[0]:
                     found[source[-NAME_BYTES:]] = read
             mark = mark.merged(ReadMark(0, found)).trimmed(self._context.wall_ms())
-            if len(mark.sessions) == MAX_SESSIONS and mark.floor_ms >= sessions[-1][0]:
+            if max(mark.floor_ms, known.floor_ms) >= sessions[-1][0]:
                 break
             if len(sessions) == STEP_SESSIONS:
                 yield 0
@@ -116,34 +124,39 @@ class ReadMarks:
             yield sessions
             after = sessions[-1][:2]
 
-    def _get(self, name: str, person: bytes | bool) -> tuple[ReadMark, int]:
-        """Return a mark, and an arrival number up to which it covers everything."""
+    def _applying(self, name: str, person: bytes | bool) -> list[PackedMark]:
+        return [self._get(name, one) for one in ((person, True) if isinstance(person, bytes) else (person,))]
+
+    def _get(self, name: str, person: bytes | bool) -> PackedMark:
         if (known := self._cached.get((name, person))) is not None:
             return known
         try:
             key = self._key(name, person)
         except SidecarError:  # The group's first secret has not come yet.
-            return ReadMark(), 0
-        mark = self._load(key, is_shared=not person)
+            return PackedMark(ReadMark())
         covered = int.from_bytes(self._store.notes.get(COVERED + key) or b"")
-        if isinstance(person, bytes):
-            of_all, its_covered = self._get(name, True)
-            mark, covered = mark.merged(of_all), max(covered, its_covered)
-        if self._cached_sessions > MAX_CACHED_SESSIONS:
-            self._cached, self._cached_sessions = {}, 0
+        mark = PackedMark(self._load(key, is_shared=not person), covered)
+        if self._cached_bytes + mark.size_bytes > MAX_CACHED_BYTES:
+            self._cached, self._cached_bytes = {}, 0
         if self._history.is_whole and self.sharing.is_whole:
-            self._cached[name, person] = mark, covered
-            self._cached_sessions += len(mark.sessions) + 1
-        return mark, covered
+            self._cached[name, person] = mark
+            self._cached_bytes += mark.size_bytes
+        return mark
+
+    def _save(self, key: bytes, mark: ReadMark) -> None:
+        notes = self._store.notes
+        notes.unsaved[MARK + key], dates = encode_whole(mark)
+        if dates:
+            notes.unsaved[DATES + key] = dates
 
     def _load(self, key: bytes, *, is_shared: bool = True) -> ReadMark:
         """Take over what other devices have read, so that a restore of one of them undoes nothing."""
         notes, now_ms = self._store.notes, self._context.wall_ms()
-        mark = own = decode_mark(notes.get(MARK + key) or b"", now_ms)
-        for value in self.sharing.values(key) if is_shared else ():
-            mark = mark.merged(decode_mark(value, now_ms))
+        mark = own = decode_mark(notes.get(MARK + key) or b"", notes.get(DATES + key), now_ms=now_ms)
+        for shared in self.sharing.written(key) if is_shared else ():
+            mark = mark.merged(shared)
         if (mark := mark.trimmed(now_ms)) != own:
-            notes.unsaved[MARK + key] = encode_mark(mark)
+            self._save(key, mark)
             self._history.save()
         return mark
 
@@ -153,5 +166,8 @@ class ReadMarks:
         return self._history.topic.access.tag(b"\0mark" + whom + name.encode("utf-8", "surrogatepass"))[:16]
 
     def _changed(self) -> None:
-        self._cached, self._cached_sessions = {}, 0
+        self._cached, self._cached_bytes = {}, 0
+        self._tell_host()
+
+    def _tell_host(self) -> None:
         self._context.emit(TopicMarkedEvent(self._history.topic.topic_id.hex()))
