@@ -122,7 +122,8 @@ export class MessageWindow {
     const check = async (/** @type {RoomMessage} */ { id, edited }) => {
       await Promise.all(this.#loading.values());
       const shown = this.#messages.get(id);
-      if (!shown || shown.edited === edited) return;
+      // An older edit that arrives late changes the content, but not the id of the latest edit.
+      if (!shown || !(edited || shown.edited)) return;
       const page = await this.#read({ around: id, limit: 1 }).catch(unlessGone);
       if (page?.messages[0]?.id !== id && this.#messages.get(id)?.edited === shown.edited) this.#remove(id);
     };
