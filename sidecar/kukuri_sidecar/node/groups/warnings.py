@@ -25,12 +25,13 @@ UNHEARD = "no member is online{}: until one has heard of it, members write to th
 BEHIND = (
     "this device has not caught up with the group, so what it has missed of the removed device is undone: "
     "members whom that let in are in doubt until group.confirm, and messages that it took back for others "
-    "return; always catch up with a member first, by topic.sync"
+    "return; always catch up with a member first, by topic.sync or a room's synced()"
 )
 TAKES_KEY = (
-    "this device had the person's key, which a link does not pass on: the devices that stay can link and "
-    "remove devices only after joining with the recovery key"
+    "this device had the person's key, which a link does not pass on: unless a device that stays has "
+    "joined with the recovery key, none can link or remove devices until it does"
 )
+UNLESS_LINKED = ", unless another device uses or has used the open link"
 UNFINISHED = "the handover of earlier private messages has not finished for these devices: {}"
 OPEN_PROMISE = "a link with private messages is still open, but a device that uses it will not get them"
 
@@ -79,7 +80,7 @@ class Departure:
         if own is None:
             return
         if self._was_last_admin:
-            yield LAST_ADMIN
+            yield LAST_ADMIN + (UNLESS_LINKED if group.open_links(own.person) else "")
         staying = [one for one in group.roster.active.values() if one.person is own.person and one is not own]
         if self._had_key and staying and all(_link_of(group, one) for one in staying):
             yield TAKES_KEY

@@ -167,7 +167,8 @@ class Group:
                 return Removed("this device has left the group: to return, export your key and join with it")
             case "removed":
                 return Removed(
-                    "this device is no longer in the group: only a new invitation lets it in again"
+                    "this device is no longer in the group: it needs a new link to return as the same "
+                    "person, or else a new invitation"
                 )
             case "in_doubt" if reason := self.doubt:
                 text = f"this device is in doubt, as {DOUBT_TEXTS[reason]}: ask an admin to confirm it"
