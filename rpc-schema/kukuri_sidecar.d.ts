@@ -874,6 +874,15 @@ export interface GroupExportResult {
   recovery: string;
 }
 
+/** Another device or a keeper has heard of an open invitation of this node, or a link of its person. */
+export interface GroupHeardEvent {
+  type: "group.heard";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** In `group.invitations`, it is now `heard`. */
+  invitation_id: string;
+}
+
 /** An invitation or a link. Its string is not kept. */
 export interface GroupInvitation {
   /** Its id, for `group.withdraw`. */
@@ -890,6 +899,8 @@ export interface GroupInvitation {
   expires_at_ms: number;
   /** Only an `open` invitation can be used. */
   state: "expired" | "open" | "used" | "withdrawn";
+  /** false: no other device or keeper is known to have heard of it, so this node should stay online. See `group.heard`. */
+  heard: boolean;
 }
 
 /** Params of `group.invitations`. */
@@ -3246,7 +3257,7 @@ export interface TopicUnfollowResult {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {

@@ -811,6 +811,14 @@ class GroupExportResult(TypedDict, total=False):
     recovery: Required[str]
     """A secret that never expires. Restore it as the `invitation` of `topic.join`."""
 
+class GroupHeardEvent(EventHeader, total=False):
+    """Another device or a keeper has heard of an open invitation of this node, or a link of its person."""
+    type: Required[Literal["group.heard"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    invitation_id: Required[str]
+    """In `group.invitations`, it is now `heard`."""
+
 class GroupInvitation(TypedDict, total=False):
     """An invitation or a link. Its string is not kept."""
     invitation_id: Required[str]
@@ -827,6 +835,8 @@ class GroupInvitation(TypedDict, total=False):
     """Unix time in milliseconds at which it expires."""
     state: Required[Literal["expired", "open", "used", "withdrawn"]]
     """Only an `open` invitation can be used."""
+    heard: Required[bool]
+    """false: no other device or keeper is known to have heard of it, so this node should stay online. See `group.heard`."""
 
 class GroupInvitationsParams(TypedDict, total=False):
     """Params of `group.invitations`."""
@@ -3005,7 +3015,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload

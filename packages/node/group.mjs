@@ -88,8 +88,8 @@ export class Group {
     let cursor = null;
     do {
       const page = await this.#call("group.invitations", { cursor });
-      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state } of page.invitations) {
-        all.push({ id, role, person, uses, usedBy, expiresAt, state });
+      for (const { invitation_id: id, role, person, uses, used_by: usedBy, expires_at_ms: expiresAt, state, heard = null } of page.invitations) {
+        all.push({ id, role, person, uses, usedBy, expiresAt, state, heard });
       }
       cursor = page.cursor;
     } while (cursor !== null);

@@ -12,7 +12,7 @@ import { Requests } from "./requests.mjs";
 import { State } from "./state.mjs";
 import { checkOptions, refuseReceiver, warn } from "./warnings.mjs";
 
-const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "late", "invalid", "name", "streamFailed", "end"];
+const EVENTS = ["members", "delivery", "gap", "rejoin", "synced", "retracted", "marked", "state", "full", "unavailable", "people", "standing", "late", "heard", "invalid", "name", "streamFailed", "end"];
 const TOLD_AT_ONCE = ["members", "people", "standing", "name"];
 const NO_STREAMS = { kind: "not_allowed", message: "no page may expose or forward a port, under any permission: do it in the page's host" };
 const LONGEST_SYNC_MS = 300_000; // what `topic.sync` and `blob.kept` take
@@ -494,6 +494,9 @@ export class Room {
         break;
       case "group.changed":
         await this.#group.refresh(); // The events behind it wait, so that `people` has the author of each message.
+        break;
+      case "group.heard":
+        this.#emit("heard", event.invitation_id);
         break;
       case "group.late": {
         const { endpoint_id: id, person, brought_by: broughtBy, messages, retractions, writes, replaced, not_kept: notKept } = event;

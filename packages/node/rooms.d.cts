@@ -127,6 +127,8 @@ export interface RoomInvitation {
   uses: number;
   /** The devices that it has admitted. */
   usedBy: string[];
+  /** Another device or a keeper has heard of it. `null`: the sidecar is too old to tell. */
+  heard: boolean | null;
   /** Unix time in milliseconds. */
   expiresAt: number;
   state: "open" | "used" | "expired" | "withdrawn";
@@ -421,6 +423,8 @@ export interface RoomEvents<Value = any> {
   people: RoomPerson[];
   /** Called at once, and whenever it changes. */
   standing: RoomStanding | null;
+  /** Another device or a keeper has heard of this device's open invitation with this id. */
+  heard: string;
   /** Data has arrived from the device `id`, which is no longer in the group. `revert(id)` writes back the values that it has `replaced`. */
   late: { id: string; person: string; broughtBy: string; messages: number; retractions: number; writes: number; replaced: number; notKept: number };
   /** What became of a message that was sent while this listener was set. */

@@ -45,6 +45,7 @@ LATER = {
 OF_GROUPS = ("person", "standing")  # It may leave these out where null.
 # The members that some results had in that release, and what each has gained.
 GAINED = {
+    ("invitation_id", "role", "person", "uses", "used_by", "expires_at_ms", "state"): {"heard": "<bool>"},
     ("topic_id", "state", "mode", "max_payload_bytes", "created"): {
         "note": None,
         "name": "<any>",

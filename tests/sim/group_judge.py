@@ -128,9 +128,18 @@ class Judge(Watcher):
             grants = [one for one in view.made if model.rights[one].key == peer.id]
             if peer.id in view.recalled:
                 return
+            if not grants and self._is_insider(peer, view):
+                return
             is_known = bool(grants) or peer.id in node.group.claims
             told = frozenset().union(*(model.past[end] for end in view.all_ends if is_known))
             require(told.issuperset(map(wire.record_id, frame.contents)), 3, f"{node} tells {peer} too much")
+
+    def _is_insider(self, peer: Node, view: View) -> bool:
+        """Return whether a device has had a record that follows the end of each device that has gone."""
+        rights, past = self.model.rights, self.model.past
+        gone = [one for one in view.made if one not in view.live and rights[one].kind in DEVICES]
+        ends = [view.ends_of(one) for one in gone if rights[one].key not in view.active]
+        return any(all(some & (past[one] - {one}) for some in ends) for one in peer.view.names & view.names)
 
     def opened(self, node: Node, peer: Node) -> None:
         require(peer.id in node.view.active, 3, f"{node} passes messages to {peer}, which is out")
@@ -220,16 +229,17 @@ class Judge(Watcher):
             require(is_covered, 6, f"{node} leaves a device without a box")
 
     def _are_fellows(self, hub: Node, node: Node) -> bool:
-        """Two devices of which neither knows the other as a member tell each other nothing."""
+        """Two devices of which neither knows the other as a member meet if one of them knows of no End."""
         union = self.model.view(hub.view.names | node.view.names)
         both = {
             key
             for key, one in union.active.items()
             if not self._has_flooded(union, self.model.rights[one].person)
         }
-        return (
-            hub.id in both and node.id in both and (hub.id in node.view.active or node.id in hub.view.active)
-        )
+        is_known = hub.id in node.view.active or node.id in hub.view.active
+        can_prove = all(one.id in one.view.active and not one.lies for one in (hub, node))
+        is_introduced = can_prove and not (hub.view.all_ends and node.view.all_ends)
+        return hub.id in both and node.id in both and (is_known or is_introduced)
 
     def _messages(self, camp: list[Node], readers: list[Node]) -> None:
         """A message is due unless the secret of its epoch has gone with devices that are out or lie."""

@@ -73,7 +73,7 @@ test("a newcomer waits through a restart, and learns what is wrong with its invi
   const ada = await one.create("club");
   const withdrawn = await ada.invite({ uses: 3, expires: 60_000 });
   const [{ id, expiresAt, ...listed }] = await ada.invitations();
-  assert.deepEqual(listed, { role: "member", person: ada.person, uses: 3, usedBy: [], state: "open" });
+  assert.deepEqual(listed, { role: "member", person: ada.person, uses: 3, usedBy: [], state: "open", heard: false });
   assert.ok(Math.abs(expiresAt - Date.now() - 60_000) < 30_000);
   await ada.withdraw(id);
   await assert.rejects(ada.invite({ expires: Infinity }), TypeError);

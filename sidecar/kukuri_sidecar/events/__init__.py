@@ -6,6 +6,7 @@ from kukuri_sidecar.events.groups import (
     GroupChangedEvent,
     GroupDoubt,
     GroupDoubtEvent,
+    GroupHeardEvent,
     GroupLateEvent,
 )
 from kukuri_sidecar.events.node import (
@@ -78,6 +79,7 @@ __all__ = [
     "GroupChangedEvent",
     "GroupDoubt",
     "GroupDoubtEvent",
+    "GroupHeardEvent",
     "GroupLateEvent",
     "HandOver",
     "HealthChangedEvent",
@@ -151,6 +153,7 @@ EVENTS: tuple[type[Event], ...] = (
     TopicSyncedEvent,
     TopicMismatchEvent,
     GroupChangedEvent,
+    GroupHeardEvent,
     GroupLateEvent,
     GroupDoubtEvent,
     StateChangedEvent,

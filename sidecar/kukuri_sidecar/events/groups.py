@@ -66,6 +66,13 @@ class GroupDoubtEvent(Event, tag="group.doubt"):
     in_doubt: Annotated[list[GroupDoubt], Meta(description="Those that are new; `group.members` has all.")]
 
 
+class GroupHeardEvent(Event, tag="group.heard"):
+    """Another device or a keeper has heard of an open invitation of this node, or a link of its person."""
+
+    topic_id: TopicIdHex
+    invitation_id: Annotated[str, Meta(description="In `group.invitations`, it is now `heard`.")]
+
+
 class GroupLateEvent(Event, tag="group.late"):
     """This node has taken data of a device that was removed, has left or is in doubt.
 

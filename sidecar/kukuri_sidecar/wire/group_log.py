@@ -20,6 +20,7 @@ MAX_NAMED = 256  # A record or a frame names at most this many grants or records
 MAX_USES = 10_000
 PREFIX_BYTES = 8  # A box names its device by this much of the endpoint id.
 BOX_BYTES = PREFIX_BYTES + 32 + 16
+PROOFS, PROOF_BYTES = 32, 16  # in a Hello to a stranger
 LAST_MS = (1 << 48) - 1
 _CONTEXT = b"kukuri-sidecar/group/1/"
 
@@ -190,6 +191,7 @@ class Hello(_Item, frozen=True, tag=0):
     have: Ids
     lacks: Ids
     requests: Annotated[tuple[Request, ...], Meta(max_length=2)]
+    proofs: Annotated[bytes, Meta(max_length=PROOFS * PROOF_BYTES)] = b""  # See ``record_proof``.
 
 
 class Records(_Item, frozen=True, tag=1):
@@ -239,6 +241,11 @@ def record_id(content: bytes) -> bytes:
     return content_hash(_CONTEXT + b"id" + content)
 
 
+def record_proof(signature: bytes, sender: bytes, receiver: bytes) -> bytes:
+    """Return what shows one receiver that the sender holds a record, and not just its id."""
+    return content_hash(_CONTEXT + b"holds" + signature + sender + receiver)[:PROOF_BYTES]
+
+
 def encode_record(record: Record) -> bytes:
     """Encode a record."""
     return _encode(record)
@@ -264,6 +271,8 @@ def encode_frame(frame: Frame) -> bytes:
     """Return the body of a frame on the topic's stream."""
     if isinstance(frame, Knock) and frame.piece is None:  # It keeps the bytes of earlier releases.
         return FRAME_PREFIX + _encode((2, frame.request))
+    if isinstance(frame, Hello) and not frame.proofs:
+        return FRAME_PREFIX + _encode((0, frame.asks, frame.have, frame.lacks, frame.requests))
     return FRAME_PREFIX + _encode(frame)
 
 

@@ -57,6 +57,8 @@ class Invitation:
     expires_at: int
     """Unix time in milliseconds."""
     state: Literal["open", "used", "expired", "withdrawn"]
+    heard: bool | None = None
+    """Another device or a keeper has heard of it. None: the sidecar is too old to tell."""
 
 
 @dataclass(frozen=True)
@@ -170,13 +172,13 @@ class Group:
 
     def invitations(self) -> Steps[list[Invitation]]:
         """List the invitations and links."""
-        names = ("invitation_id", "role", "person", "uses", "used_by", "expires_at_ms", "state")
+        names = ("invitation_id", "role", "person", "uses", "used_by", "expires_at_ms", "state", "heard")
         found: list[Invitation] = []
         cursor = None
         while True:
             with _needs_groups():
                 page = yield from self._room.call("group.invitations", cursor=cursor)
-            found += [Invitation(*(one[name] for name in names)) for one in page["invitations"]]
+            found += [Invitation(*map(one.get, names)) for one in page["invitations"]]
             if (cursor := page["cursor"]) is None:
                 return found
 

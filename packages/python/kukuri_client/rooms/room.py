@@ -58,6 +58,7 @@ EVENTS = (
     "people",
     "standing",
     "late",
+    "heard",
     "invalid",
     "name",
     "stream_failed",
@@ -377,6 +378,8 @@ class RoomState:
             self.set_members(self._others)
         elif event["type"] == "topic.published":
             self.emit("delivery", Sent(event["message_id"], event["state"]))
+        elif event["type"] == "group.heard":
+            self.emit("heard", event["invitation_id"])
         elif event["type"] == "group.late":
             counts = (event[name] for name in ("messages", "retractions", "writes", "replaced", "not_kept"))
             self.emit("late", Late(event["endpoint_id"], event["person"], event["brought_by"], *counts))

@@ -22,8 +22,12 @@ TEXTS = {  # code: (message, remedy)
     "invitation_withdrawn": ("The invitation was withdrawn.", _ASK_ADMIN),
     "group_full": ("The group has as many devices as it can have.", "Ask an admin to remove one."),
     "awaiting_admission": (
-        "No member has let this device into the group yet.",
+        "No member has let this device into the group yet. Only one who has heard of the invitation can.",
         "Keep the app running while the person who invited you is online.",
+    ),
+    "invitation_unknown": (
+        "Somebody asks to get in by an invitation that this device has not heard of.",
+        "Keep the app running, and ask the person who made the invitation to come online.",
     ),
     "password_left_out": (
         "This room is public, but this device has also joined a private room of the same name.",
@@ -111,6 +115,16 @@ ALONE_IN_GROUP = Finding(
     "Compare the fingerprint with a member: if the two differ, you are in two groups, and one of you needs "
     "an invitation. If they agree, stay online together.",
 )
+
+
+def not_in_group(peers: Iterable[EndpointId]) -> Finding:
+    """Return ``peer_not_in_room`` for a group, which has no password to get wrong."""
+    return Finding(
+        "peer_not_in_room",
+        "A device answers, but has left or paused this group, or one of you has not heard of the other.",
+        "Ask its owner to open the group. If it is new, the person who invited it should come online.",
+        tuple(peers),
+    )
 
 
 SILENT_ADDRESS = Finding(

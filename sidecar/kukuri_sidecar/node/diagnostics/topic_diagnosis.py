@@ -50,11 +50,17 @@ class TopicDiagnosis:
     """One run: ``probe``, and then read ``findings``."""
 
     def __init__(
-        self, node: NodeView, insight: Insight, topic: Topic, standing: Callable[[], Standing | None]
+        self,
+        node: NodeView,
+        insight: Insight,
+        topic: Topic,
+        standing: Callable[[], Standing | None],
+        unknown_guests: Callable[[], list[EndpointId]],
     ) -> None:
         context = node.context
         self._node, self._insight, self._topic, self._standing = node, insight, topic, standing
         self._around = ProbeContext(context.secret.endpoint_id, node, context.rng, context.wall_ms)
+        self._unknown_guests = unknown_guests
         self._began_at = anyio.current_time()
         self._checks: list[DiagnosticsResultEvent] = []
         self._dials: dict[EndpointId, BootstrapPeer] = {}
@@ -85,6 +91,8 @@ class TopicDiagnosis:
 
     def _findings(self) -> Iterator[Finding]:
         node, topic = self._node, self._topic
+        if guests := self._unknown_guests():
+            yield finding("invitation_unknown", guests)
         if certain := self._certain():
             yield from map(finding, certain)
         elif not topic.join.neighbors:

@@ -12,7 +12,13 @@ from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.node.diagnostics.findings import BootstrapPeer
 from kukuri_sidecar.node.diagnostics.probes import SETTLE_S
-from kukuri_sidecar.node.diagnostics.topic_advice import ALONE_IN_GROUP, SILENT_ADDRESS, Finding, finding
+from kukuri_sidecar.node.diagnostics.topic_advice import (
+    ALONE_IN_GROUP,
+    SILENT_ADDRESS,
+    Finding,
+    finding,
+    not_in_group,
+)
 from kukuri_sidecar.node.insight.insight import NodeView
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import EndpointId
@@ -101,7 +107,7 @@ def meeting_findings(
     elif anyio.current_time() < topic.opened_at + SETTLE_S:
         yield finding("searching")
     elif others := [peer for peer, code in answered.items() if code == "peer_not_in_room"]:
-        yield finding("peer_not_in_room", others)
+        yield not_in_group(others) if topic.access.has_persons else finding("peer_not_in_room", others)
     if not is_findable and any(one.is_delayed for one in searches):
         yield finding("listing_delayed")
     if is_sought and not answered:

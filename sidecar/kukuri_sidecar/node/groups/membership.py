@@ -13,11 +13,12 @@ import anyio
 from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError, InvitationExpired, NotPermitted, SidecarError, StorageError
+from kukuri_sidecar.events import GroupHeardEvent
 from kukuri_sidecar.net.own_line import own_line
 from kukuri_sidecar.node.groups.conversations import Conversations
 from kukuri_sidecar.node.groups.gate import GroupGate
 from kukuri_sidecar.node.groups.late import LateReports
-from kukuri_sidecar.node.groups.log_file import NOTE, SWEPT, LogFile
+from kukuri_sidecar.node.groups.log_file import NOTE, RECEIPT, SWEPT, LogFile
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.groups.people import People
 from kukuri_sidecar.node.groups.retractions import Retractions
@@ -125,13 +126,16 @@ class Membership:
         founded = service.founded.get(topic.topic_id, [])
         if file and founded and (trouble := await writer.call(file.append, founded)):
             raise StorageError(f"the group was not created, as {trouble}", operation="write")
-        swept, notes = await writer.call(_read, group, file, founded)
+        swept, notes, receipts = await writer.call(_read, group, file, founded)
         if not group.log.entries and 0 < keys.expires_ms < context.wall_ms():
             raise InvitationExpired("by this device's clock the invitation has expired: ask for a new one")
         group.is_new = not group.log.entries
         membership = cls(service, topic, group, file)
         membership._retractions.resume(swept)
         membership.conversations.notes = notes
+        for one in receipts:
+            membership._exchange.receipts.note(one[:32], group.log.past_of([one[32:]]))
+        membership._exchange.receipts.fresh.clear()
         return membership
 
     # --- for the topic's part ------------------------------------------------------------------------------
@@ -215,6 +219,20 @@ class Membership:
         """Whether this device has a neighbour, and has fetched what that holds."""
         history = self._histories.get(self.topic.topic_id)
         return bool(self.topic.join.neighbors and history and history.catch_up.synced is not None)
+
+    def is_heard(self, record_id: bytes) -> bool:
+        """Return whether another active device or keeper is known to hold this Invite or End of our log."""
+        return self._exchange.receipts.is_heard(self.group.log.by_id[record_id])
+
+    def unknown_guests(self) -> list[EndpointId]:
+        """Return the connected devices that ask to get in by an invitation which our log lacks."""
+        known = self.group.log.by_key
+        return [
+            peer
+            for peer, session in self._exchange.sessions.items()
+            if self.group.is_in and peer not in self.group.roster.active
+            if session.requests and not any(one.key in known for one in session.requests)
+        ]
 
     async def saved(self, *, may_cancel: bool = False) -> None:
         """Wait until the records that there are now are on the disk, or that has failed."""
@@ -336,6 +354,7 @@ class Membership:
         opened = self._adjust_gate()
         if not self._is_saving:
             self._tell_parts()
+            self._save_receipts()
             self.conversations.update()
         for link in opened:
             self._welcome(link)
@@ -439,6 +458,16 @@ class Membership:
         self._retractions.start()
         self._book_chores(CHORE_S_PER_DEVICE * len(group.roster.active) * self._context.rng.random())
 
+    def _save_receipts(self) -> None:
+        group, receipts = self.group, self._exchange.receipts
+        fresh, receipts.fresh = receipts.fresh, []
+        if fresh and self._file and not self._is_released:
+            self._writer.submit(partial(self._file.append, [RECEIPT + peer + one.id for peer, one in fresh]))
+        for _, entry in fresh:
+            via = group.log.grants.get(entry.id)
+            if via and group.own and via.above[0] in group.own.chain and not group.obstacle(via):
+                self._context.emit(GroupHeardEvent(self.topic.topic_id.hex(), via.id.hex()))
+
     def _call_back(self, doubted: Sequence[bytes]) -> None:
         """Dial those of these devices that have been confirmed, as their own attempts have become rare."""
         group = self.group
@@ -471,16 +500,20 @@ class Membership:
             self._writer.submit(partial(self._file.append, [SWEPT]))
 
 
-def _read(group: Group, file: LogFile | None, founded: Sequence[bytes]) -> tuple[int, list[bytes]]:
-    """Fill the log. Return how many of its records the history has followed, and the file's notes."""
-    swept, notes = 0, []
+def _read(
+    group: Group, file: LogFile | None, founded: Sequence[bytes]
+) -> tuple[int, list[bytes], list[bytes]]:
+    """Fill the log. Return how many of its records the history has followed, the notes and the receipts."""
+    swept, notes, receipts = 0, [], []
     for content in file.read() if file else founded:
         if content == SWEPT:
             swept = len(group.log.entries)
+        elif content.startswith(RECEIPT):
+            receipts.append(content[len(RECEIPT) :])
         elif content.startswith(NOTE):
             notes.append(content[len(NOTE) :])
         else:
             with suppress(DecodeError):
                 group.log.add(content, is_trusted=True)
     _ = group.roster
-    return swept, notes
+    return swept, notes, receipts

@@ -15,9 +15,17 @@ from msgspec import Struct, field
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import ENTRY_BYTES
+from kukuri_sidecar.proto.group.receipts import Receipts
 from kukuri_sidecar.proto.group.referrals import Referrals
 from kukuri_sidecar.proto.group.returns import awaits_decision
-from kukuri_sidecar.proto.group.strangers import MAX_CLAIMS, examine, examine_referred, introduction, is_news
+from kukuri_sidecar.proto.group.strangers import (
+    MAX_CLAIMS,
+    examine,
+    examine_referred,
+    introduction,
+    is_news,
+    proofs_for,
+)
 from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
 from kukuri_sidecar.wire.group_log import (
     MAX_NAMED,
@@ -48,6 +56,10 @@ class _Session(Struct):
     asks: bool = True  # Our next ``Hello`` has the peer forget what it has sent.
     has: int | None = None  # A bit for each record that the peer has; None before its ``Hello``.
     named: tuple[bytes, ...] = ()  # What it has named and we lacked.
+    shown: int = 0  # The part of ``has`` that the peer itself has named or sent.
+    queried: int = 0  # The records for which we have asked it for a receipt.
+    proofs: bytes = b""  # Those of its first ``Hello`` that had any.
+    introduced: tuple[int, int] = (0, 0)  # A size of our log, and the ``introduction`` at that size.
     owes_last: bool = False
     is_heard: bool = False  # Its last frame has said that it has no more for us.
     is_open: bool = False
@@ -77,6 +89,7 @@ class Exchange:
         self.sessions: dict[EndpointId, _Session] = {}
         self.knocks: dict[bytes, Request] = {}  # The requests that wait here, as we are a keeper.
         self.referred: dict[bytes, list[bytes]] = {}  # The claims that await a trial, by device.
+        self.receipts = Receipts(group)
         self._group = group
         self._shared: set[tuple[EndpointId, bytes]] = set()
         self._trial_at = self._referred_at = -inf
@@ -147,6 +160,7 @@ class Exchange:
         if group.is_new and any(one.is_heard and one.has for one in self.sessions.values()):
             group.finish_leaving()
         for peer, session in self.sessions.items():
+            self.receipts.note(peer, session.shown)
             is_ready = session.is_heard and not self._awaits_trial(session) and group.is_in
             if is_ready and session.judged != len(group.log.entries):
                 self._answer(peer, session)
@@ -187,6 +201,7 @@ class Exchange:
             or one.owes_refusal
             or self._due(peer, one, saved)
             or self._knock_for(peer, one)
+            or self._unreceipted(one)
             or self._has_referral(peer, one, saved)
             for peer, one in self.sessions.items()
         )
@@ -200,6 +215,9 @@ class Exchange:
         if hello.asks:
             session.is_heard, session.owes_hello = session.is_open, True
         session.has |= log.past_of(hello.have)
+        session.shown |= log.past_of(hello.have)
+        if hello.proofs and not session.proofs:
+            session.proofs, session.introduced = hello.proofs, (0, 0)
         session.named = tuple(name for name in hello.have if name not in log.by_id)
         session.requests, session.lacks = (
             tuple(one for one in hello.requests if one.device == peer),
@@ -228,6 +246,7 @@ class Exchange:
             entry = self._group.log.add(content, carrier=peer)
             if entry and session.has is not None:
                 session.has |= entry.past
+                session.shown |= entry.past
 
     def _awaits_trial(self, session: _Session) -> bool:
         return bool(session.offered) and session.is_heard and session.tried != len(self._group.log.entries)
@@ -281,12 +300,12 @@ class Exchange:
         own = self._group.own
         return tuple(self._group.keyring.lacking()[:MAX_NAMED]) if own and own.kind == "device" else ()
 
-    def _hello(self, *, asks: bool) -> Hello:
+    def _hello(self, peer: EndpointId, *, asks: bool) -> Hello:
         log, size = self._group.log, len(self._group.log.entries)
         # If the peer lacks our heads, the older records keep it from sending much that we have.
         older = [log.entries[size - (1 << step)].id for step in range(size.bit_length())]
         have = tuple(dict.fromkeys([*older, *log.heads]))[:MAX_NAMED]
-        return Hello(asks, have, self._lacks(), tuple(self._group.requests()))
+        return Hello(asks, have, self._lacks(), tuple(self._group.requests()), proofs_for(self._group, peer))
 
     def _is_reader(self, peer: EndpointId) -> bool:
         grant = self._group.roster.active.get(peer)
@@ -303,6 +322,15 @@ class Exchange:
         is_level = session.is_heard and session.has is not None and saved == len(self._group.log.entries)
         return is_level and session.referrals.has_next(self._group, peer)
 
+    def _unreceipted(self, session: _Session) -> int:
+        return (session.has or 0) & self.receipts.awaited() & ~session.queried if session.is_open else 0
+
+    def _introduction(self, peer: EndpointId, session: _Session) -> int:
+        """Checking proofs goes through the whole log, so a stranger must not cause it with each frame."""
+        if session.introduced[0] != (size := len(self._group.log.entries)):
+            session.introduced = size, introduction(self._group, peer, session.proofs, session.requests)
+        return session.introduced[1]
+
     def _due(self, peer: EndpointId, session: _Session, saved: int) -> int:
         """Return a bit for each record to send. A device that is out gets what came before its end."""
         group, log = self._group, self._group.log
@@ -315,14 +343,14 @@ class Exchange:
         if peer not in group.roster.active and peer not in group.doubts.recalls:
             exits = [end.id for one in log.devices_with(peer) for end in group.roster.exits_of(one)]
             claim = group.claims.get(peer)
-            offered = introduction(group, peer) if session.named else 0
+            offered = self._introduction(peer, session) if session.named and not claim else 0
             allowed &= log.past_of([*exits, *(claim.exits if claim else ())]) | offered
         return allowed & ~session.has
 
     def _next(self, peer: EndpointId, session: _Session, saved: int) -> Frame | None:
         if session.owes_hello:
             asks, session.asks, session.owes_hello = session.asks, False, False
-            return self._hello(asks=asks)
+            return self._hello(peer, asks=asks)
         is_refused, session.owes_refusal = session.owes_refusal, False
         if is_refused and session.refusal:
             return session.refusal
@@ -336,6 +364,9 @@ class Exchange:
         is_owed, session.owes_last = session.owes_last, False
         if contents or is_owed:
             return Records(tuple(contents), not due)
+        if records := self._unreceipted(session):  # Every version answers with a Hello that names them.
+            session.queried |= records
+            return self._hello(peer, asks=True)
         if self._has_referral(peer, session, saved):
             return session.referrals.take_next()
         if request := self._knock_for(peer, session):  # It comes last, as its invitation must be known.

@@ -8,7 +8,19 @@ from kukuri_sidecar.proto.group.doubts import Claim, Doubts
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import ENTRY_BYTES, Entry, Log
 from kukuri_sidecar.proto.group.roster import Roster
-from kukuri_sidecar.wire.group_log import Admit, Confirm, Invite, Share, encode_record
+from kukuri_sidecar.wire.group_log import (
+    PROOFS,
+    Admit,
+    Confirm,
+    Create,
+    End,
+    Epoch,
+    Invite,
+    Request,
+    Share,
+    encode_record,
+    record_proof,
+)
 
 # A removed person can make up any number of strangers in doubt, so both places for them are bounded.
 MAX_UNCOUNTED_BYTES = 512 << 10
@@ -25,15 +37,30 @@ def examine(group: Group, peer: bytes, contents: Sequence[bytes]) -> bool:
     return False
 
 
-def introduction(group: Group, peer: bytes) -> int:
+def proofs_for(group: Group, peer: bytes) -> bytes:
+    """Return what shows a stranger that we hold the log. Fillers hide how many removals that has."""
+    if group.own is None or peer in group.log.by_key:
+        return b""
+    first, *later = (one.record.signature for one in _landmarks(group.log))
+    secrets = [first, *later[1 - PROOFS :]]
+    secrets += [group.device.seed + first + bytes([at]) for at in range(len(secrets), PROOFS)]
+    return b"".join(sorted(record_proof(one, group.device.endpoint_id, peer) for one in secrets))
+
+
+def introduction(group: Group, peer: bytes, proofs: bytes, requests: Sequence[Request]) -> int:
     """Return a bit for each record to offer a peer that claims to have records which we lack.
 
-    It may be a member who joined after our backup. It cannot prove that first, so it gets only the
-    admission that a restore has written, which nobody else could bring it.
+    It may be a member whose admission we have missed. If its proofs show that, it gets the whole log, as it
+    must hear of our removals before it talks to us. Otherwise it gets only the admission that a restore has
+    written, which nobody else could bring it.
     """
     own, former = group.own, [key.endpoint_id for key in group.keyring.former]
     if own is None or peer in group.log.by_key or peer in group.claims or peer in group.refused:
         return 0
+    # Whoever came by an invitation that we know as withdrawn may be in doubt, and must show its log first.
+    is_withdrawn = any(via.is_ended for one in requests for via in group.log.by_key.get(one.key, ()))
+    if proofs and not is_withdrawn and _is_insider(group, peer, proofs):
+        return (1 << len(group.log.entries)) - 1
     return sum(1 << one.index for one in own.made if one.chain and one.chain[0].key in former)
 
 
@@ -48,6 +75,29 @@ def examine_referred(group: Group, device: bytes, contents: Sequence[bytes]) -> 
     """Note the claim of a device that somebody else has met, if the records show it. Raises DecodeError."""
     if is_news(group, device):
         _note_doubt(group, device, Doubts(_trial(group, device, contents)), is_referred=True)
+
+
+def _landmarks(log: Log) -> list[Entry]:
+    """Return the records that proofs are about. An Admit is none, as any stranger may get a restore's."""
+    ends = {one.id for one in log.entries if isinstance(one.record.body, End)}
+    return [
+        one
+        for one in log.entries
+        if isinstance(one.record.body, Create | Epoch)
+        or not (isinstance(one.record.body, Admit) or ends.isdisjoint(one.record.parents))
+    ]
+
+
+def _is_insider(group: Group, peer: bytes, proofs: bytes) -> bool:
+    """Return whether the peer holds a record that was kept from every device which we know to be out."""
+    log, roster = group.log, group.roster
+    exits = {end for one in log.devices if one.key not in roster.active for end in roster.exits_of(one)}
+    return any(
+        # A removed device can sign records itself, but those do not count.
+        one in roster.counted and one not in exits and all(map(one.sees, exits))
+        for one in _landmarks(log)
+        if record_proof(one.record.signature, peer, group.device.endpoint_id) in proofs
+    )
 
 
 def _may_claim(group: Group, peer: bytes) -> bool:

@@ -169,6 +169,13 @@ class GroupInvitation(Result):
         Literal["open", "used", "expired", "withdrawn"],
         Meta(description="Only an `open` invitation can be used."),
     ]
+    heard: Annotated[
+        bool,
+        Meta(
+            description="false: no other device or keeper is known to have heard of it, so this node should "
+            "stay online. See `group.heard`."
+        ),
+    ]
 
 
 class GroupInvitationsParams(GroupParams):
@@ -349,7 +356,8 @@ def group_invitations(call: Call, params: GroupInvitationsParams) -> GroupInvita
     """List the invitations and links of a group, whoever has made them."""
     from kukuri_sidecar.proto.group.log import terms_of
 
-    group = _membership(call, params).group
+    membership = _membership(call, params)
+    group = membership.group
     grants = [one for one in group.log.grants.values() if one.kind in ("invitation", "link")]
     page, cursor = page_of(grants, lambda one: one.id, params.limit, params.cursor)
     invitations = [
@@ -361,6 +369,7 @@ def group_invitations(call: Call, params: GroupInvitationsParams) -> GroupInvita
             [user.key.hex() for user in group.roster.users_of(one)],
             terms.expires_ms,
             literal(group.obstacle(one) or "open"),
+            membership.is_heard(one.id),
         )
         for one in page
         if (terms := terms_of(one))

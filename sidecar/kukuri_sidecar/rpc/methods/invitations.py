@@ -82,7 +82,7 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
     `mode_mismatch`.
 
     Invitations to groups are different: they expire, can be withdrawn, and contain no key that decrypts data.
-    Admins make them, and any member who is online lets the newcomer in.
+    Admins make them. Any member who has heard of one lets the newcomer in: see the event `group.heard`.
     """
     from kukuri_sidecar.node.topics.inviting import invite, invite_to_group
 

@@ -100,7 +100,9 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
     from kukuri_sidecar.node.diagnostics.topic_meeting import searches_of
 
     async with diagnostic_slots:
-        diagnosis = TopicDiagnosis(node, node.insight, topic, lambda: node.groups.standing(topic_id))
+        membership = node.groups.open.get(topic_id)
+        guests = membership.unknown_guests if membership else list
+        diagnosis = TopicDiagnosis(node, node.insight, topic, lambda: node.groups.standing(topic_id), guests)
         await diagnosis.probe(params.timeout_ms / MS_PER_S)
     if call.server.node.topics.find(topic_id) is not topic:
         raise UnknownTopic("this topic was left during the diagnosis")

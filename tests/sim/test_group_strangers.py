@@ -1,0 +1,117 @@
+"""Members who have not heard of each other, and invitations that the others have not heard of."""
+
+from asyncio import sleep
+
+import pytest
+
+from peers import released
+from sim.timeline import Device
+from sim.town.system import OURS, released_program
+from sim.town.town import in_town
+
+
+async def start(town, program=OURS):
+    """Unlike those of `sim.family`, these devices have the DHT, by which strangers find each other."""
+    device = Device(await town.laptop(program=program).start())
+    await sleep(2)
+    return device
+
+
+async def founder(town):
+    ada = await start(town)
+    ada.topic_id = (await ada.laptop.call("group.create", name="club"))["topic_id"]
+    return ada
+
+
+async def guest(town, host, role="member", program=OURS):
+    device, made = await start(town, program), await host.call("topic.invite", role=role)
+    device.topic_id = await device.laptop.join(invitation=made["invitation"], presence=None)
+    await sleep(5)
+    return device
+
+
+@pytest.mark.parametrize("case", ["expired", "withdrawn", "chain", "keeper", "removal"])
+@in_town
+async def test_members_meet_who_have_not_heard_of_each_other(town, case):
+    ada = await founder(town)
+    dan = await guest(town, ada)
+    await ada.call("group.set_role", endpoint_id=dan.laptop.id, role="admin")
+    shared = await ada.call("topic.invite", uses=5)
+    await sleep(1)
+
+    async def admit(host, role="member"):
+        if case in ("expired", "chain"):
+            one = await start(town)
+            one.topic_id = await one.laptop.join(invitation=shared["invitation"])
+            assert (await one.call("group.wait", timeout_ms=120_000))["standing"] == "active"
+        else:
+            one = await guest(town, host, role)
+        for told in (await host.call("group.invitations"))["invitations"]:
+            if case == "withdrawn" and one.laptop.id in told["used_by"]:
+                await host.call("group.withdraw", invitation_id=told["invitation_id"])
+        await sleep(1)
+        await host.laptop.quit()
+        return one
+
+    await dan.laptop.quit()
+    if case == "removal":
+        eve = await guest(town, ada)
+        await ada.call("group.remove", endpoint_id=eve.laptop.id)
+        await eve.laptop.quit()
+    ben = await admit(await admit(ada) if case == "chain" else ada)
+    await ben.laptop.quit()
+    await dan.laptop.start()
+    cem = await admit(
+        await admit(dan) if case == "chain" else dan, "keeper" if case == "keeper" else "member"
+    )
+    await cem.laptop.quit()
+    town.set_time(3 + 8 * 24)
+    await ben.laptop.start()
+    await sleep(10)
+    await cem.laptop.start()
+    await sleep(15)
+    assert ben.laptop.neighbors(ben.topic_id) == {cem.laptop.id}
+
+
+@pytest.mark.parametrize("other", ["member", "keeper", pytest.param("0.5.0", marks=pytest.mark.long)])
+@in_town
+async def test_the_host_learns_that_an_invitation_has_been_heard_of(town, other):
+    ada = await founder(town)
+    program = released_program(released.SEVENTH) if other == "0.5.0" else OURS
+    dan = await guest(town, ada, "keeper" if other == "keeper" else "member", program)
+
+    async def restart_and_look():
+        await ada.laptop.kill()
+        await ada.laptop.start()
+        listed = (await ada.call("group.invitations"))["invitations"]
+        events = [one for one in ada.laptop.events if getattr(one, "invitation_id", None) == name]
+        return next(one["heard"] for one in listed if one["invitation_id"] == name), len(events)
+
+    dan.laptop.router.is_up = False  # The record is sent, and never arrives.
+    name = (await ada.call("topic.invite"))["invitation_id"]
+    await sleep(2)
+    assert await restart_and_look() == (False, 0)
+    dan.laptop.router.is_up = True
+    await sleep(40)
+    await dan.laptop.quit()
+    assert await restart_and_look() == (True, 1)
+    await ada.call("group.remove", endpoint_id=dan.laptop.id)
+    assert await restart_and_look() == (False, 1)
+
+
+@in_town
+async def test_both_diagnoses_name_an_invitation_that_is_unknown(town):
+    ada = await founder(town)
+    dan = await guest(town, ada)
+    await dan.laptop.quit()
+    invitation = (await ada.call("topic.invite"))["invitation"]
+    await ada.laptop.quit()
+    await dan.laptop.start()
+    ben = await start(town)
+    ben.topic_id = await ben.laptop.join(invitation=invitation)
+    await sleep(60)
+    for device, code in ((dan, "invitation_unknown"), (ben, "awaiting_admission")):
+        findings = (await device.call("topic.diagnose"))["findings"]
+        assert "password" not in str(findings)
+        assert findings[0]["code"] == code
+        assert "heard of" in findings[0]["message"]
