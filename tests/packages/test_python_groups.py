@@ -158,7 +158,9 @@ def test_a_doubt_is_confirmed_and_a_late_write_is_undone(options):
         ada = one.create("family")
         ada.state.set("plan", "ours")
         invitation, late = ada.invite(uses=5), heard(ada, "late")
+        receipts = heard(ada, "heard")
         eve = enter(two, invitation)
+        assert [(receipts.get(timeout=DEADLINE_S), True)] == [(it.id, it.heard) for it in ada.invitations()]
         eve.synced()
         one.call("topic.leave", topic_id=ada.id, forget=False)
         ada.remove(two.id)

@@ -5,6 +5,7 @@ from asyncio import sleep
 import pytest
 
 from peers import released
+from sim import family
 from sim.timeline import Device
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
@@ -101,13 +102,14 @@ async def test_the_host_learns_that_an_invitation_has_been_heard_of(town, other)
 
 @in_town
 async def test_both_diagnoses_name_an_invitation_that_is_unknown(town):
-    ada = await founder(town)
-    dan = await guest(town, ada)
+    """Without the DHT, as the town does not simulate the sockets of its probe."""
+    ada = await family.founder(town)
+    dan = await family.guest(town, ada)
     await dan.laptop.quit()
     invitation = (await ada.call("topic.invite"))["invitation"]
     await ada.laptop.quit()
     await dan.laptop.start()
-    ben = await start(town)
+    ben = await family.start(town)
     ben.topic_id = await ben.laptop.join(invitation=invitation)
     await sleep(60)
     for device, code in ((dan, "invitation_unknown"), (ben, "awaiting_admission")):

@@ -33,6 +33,14 @@ async function kill(node, room) {
   await back;
 }
 
+test("the inviter learns that a member has heard of an invitation", LIMIT, async (t) => {
+  const [one, two] = await Promise.all([open(t), open(t)]);
+  const ada = await one.create("club");
+  await enter(two, await ada.invite());
+  const [id] = await Promise.all([when(ada, "heard"), ada.invite()]);
+  assert.equal((await ada.invitations()).find((listed) => listed.id === id).heard, true);
+});
+
 test("a newcomer is let in, everything names its person, and an admin removes it", LIMIT, async (t) => {
   const [one, two] = await Promise.all([open(t, "ada"), open(t, "ben")]);
   const ada = await one.create("family", { me: { name: "Ada" } });

@@ -49,5 +49,5 @@ def test_somebody_who_came_by_a_withdrawn_invitation_shows_its_log_first():
     ada.end(ada.log.by_key[cem.requests()[0].key])
     ben = admitted(ada)
     talk(ben, cem)
-    assert cem.standing == "in_doubt"
+    assert cem.device.endpoint_id in ben.doubts.grants
     assert ben.device.endpoint_id not in cem.log.by_key
