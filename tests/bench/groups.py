@@ -22,7 +22,7 @@ from signed import LATE_S, MESSAGE_BYTES, PROFILES, RATE
 from talk import HERE, SidecarPair, answered, exchange
 
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.groups.log_file import SWEPT, LogFile
+from kukuri_sidecar.node.groups.log_file import RECEIPT, SWEPT, LogFile
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.storage import identity
@@ -62,7 +62,8 @@ def fill(folder, devices, changes):
         group = Group(saved.keys, identity.choose(None, profile)[0], SystemRandom(), wall_ms)
         file = LogFile(profile, log_name(saved.id))
         for content in filter(None, file.read()):
-            group.log.add(content)
+            if not content.startswith(RECEIPT):
+                group.log.add(content)
         size, others = len(group.log.entries), [admit(group) for _ in range(devices - 2)]
         for _ in range(changes // 2):
             group.end([group.find(others.pop(0))[0].person])

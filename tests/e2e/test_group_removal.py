@@ -14,7 +14,7 @@ from e2e import kept_files
 from e2e.groups import bring, create, entries, invite, lists, pause, put, reads, say, shows, synced, texts
 from e2e.hosts import refused
 from e2e.test_restart import killed
-from kukuri_sidecar.node.groups.log_file import LogFile
+from kukuri_sidecar.node.groups.log_file import RECEIPT, LogFile
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.group.access import GroupAccess
@@ -35,7 +35,8 @@ def opened_by(reader, holder, topic):
         group = Group(keys, identity.choose(None, own)[0], Random(0), time.time_ns)
         for profile in (own, other):
             for content in filter(None, LogFile(profile, f"group-{topic}.log").read()):
-                group.log.add(content)
+                if not content.startswith(RECEIPT):
+                    group.log.add(content)
     group.keyring.update()
     access, found = GroupAccess(group), []
     with closing(sqlite3.connect(next(holder.glob("history-*.sqlite2")))) as sql:
