@@ -142,6 +142,11 @@ def install(patch, town, program):
             raise socket.gaierror(socket.EAI_NONAME, "unknown name")
         return [town.names[name]]
 
+    async def ping(address, rng):
+        """The real one would leave the town through a socket of its own."""
+        reach, router = program.module("node.diagnostics.probes").Reach, RUNNING.get().laptop.router
+        return reach.ANSWERED if router.is_up and router.kind != "no UDP" else reach.SILENT
+
     def links():
         return (interfaces.Link("eth0", 2, (_interface(RUNNING.get().laptop.ip),)),)
 
@@ -153,6 +158,7 @@ def install(patch, town, program):
         "net.relay_link.connect": connect,
         "net.http.HttpClient.request": request,
         "net.hosts._getaddrinfo": getaddrinfo,
+        "node.diagnostics.probes._ping": ping,
         "net.interfaces.links": links,
         "node.transport.links": links,
         "net.interfaces.default_route": lambda: ("eth0", gateway()),
