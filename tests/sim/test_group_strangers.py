@@ -32,6 +32,7 @@ async def guest(town, host, role="member", program=OURS):
 
 
 @pytest.mark.parametrize("case", ["expired", "withdrawn", "chain", "keeper", "removal"])
+@pytest.mark.repeated
 @in_town
 async def test_members_meet_who_have_not_heard_of_each_other(town, case):
     ada = await founder(town)
