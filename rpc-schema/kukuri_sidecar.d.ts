@@ -466,7 +466,7 @@ export interface ConnectConfig {
   idle_timeout_ms?: number;
   /** Pause after the first failed attempt to connect to a peer; it doubles with each further failure, until the peer counts as away. Default: 500. */
   backoff_min_ms?: number;
-  /** Longest pause between two attempts to connect to a peer. A peer that is away gets one attempt after between half of this time and all of it, or at once when there is news of it. Default: 1800000. */
+  /** Longest pause between two attempts to connect to a peer. A peer that is away gets one attempt after between half of this time and all of it, or at once when there is news of it. Unless this is set, the pause for a group's member grows with its absence, up to six hours. Default: 1800000. */
   backoff_max_ms?: number;
 }
 
@@ -1342,6 +1342,8 @@ export interface MemberSearch {
   found: number;
   /** true: it has made this node known to those who search. */
   announced: boolean;
+  /** true: it only listens, as the group is quiet; `announced` is then false. */
+  resting: boolean;
 }
 
 /** Message rates, summed over all topics. */

@@ -448,7 +448,7 @@ class ConnectConfig(TypedDict, total=False):
     backoff_min_ms: int
     """Pause after the first failed attempt to connect to a peer; it doubles with each further failure, until the peer counts as away."""
     backoff_max_ms: int
-    """Longest pause between two attempts to connect to a peer. A peer that is away gets one attempt after between half of this time and all of it, or at once when there is news of it."""
+    """Longest pause between two attempts to connect to a peer. A peer that is away gets one attempt after between half of this time and all of it, or at once when there is news of it. Unless this is set, the pause for a group's member grows with its absence, up to six hours."""
 
 class ConnectionFigures(TypedDict, total=False):
     """Peer connection metrics. Two connections to the same peer count as one."""
@@ -1241,6 +1241,8 @@ class MemberSearch(TypedDict, total=False):
     """How often it has found a possible member, who may have left since."""
     announced: Required[bool]
     """true: it has made this node known to those who search."""
+    resting: Required[bool]
+    """true: it only listens, as the group is quiet; `announced` is then false."""
 
 class MessageHealth(TypedDict, total=False):
     """Message rates, summed over all topics."""

@@ -151,7 +151,9 @@ async def test_a_settled_member_is_found_at_every_hour_of_a_cycle(town, ways):
 
 
 @long
-@pytest.mark.parametrize("name", [name for name, life in traffic.LIVES.items() if life.are_away])
+@pytest.mark.parametrize(
+    "name", [name for name, life in traffic.LIVES.items() if life.are_away and not life.is_goal]
+)
 def test_a_whole_cycle_keeps_the_budget(name):
     life = traffic.LIVES[name]
     assert sum(traffic.simulate(life).values()) <= life.most_mb

@@ -102,6 +102,7 @@ class Node:
             has_listed_schemes=lambda: "rendezvous.schemes" in state.settings.effective.origins,
         )
         self.rendezvous = Rendezvous(context, local, dht, providers, nearby, peers, add(self._pkarr))
+        self.rendezvous.has_record = self.discovery.shows_relay
         self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
         self.disk, sender = add(Disk(state.profile)), HistorySender(context, peers)
         self.history = add(History(context, peers, topics, self.disk, sender))

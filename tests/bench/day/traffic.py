@@ -23,6 +23,8 @@ MB, APART, CPU, BLOCKED = "MB a day", "% from the simulation", "% of a core", "f
 def cases(settle_s: float, window_s: float) -> Iterator[Case]:
     """The budgets hold for a whole cycle of keys, which only `make town` runs. Here we check its count."""
     for name, life in LIVES.items():
+        if life.quiet_days:  # Only the town can skip days.
+            continue
         budgets = {MB: None, APART: 25, CPU: None, BLOCKED: 0}
         yield Case(name, OURS, budgets, partial(measure, life, settle_s, window_s))
 

@@ -11,16 +11,17 @@ import os
 import re
 import sys
 from collections import defaultdict
+from functools import partial
 from statistics import median
 
-from sim.town import bad_lines, stories, traffic
+from sim.town import bad_lines, quiet, stories, traffic
 from sim.town.system import OURS, released_program
 
-PARTS = ("stories", "lines", "traffic")
+PARTS = ("stories", "quiet", "lines", "traffic")
 
 
-def tell(seed):
-    story = stories.tell(seed)
+def tell(teller, seed):
+    story = teller(seed)
     return f"seed {seed}: {story}", bool(story.late), story.ways, story.meetings
 
 
@@ -29,9 +30,9 @@ def count(name, is_released):
     return traffic.simulate(life, program=program)
 
 
-def report_stories(pool, seeds, is_verbose):
+def report_stories(pool, teller, seeds, is_verbose):
     times, late = defaultdict(list), 0
-    for text, is_late, ways, meetings in pool.imap_unordered(tell, seeds):
+    for text, is_late, ways, meetings in pool.imap_unordered(partial(tell, teller), seeds):
         late += is_late
         times[ways] += [one.took_s for one in meetings if one.took_s]
         if is_late or is_verbose:
@@ -63,10 +64,11 @@ def report_traffic(pool, names, is_released):
     results = [pool.apply_async(count, (name, is_released)) for name in names]
     is_kept = True
     for name, result in zip(names, results, strict=True):
-        mb, most_mb = result.get(), traffic.LIVES[name].most_mb
+        mb, life = result.get(), traffic.LIVES[name]
+        limit = f"{'goal' if life.is_goal else 'budget'} {life.most_mb}"
         causes = ", ".join(f"{cause} {value:.1f}" for cause, value in mb.items())
-        print(f"{name}: {sum(mb.values()):.1f} MB a day (budget {most_mb}): {causes}", flush=True)
-        is_kept &= sum(mb.values()) <= most_mb
+        print(f"{name}: {sum(mb.values()):.1f} MB a day ({limit}): {causes}", flush=True)
+        is_kept &= life.is_goal or sum(mb.values()) <= life.most_mb
     return is_kept
 
 
@@ -87,7 +89,9 @@ def main():
     results, seeds = [], range(options.first, options.first + options.seeds)
     with multiprocessing.get_context("fork").Pool(options.workers) as pool:
         if "stories" in options.only:
-            results.append(report_stories(pool, seeds, options.v))
+            results.append(report_stories(pool, stories.tell, seeds, options.v))
+        if "quiet" in options.only:
+            results.append(report_stories(pool, quiet.tell, seeds, options.v))
         if "lines" in options.only:
             results.append(report_bad_lines(pool, seeds, options.v))
         if "traffic" in options.only:

@@ -131,6 +131,7 @@ class Pkarr:
         self._loop = loop
         self.store = PacketStore(None, lambda: 0)
         self.refusals = 0
+        self.fails_for = set()  # These laptops cannot connect.
         self.limit(IROH_DNS_SERVER)
 
     def limit(self, limits):

@@ -132,6 +132,8 @@ def install(patch, town, program):
 
     async def request(client, method, path, body=b"", headers=()):
         await handshake(client._url)
+        if RUNNING.get().laptop in town.pkarr.fails_for:
+            raise errors.RelayUnavailable(f"{client._url}: timeout", url=client._url, reason="timeout")
         reply = await town.pkarr.exchange(RUNNING.get().laptop.router, method, path, body)
         return http.HttpAnswer(reply.status, reply.headers, reply.body)
 

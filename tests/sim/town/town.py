@@ -49,6 +49,10 @@ class Town:
         """Set all clocks to so many hours after a change of the rooms' keys."""
         self._began_s = EPOCH * EPOCH_S + 3600 * hours - self.now
 
+    def skip_days(self, days):
+        """Move all wall clocks ahead. A laptop that runs takes that for a sleep."""
+        self._began_s += 86_400 * days
+
     def laptop(self, config=None, *, router="cone", line=UNLIMITED, ahead_s=0.0, program=system.OURS):
         """``config`` changes the defaults, in which only the servers are the town's."""
         if program not in self._programs:

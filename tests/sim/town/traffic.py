@@ -4,6 +4,7 @@ from asyncio import sleep
 from dataclasses import dataclass
 from math import inf
 
+from kukuri_sidecar.node.rendezvous.resting import AWAKE_S
 from kukuri_sidecar.wire.rendezvous_key import EPOCH_S
 from sim.town.system import OURS
 from sim.town.town import run
@@ -23,18 +24,26 @@ class Life:
     are_away: bool = False
     has_groups: bool = False
     config: dict | None = None
+    per_room: int = FRIENDS_PER_ROOM
+    quiet_days: int = 0
+    is_goal: bool = False  # A goal is reported, but fails nothing.
 
     def members(self, friends):
         """Return the friends in each room."""
-        firsts = range(0, self.rooms * FRIENDS_PER_ROOM, FRIENDS_PER_ROOM)
-        return [[friends[(first + n) % self.friends] for n in range(FRIENDS_PER_ROOM)] for first in firsts]
+        firsts = range(0, self.rooms * self.per_room, self.per_room)
+        return [[friends[(first + n) % self.friends] for n in range(self.per_room)] for first in firsts]
 
 
+QUIET_PAIRS = {"are_away": True, "has_groups": True, "per_room": 1, "quiet_days": 2}
 LIVES = {
     "one room, three friends away": Life(10, rooms=1, friends=3, are_away=True),
     "ten rooms, three friends away": Life(28, rooms=10, friends=3, are_away=True),
     "ten groups, 12 friends online": Life(60, rooms=10, friends=12, has_groups=True),
     "long keepalive, three friends online": Life(60, rooms=1, friends=3, config=KEEPALIVE),
+    "20 quiet groups of two, friends away": Life(25, rooms=20, friends=20, **QUIET_PAIRS),
+    "60 quiet groups of two, friends away": Life(
+        60, rooms=60, friends=60, config={"max_peers": 100}, is_goal=True, **QUIET_PAIRS
+    ),
 }
 
 
@@ -57,6 +66,11 @@ async def measure(town, life, hour=2.0, settle_s=SETTLE_S, window_s=EPOCH_S, pro
         await sleep(TOGETHER_S)
         for friend in friends:
             await friend.quit()
+    if life.quiet_days:
+        await me.quit()
+        town.skip_days(life.quiet_days)
+        await me.start()
+        await sleep(max(AWAKE_S, 60 * life.rooms))  # A group rests once it is listed, at one write a minute.
     await sleep(settle_s)
     me.router.bytes.clear()
     await sleep(window_s)

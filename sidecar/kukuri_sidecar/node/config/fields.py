@@ -132,7 +132,8 @@ class ConnectConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
             ge=100,
             le=3_600_000,
             description="Longest pause between two attempts to connect to a peer. A peer that is away gets "
-            "one attempt after between half of this time and all of it, or at once when there is news of it.",
+            "one attempt after between half of this time and all of it, or at once when there is news of it. "
+            "Unless this is set, the pause for a group's member grows with its absence, up to six hours.",
         ),
     ] = 1_800_000
 

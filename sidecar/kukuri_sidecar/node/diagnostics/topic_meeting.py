@@ -46,12 +46,20 @@ class Search(Struct, frozen=True):
     found: int
     announced: bool
     is_delayed: bool = False
+    is_resting: bool = False
 
 
 def searches_of(node: NodeView, topic: Topic) -> list[Search]:
     """Return the ways of meeting that are in use."""
+    resting = {"announce"} if node.rendezvous.is_resting(topic.topic_id) else set()
     searches = [
-        Search(way, one.lookups, one.candidates, bool(one.announces))
+        Search(
+            way,
+            one.lookups,
+            one.candidates,
+            bool(one.announces) and way not in resting,
+            is_resting=way in resting,
+        )
         for way, one in node.rendezvous.tried(topic.topic_id).items()
         if _NEEDS.get(way) is not _DHT or node.dht.has_contacts or one.announces
     ]

@@ -173,6 +173,10 @@ class Discovery:
         seen = [disclosure_of(one.provider).observable for one in self._running]
         return [one.disclosed() for one in self._publishers], [text for text in seen if text]
 
+    def shows_relay(self) -> bool:
+        """Return whether somebody on the internet who knows our id can look up our relay."""
+        return any(one.shows_relay for one in self._publishers if one.name in ("dht", "pkarr"))
+
     def is_due(self, sink: str) -> bool:
         """Return whether our record is about to be sent to ``sink``, so that other writes should wait."""
         return any(one.is_due for one in self._publishers if one.name == sink)

@@ -128,6 +128,11 @@ class RecordPublisher:
         """Whether the record is being sent, or will be within ``SOON_S``."""
         return self._is_sending or self._due < anyio.current_time() + SOON_S
 
+    @property
+    def shows_relay(self) -> bool:
+        """Whether the latest record names a relay and was stored."""
+        return bool(self._last and self._last.ok and self._published.relay_urls)
+
     async def run(self) -> None:
         """Publish our address record at each scheduled time, until cancelled."""
         while True:

@@ -25,6 +25,7 @@ from kukuri_sidecar.node.groups.retractions import Retractions
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.rendezvous.resting import quiet_time
 from kukuri_sidecar.node.replication.stream import BUSY_BYTES
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.trouble import Trouble
@@ -438,6 +439,7 @@ class Membership:
         before, self._known = self._known, (len(group.log.entries), len(group.keyring.secrets), *group.claims)
         if before == self._known and self.people.standing == group.standing:
             return
+        topic.lineup, topic.quiet_from_ms = quiet_time(group, topic.lineup)
         keepers, doubts = self.people.keepers, self.people.doubts
         if event := self.people.update(topic.topic_id):
             for change in event.changes:

@@ -1,7 +1,8 @@
 """Waits quietly for peers that are away: whoever comes back calls.
 
 Each peer has one back-off, which all topics, the rendezvous and address look-ups share. It allows a few quick
-dials, and then one every 15 to 30 minutes. An announced address, whose peer is unknown, has one too.
+dials, and then one every 15 to 30 minutes, or up to six hours for a group's member who has long been away. An
+announced address, whose peer is unknown, has one too.
 
 Only news ends a back-off: contact from the peer, an address that we have not tried, a call of the host, or a
 change on our side, such as waking. Meanwhile ``nudges`` keeps our router open for the peer's call.
@@ -17,12 +18,14 @@ from msgspec import Struct, field
 
 from kukuri_sidecar.errors import IdentityMismatch, LimitReached, Refused, SidecarError
 from kukuri_sidecar.net.quic import QuicEndpoint
+from kukuri_sidecar.node.config.chosen import is_chosen
 from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS, AddressBook
 from kukuri_sidecar.node.peers.dial_backoff import DialBackoff
 from kukuri_sidecar.node.peers.nudges import MAX_NUDGED, Nudges, Place
 from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
 from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
 # All of these are ours.
@@ -54,6 +57,7 @@ class Absences:
         self.on_answer: Signal[SocketAddr] = Signal()
         self.nudges = Nudges(context, endpoint.send_nudges, self._heard)
         self.home_relay: Callable[[], str | None] = lambda: None
+        self.is_only_in_groups: Callable[[EndpointId], bool] = lambda _: False
         self._endpoint = endpoint
         self._context = context
         self._records = records
@@ -80,8 +84,23 @@ class Absences:
         if _is_for_lack_of_room(error):
             peer.backoff.refused(now, config, rng)
         else:
-            peer.backoff.unanswered(now, config, rng, will_call=self._will_call(endpoint_id, peer))
+            will_call, away_s = self._will_call(endpoint_id, peer), self._away_s(endpoint_id, peer)
+            peer.backoff.unanswered(now, config, rng, will_call=will_call or away_s > 0, away_s=away_s)
         peer.backoff.note_tried((*self._book.hosts(endpoint_id), *self._book.relays(endpoint_id)))
+
+    def note_seen(self, endpoint_id: EndpointId) -> None:
+        """Record that a connected peer is still here, if its version calls on its return."""
+        if (peer := self._records.get(endpoint_id)) and peer.connections:
+            # Both came with 0.4.0.
+            calls = peer.capabilities and Capability.PRIVATE_MESSAGES in peer.capabilities
+            self._book.note_caller(endpoint_id, self._context.wall_ms() if calls else 0)
+
+    def review_pauses(self) -> None:
+        """Shorten the long pauses whose conditions no longer hold."""
+        latest_at = anyio.current_time() + self._context.config.connect.backoff_max_ms / 1000
+        for endpoint_id, peer in self._records.items():
+            if peer.backoff.retry_at > latest_at and not self._away_s(endpoint_id, peer):
+                peer.backoff.retry_at = latest_at
 
     def wait_for(
         self,
@@ -196,6 +215,16 @@ class Absences:
             self.tell(endpoint_id)
         else:
             self.on_answer(address)
+
+    def _away_s(self, endpoint_id: EndpointId, peer: PeerRecord) -> float:
+        """Return how long a friend has been away, or 0 unless we can rely on its call."""
+        seen_ms = self._book.caller_seen_ms(endpoint_id)
+        has_relays = self.home_relay() and self._book.relays(endpoint_id)
+        if not (seen_ms and has_relays and self.is_only_in_groups(endpoint_id)):
+            return 0.0
+        if peer.is_for_host or is_chosen(self._context.config, "connect.backoff_max_ms"):
+            return 0.0
+        return max(0, self._context.wall_ms() - seen_ms) / 1000
 
     def _will_call(self, endpoint_id: EndpointId, peer: PeerRecord) -> bool:
         """A peer that only the host has named may never hear of us, and a Rust node forgets us."""

@@ -37,6 +37,7 @@ class _Entry(Struct):
     relays: dict[str, tuple[str, ...]] = field(default_factory=dict)
     proven: HostPort | None = None  # The peer's last authenticated connection used this address.
     proven_ms: int = 0  # Unix time at which the ``proven`` address was last confirmed.
+    caller_seen_ms: int = 0
 
     @property
     def is_from_host(self) -> bool:
@@ -100,6 +101,16 @@ class AddressBook:
         entry.proven = HostPort(*address)
         entry.proven_ms = at_ms
         self._sort(endpoint_id, entry)
+
+    def note_caller(self, endpoint_id: EndpointId, seen_ms: int) -> None:
+        """Record when a known peer whose version calls on its return was last here; 0 for other versions."""
+        if entry := self._entries.get(endpoint_id):
+            entry.caller_seen_ms = seen_ms
+
+    def caller_seen_ms(self, endpoint_id: EndpointId) -> int:
+        """Return the time of ``note_caller``, or a later proof's, which an older release may have saved."""
+        entry = self._entries.get(endpoint_id)
+        return max(entry.caller_seen_ms, entry.proven_ms) if entry and entry.caller_seen_ms else 0
 
     def proven(self) -> list[tuple[EndpointId, HostPort, int]]:
         """Return each peer's last working address as (peer, address, Unix ms when it last worked)."""

@@ -16,6 +16,7 @@ from kukuri_sidecar.proto.core import Rng
 QUICK_DIALS, QUICK_S = 4, 30.0
 REFUSED_PAUSE_S = 60.0  # A peer that has refused us is not away, so it will not call when it has room.
 MAX_TRIED = 64
+PAUSE_PER_ABSENCE, LONGEST_PAUSE_S = 1 / 8, 6 * 3_600.0
 
 
 class DialBackoff(Struct):
@@ -27,11 +28,18 @@ class DialBackoff(Struct):
     retry_at: float = -inf
     _tried: dict[Hashable, None] = field(default_factory=dict)
 
-    def unanswered(self, now: float, config: ConnectConfig, rng: Rng, *, will_call: bool = True) -> None:
-        """Pause after a silent dial. For a peer that ``will_call`` on its return, the pause is soon long."""
+    def unanswered(
+        self, now: float, config: ConnectConfig, rng: Rng, *, will_call: bool = True, away_s: float = 0.0
+    ) -> None:
+        """Pause after a silent dial. For a peer that ``will_call`` on its return, the pause is soon long.
+
+        It then grows with ``away_s``, the length of the absence.
+        """
         self._count(now)
         is_away = will_call and self.failures >= QUICK_DIALS and now >= self.first_at + QUICK_S
         least_s, most_s = config.backoff_min_ms / 1000, config.backoff_max_ms / 1000
+        if is_away:
+            most_s = max(most_s, min(away_s * PAUSE_PER_ABSENCE, LONGEST_PAUSE_S))
         doublings = MAX_DOUBLINGS if is_away else self.failures
         self.retry_at = now + backoff(doublings, rng, least_s=least_s, most_s=most_s)
 

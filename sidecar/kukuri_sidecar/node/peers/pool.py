@@ -263,6 +263,7 @@ class PeerPool(Service):
             self.links,
         ):
             part.configure(config)
+        self.absences.review_pauses()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Run the pool's background tasks (dials, path upgrades and eviction) until cancelled."""
@@ -472,6 +473,8 @@ class PeerPool(Service):
             self.narrow_paths.clear()
         if change & REACHES_MORE:
             self.absences.end_all()
+        elif NetworkChange.HOME_RELAY in change:
+            self.absences.review_pauses()
         if change & (NetworkChange.MOVED | NetworkChange.ADDRESSES):
             self._dials.network_changed(lost_address=NetworkChange.INTERFACE_LOST in change)
             self._punches.network_changed()
@@ -748,6 +751,7 @@ class PeerPool(Service):
         self._dial_back.lost(connection)
         self.hellos.lost(connection)
         peer = self._peers[connection.peer]
+        self.absences.note_seen(connection.peer)
         peer.remove(connection)
         if peer.connections:
             self._report_path(connection.peer, peer)

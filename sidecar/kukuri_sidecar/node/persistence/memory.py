@@ -8,7 +8,7 @@ from functools import partial
 from typing import Annotated, Literal
 
 import anyio
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 from msgspec.structs import astuple
 
 from kukuri_sidecar.errors import DecodeError, StorageError
@@ -25,7 +25,7 @@ from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.storage.entries import Entries, Entry
 from kukuri_sidecar.node.storage.state_files import VERSION, HexId, StateFiles
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.node.topics.remembered import EXPECTED_STEP_MS, RememberedTopic
 from kukuri_sidecar.node.topics.traces import Trace
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, MAX_RATED, Ban, Fault
 from kukuri_sidecar.wire.addr import HostPort
@@ -93,6 +93,8 @@ class RememberedHint(Entry, frozen=True):
     relays: list[str]
     other_relays: list[str]
     is_kept: bool  # As in ``RememberedPeer``, which a peer behind a relay does not have.
+    # The hour in which a group's member was last here, if its version calls on its return.
+    caller_seen_ms: Annotated[int, Meta(ge=0, lt=1 << 48)] | UnsetType = UNSET
 
     def key(self) -> str:
         """Return the endpoint id. Raises DecodeError if an address or a relay is invalid."""
@@ -113,6 +115,7 @@ class RememberedHint(Entry, frozen=True):
             book.learn(self.id, map(HostPort.parse, self.hosts), "bootstrap", self.relays)
         if self.other_relays:
             book.learn(self.id, (), "gossip", self.other_relays)
+        book.note_caller(self.id, self.caller_seen_ms or 0)
 
 
 class RememberedOpinion(Entry, frozen=True):
@@ -180,12 +183,19 @@ def needed_hints(
     """Return the hints to save: those of kept peers and of the members of remembered topics."""
     kept, hints = peers.kept, []
     unproven = kept - {peer for peer, _, _ in book.proven()} if kept else kept
-    for peer in dict.fromkeys(sorted(kept)) | members_of(topics()):
+    saved = topics()
+    friends = members_of(one for one in saved if one.group)
+    for peer in dict.fromkeys(sorted(kept)) | members_of(saved):
         named = book.from_host(peer)
         hosts = [str(host) for host in named.hosts[:MAX_ADDRESSES_PER_ORIGIN]]
         others = [url for url in book.relays(peer) if url not in named.relay_urls][:MAX_RELAYS_PER_ORIGIN]
         if hosts or named.relay_urls or others or peer in unproven:
-            hints.append(RememberedHint(peer.hex(), hosts, list(named.relay_urls), others, peer in kept))
+            seen_ms = 0
+            if peer in friends:
+                peers.absences.note_seen(peer)
+                seen_ms = book.caller_seen_ms(peer) // EXPECTED_STEP_MS * EXPECTED_STEP_MS
+            relays = list(named.relay_urls)
+            hints.append(RememberedHint(peer.hex(), hosts, relays, others, peer in kept, seen_ms or UNSET))
     return hints[:MAX_PEERS]
 
 

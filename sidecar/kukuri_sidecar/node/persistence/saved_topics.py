@@ -87,7 +87,7 @@ class Saving(Part):
         if is_remembered:
             now = RememberedTopic.of(topic)
             is_changed = not saved or saved != replace(
-                now, members=saved.members, expected_ms=saved.expected_ms
+                now, members=saved.members, expected_ms=saved.expected_ms, lineup=saved.lineup
             )
         else:
             is_changed = topic.is_forgotten and files.drop(topic)

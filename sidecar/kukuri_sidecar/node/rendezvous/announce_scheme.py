@@ -49,6 +49,8 @@ EAGER_INTERVAL_S = 8.0
 # New members can reach us through the relay, so they need not wait for us to find them.
 SLOW_INTERVAL_S = 240.0
 SETTLE_S = 260.0
+# Newcomers may depend on a resting group's polls, so it asks two DHT nodes within five minutes.
+RESTING_INTERVAL_S = 135.0
 # Normal pause between DHT polls; it must stay below 30 s. If our NAT blocks a new member's dial, we have 30 s
 # to find the member and dial back. After that, the member's NAT mapping expires.
 QUIET_INTERVAL_S = 20.0
@@ -95,7 +97,9 @@ class AnnounceScheme:
         wall_ms: WallMs,
         counters: RendezvousCounters,
         pace: Pace | None = None,
+        is_resting: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_resting = is_resting
         self._pace = pace or Pace()
         self._dht = dht
         self._topic_id = topic_id
@@ -110,6 +114,7 @@ class AnnounceScheme:
         self._known: dict[Target, _Key] = {}
         self._last_neighbors, self._settled_at = 0, anyio.current_time() + SETTLE_S
         self._polled_at = -inf
+        self._rests = False  # As of the start of this round.
 
     async def meet(self) -> AsyncGenerator[SocketAddr, None]:
         """Keep announcing ourselves in the DHT, and yield topic members' addresses, including duplicates."""
@@ -121,13 +126,15 @@ class AnnounceScheme:
             if forwarded != self._forwarded():
                 forwarded, self._known = self._forwarded(), {}
             self._known = known = {key: self._known.get(key) or _Key() for key in self._keys()}
-            wanted = [key for key in known if is_newcomer or known[key].is_due]
+            self._rests = self._is_resting()
+            wanted = [key for key in known if is_newcomer or self._is_due(key)]
             if anyio.current_time() >= self._polled_at + self._pause_s():
                 self._polled_at = anyio.current_time() + JITTER * EAGER_INTERVAL_S * (
                     self._rng.random() - 0.5
                 )
-                # Without a relay we must find a newcomer ourselves, whose clock may give it the other key.
-                for key in [key for key in [*known][: 1 if self._has_relay() else None] if key not in wanted]:
+                # Unless a newcomer can call us we must find it, and its clock may give it the other key.
+                can_be_called = self._has_relay() and not self._rests
+                for key in [key for key in [*known][: 1 if can_be_called else None] if key not in wanted]:
                     for peer in await self._poll(key):
                         yield peer
                     if not known[key].can_poll:
@@ -150,15 +157,18 @@ class AnnounceScheme:
     def _pause_s(self) -> float:
         """Return the pause between two polls."""
         if self._is_settled():
-            pause_s = SLOW_INTERVAL_S
+            pause_s = RESTING_INTERVAL_S if self._rests else SLOW_INTERVAL_S
         elif self._neighbors() >= CALM_NEIGHBORS and self._has_relay():
             pause_s = CALM_INTERVAL_S
         else:
             pause_s = QUIET_INTERVAL_S if self._neighbors() else EAGER_INTERVAL_S
         return self._pace.stretched(pause_s)
 
+    def _is_due(self, key: Target) -> bool:
+        return self._known[key].is_due and not self._rests
+
     def _is_urgent(self) -> bool:
-        return not self._neighbors() and any(one.is_due for one in self._known.values())
+        return not self._neighbors() and any(map(self._is_due, self._known))
 
     def _is_settled(self) -> bool:
         now, neighbors = anyio.current_time(), self._neighbors()
@@ -170,7 +180,7 @@ class AnnounceScheme:
         """Return the peers announced under ``key``, asking one DHT node per address family.
 
         We have announced ourselves, so a working node returns at least our own address. If a node returns
-        nothing, we stop polling that node and ask another.
+        nothing, we stop polling that node and ask another. While we rest, any answer will do.
         """
         found: list[SocketAddr] = []
         for is_v6, nodes in self._known[key].polled.items() if self._known[key].can_poll else ():
@@ -178,13 +188,15 @@ class AnnounceScheme:
                 node = nodes.popleft()
                 self._counters.lookups += 1
                 async with self._dht.lookup(partial(_get, key, only=node), ipv6=is_v6) as findings:
-                    peers = [
-                        peer async for one in findings if isinstance(one, PeersFound) for peer in one.peers
-                    ]
-                if peers:
+                    results = [one async for one in findings]
+                peers = [peer for one in results if isinstance(one, PeersFound) for peer in one.peers]
+                has_answered = any(isinstance(one, LookupFinished) and one.report.answers for one in results)
+                if peers or (self._rests and has_answered):
                     found += peers
                     nodes.append(node)
                     break
+                if self._rests and len(nodes) == 1:  # No renewal will replace the nodes that have left.
+                    nodes.clear()
         return found
 
     async def _look_up(self, keys: list[Target]) -> AsyncGenerator[SocketAddr, None]:
@@ -196,7 +208,7 @@ class AnnounceScheme:
             rounds = []
             for key in keys:
                 self._counters.lookups += 1
-                if is_due := self._known[key].is_due:
+                if (is_due := self._is_due(key)) or self._rests:
                     self._known[key].polled = {}
                 command = partial(self._announce if is_due else _get, key)
                 rounds.append((key, await stack.enter_async_context(self._dht.lookup(command))))

@@ -74,6 +74,7 @@ class CandidateDialer:
         *,
         is_isolated: Callable[[], bool],
         unanswered: Callable[[bool], None],
+        on_silence: Callable[[SocketAddr], None] = lambda _: None,
     ) -> None:
         """Create the dialer for one topic.
 
@@ -82,6 +83,7 @@ class CandidateDialer:
         """
         self._is_isolated = is_isolated
         self._unanswered = unanswered
+        self._on_silence = on_silence
         self._topic_id = topic_id
         self._peers = peers
         self._topics = topics
@@ -235,6 +237,7 @@ class CandidateDialer:
         self._silent[address] = None
         if len(self._silent) > MAX_REMEMBERED:
             del self._silent[next(iter(self._silent))]
+        self._on_silence(address)
         self._unanswered(is_new)
 
     def _meet(self, peer: EndpointId) -> None:

@@ -57,6 +57,7 @@ class PkarrRoster:
         self.quiet_reads = 0  # Those since the join, our last write or other news.
         self.entries: Sequence[Entry] = ()
         self.epoch_delay_s = JOINED_S * rng.random()  # Spreads the writes after a change of epochs.
+        self.led_in: int | None = None  # The latest epoch whose roster has led to us.
         self._rng = rng
         self._calls: dict[Entry, Call] = {}
         self._epoch = self._writes = 0
@@ -114,8 +115,10 @@ class PkarrRoster:
         self.reads += 1
         calm_s = min(CALMEST_S, max(JOINED_S, PER_TOPIC_S * topics))
         self._plan_read(now, calm_s if self.is_calm(own) else None)
+        if self.led_in == epoch:
+            self.led_in = None
         if self._leads_to_us(own):
-            self.write_at = inf
+            self.write_at, self.led_in = inf, epoch
         elif self.write_at == inf:
             spread_s = SPREAD_S * self._rng.random() if self.search.neighbors() else 0.0
             self.write_at = max(now, self._patient_until) + spread_s

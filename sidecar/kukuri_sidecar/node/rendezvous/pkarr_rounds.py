@@ -43,6 +43,9 @@ VISIT_GAP_S = 0.05
 # iroh-dns-server grants an IP address one PUT in 4 s. Older topics leave every other one to somebody else.
 PUT_GAP_S = 4.0
 RETRY_MAX_S = 120.0
+HANDOVER_S = (
+    3_600.0  # So far into an epoch, even a newcomer whose clock is ahead reads the last one's roster.
+)
 RECORD_POLL_S = CALL_POLL_S = 0.25
 CALL_S = 12.0  # Longer than a dial with its default timeout.
 
@@ -126,6 +129,13 @@ class RelayRounds:
         error = self._gets.error or self._puts.error
         return Progress(roster.reads, others, others < len(roster.entries), roster.write_at < inf, error)
 
+    def leads_to_us(self, topic_id: TopicId) -> bool:
+        """Return whether the relay answers, and a newcomer would find us or a neighbour there."""
+        roster = self._rosters.get(topic_id)
+        if roster is None or roster.led_in is None or self._failures:
+            return False
+        return self._context.wall_ms() / 1000 < (roster.led_in + 1) * EPOCH_S + HANDOVER_S
+
     async def run(self, proxy_url: str | None, timeout_s: float) -> None:
         """Visit the rosters until cancelled. It can be called again, in another network."""
         # A client of its own, so that a refused roster does not pause the look-ups of addresses.
@@ -199,7 +209,7 @@ class RelayRounds:
             calls.start_soon(self._call, roster, entry, call)
         if roster.has_vanished(epoch, entries):  # The relay has restarted, so the others are gone too.
             for one in self._rosters.values():
-                one.entries = ()
+                one.entries, one.led_in = (), None
                 one.read_soon(now)
         roster.was_read(epoch, entries, own, now, topics=len(self._rosters))
         roster.read_at = min(roster.read_at, now + EPOCH_S - unix_s % EPOCH_S + roster.epoch_delay_s)

@@ -111,6 +111,10 @@ class PkarrRendezvous(Service):
             return False
         return search.plan.is_default or self._context.config.rendezvous.pkarr is True
 
+    def leads_to_us(self, topic_id: TopicId) -> bool:
+        """Return whether a newcomer would find us or a neighbour at one of the relays."""
+        return any(one.leads_to_us(topic_id) for one in self._rounds.values())
+
     def progress(self, topic_id: TopicId) -> dict[str, Progress]:
         """Return what the search has tried and found, by relay."""
         return {url: found for url, one in self._rounds.items() if (found := one.progress(topic_id))}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import TypeAlias
 
@@ -23,6 +23,7 @@ from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.pace import Pace, Turns
 from kukuri_sidecar.node.rendezvous.pkarr_service import PkarrRendezvous
 from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
+from kukuri_sidecar.node.rendezvous.resting import Rest
 from kukuri_sidecar.node.rendezvous.roster import Roster
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
@@ -42,6 +43,10 @@ OBSERVABLE: dict[Scheme, str] = {
     "provider": "the providers for rendezvous hear our topics and what publish.provider lets them know",
 }
 """What each rendezvous scheme reveals to third parties, as shown by the RPC method ``privacy.describe``."""
+RESTING = (
+    "groups that rest ({count} now) renew nothing in the DHT until they wake, but the DHT nodes that they "
+    "poll see our IP address"
+)
 
 
 class Rendezvous(Service):
@@ -58,6 +63,7 @@ class Rendezvous(Service):
         pkarr: PkarrRendezvous | None = None,
     ) -> None:
         self.pkarr = pkarr
+        self.has_record: Callable[[], bool] = lambda: False
         self._context = context
         self._local = local
         self._dht = dht
@@ -70,6 +76,7 @@ class Rendezvous(Service):
         self._tried: dict[TopicId, dict[str, RendezvousCounters]] = {}
         self._tasks: TaskGroup | None = None
         self._running: dict[TopicId, tuple[Plan, anyio.CancelScope, Roster]] = {}
+        self._rests: dict[TopicId, Rest] = {}
         self._wanted: dict[TopicId, TopicSearch] = {}
         self._readdressings = TokenBucket(READDRESSINGS_PER_S, READDRESSINGS_BURST)
         self._turns = Turns(lambda: len(self._running), dht.load)
@@ -122,6 +129,7 @@ class Rendezvous(Service):
 
     def _end(self, topic_id: TopicId) -> None:
         self._wanted.pop(topic_id, None)
+        self._rests.pop(topic_id, None)
         for counters in self._tried.pop(topic_id, {}).values():
             self._shared.add(counters)
         if running := self._running.pop(topic_id, None):
@@ -145,6 +153,14 @@ class Rendezvous(Service):
         is_in_dht = search and any(scheme != "provider" for scheme in self._usable(search.plan))
         return bool(is_in_dht or (self.pkarr and self.pkarr.serves(topic_id)))
 
+    def is_resting(self, topic_id: TopicId) -> bool:
+        """Return whether the topic is a group that only listens in the DHT."""
+        return topic_id in self._running and self._rests[topic_id].check()
+
+    def _is_findable_at_rest(self, topic_id: TopicId) -> bool:
+        is_listed = self.pkarr is not None and self.pkarr.leads_to_us(topic_id)
+        return is_listed and self._dht.is_on and self.has_record() and self._has_relay()
+
     def nearby(self, topic_id: TopicId) -> int | None:
         """Count a topic's members on the local network; None if we do not search there."""
         return self._nearby.members(topic_id)
@@ -155,7 +171,8 @@ class Rendezvous(Service):
     def observable(self) -> list[str]:
         """Describe, for the privacy report, what the active rendezvous schemes reveal to third parties."""
         in_use = dict.fromkeys(scheme for schemes in self.disclosed().values() for scheme in schemes)
-        return [OBSERVABLE[scheme] for scheme in in_use]
+        count = sum(map(self.is_resting, self._running))
+        return [OBSERVABLE[scheme] for scheme in in_use] + ([RESTING.format(count=count)] if count else [])
 
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
         """Return the rendezvous schemes that each topic uses, for the privacy report.
@@ -176,9 +193,12 @@ class Rendezvous(Service):
     def network_changed(self, change: NetworkChange) -> None:
         """Restart all searches if our network or address is new, UDP works again or the DHT restarted.
 
-        A new home relay only wakes the rosters. A roster is a DHT item that lists the topic members that have
-        a relay, so we may now need to add ourselves.
+        A new home relay only wakes resting groups and the rosters. A roster is a DHT item that lists the
+        topic members that have a relay, so we may now need to add ourselves.
         """
+        if change & (NetworkChange.HOME_RELAY | NetworkChange.REBOUND):
+            for rest in self._rests.values():
+                rest.wake()
         if NetworkChange.HOME_RELAY in change:
             self._wake_rosters()
         if change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
@@ -229,6 +249,7 @@ class Rendezvous(Service):
         """
         if self._tasks and self._usable(search.plan):
             scope, pace = anyio.CancelScope(), Pace(self._turns)
+            rest = Rest(self._context, search, lambda: self._is_findable_at_rest(search.topic_id))
             roster = Roster(
                 self._dht,
                 search,
@@ -238,12 +259,14 @@ class Rendezvous(Service):
                 wall_ms=self._context.wall_ms,
                 counters=self._counters_of(search.topic_id, "announce"),
                 pace=pace,
+                is_resting=rest.check,
             )
+            self._rests[search.topic_id], rest.on_wake = rest, roster.wake
             self._running[search.topic_id] = search.plan, scope, roster
-            self._tasks.start_soon(self._run_search, search, scope, roster, pace)
+            self._tasks.start_soon(self._run_search, search, scope, roster, pace, rest)
 
     async def _run_search(
-        self, search: TopicSearch, scope: anyio.CancelScope, roster: Roster, pace: Pace
+        self, search: TopicSearch, scope: anyio.CancelScope, roster: Roster, pace: Pace, rest: Rest
     ) -> None:
         meet = CandidateDialer(
             search.topic_id,
@@ -254,18 +277,20 @@ class Rendezvous(Service):
             self._shared,
             is_isolated=lambda: not search.neighbors(),
             unanswered=roster.unanswered,
+            on_silence=rest.note_silence,
         )
         with scope:
             await checkpoint()  # Stop here if the search was cancelled before this task started.
             async with anyio.create_task_group() as tasks:
                 for scheme in self._usable(search.plan):
                     counters = self._counters_of(search.topic_id, scheme)
-                    tasks.start_soon(_run, meet, self._candidates(scheme, search, counters, pace), counters)
+                    candidates = self._candidates(scheme, search, counters, pace, rest)
+                    tasks.start_soon(_run, meet, candidates, counters)
                     if scheme == "announce":
                         tasks.start_soon(_run, meet, roster.meet(), counters)
 
     def _candidates(
-        self, scheme: Scheme, search: TopicSearch, counters: RendezvousCounters, pace: Pace
+        self, scheme: Scheme, search: TopicSearch, counters: RendezvousCounters, pace: Pace, rest: Rest
     ) -> Candidates:
         if scheme == "provider":
             return ProviderScheme(
@@ -304,6 +329,7 @@ class Rendezvous(Service):
             wall_ms=self._context.wall_ms,
             counters=counters,
             pace=pace,
+            is_resting=rest.check,
         ).meet()
 
 

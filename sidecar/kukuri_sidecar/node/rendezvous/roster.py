@@ -61,7 +61,9 @@ class Roster:
         wall_ms: WallMs,
         counters: RendezvousCounters,
         pace: Pace | None = None,
+        is_resting: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_resting = is_resting
         self._pace = pace or Pace()
         self._dht = dht
         self._search = search
@@ -131,7 +133,7 @@ class Roster:
                 for member in others if is_reading else ():
                     yield member
                 leads_to_us = not {self._own_id, *self._search.neighbors()}.isdisjoint(members)
-                if self._has_relay() and (epoch in due or not leads_to_us):
+                if self._lists_us() and (epoch in due or not leads_to_us):
                     is_stored = seq is not None and await self._write(keys, seq, others, is_routine)
                     self._failures = 0 if is_stored else self._failures + 1
                     self._renew_at[epoch] = anyio.current_time() + self._renewal_pause_s()
@@ -140,7 +142,10 @@ class Roster:
         """Return when to write the roster of each epoch. The last write outlasts the end of the overlap."""
         epochs = epochs_at(self._wall_ms() / 1000 + EPOCH_LEAD_S)
         self._renew_at = {epoch: self._renew_at.get(epoch, -inf) for epoch in epochs}
-        return self._renew_at if self._has_relay() else {}
+        return self._renew_at if self._lists_us() else {}
+
+    def _lists_us(self) -> bool:
+        return self._has_relay() and not self._is_resting()
 
     def _read_at(self, now: float) -> float:
         if self._is_read_wanted:

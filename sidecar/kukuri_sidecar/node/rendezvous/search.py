@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from math import inf
 
 from msgspec import Struct
 
@@ -36,3 +37,5 @@ class TopicSearch(Struct, frozen=True):
     has_shown: Callable[[EndpointId], bool] = lambda _: False
     # Returns the Unix time until which a member was or is expected; after a start, the latest goes first.
     expected_ms: Callable[[], int] = lambda: 0
+    # Returns the Unix time from which a group is quiet enough to rest.
+    quiet_from_ms: Callable[[], float] = lambda: inf

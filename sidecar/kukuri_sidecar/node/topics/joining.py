@@ -238,6 +238,7 @@ class Joining(Part):
                 message_hashes=lambda: tuple(topic.latest or ()),
                 has_shown=lambda peer: self._finders.common.has_shown(peer, listed),
                 expected_ms=lambda: max(topic.expected_ms, topic.settings.joined_at_ms or 0),
+                quiet_from_ms=lambda: topic.quiet_from_ms,
             )
         )
 

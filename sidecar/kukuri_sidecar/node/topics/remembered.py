@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from kukuri_sidecar.node.config.fields import Scheme
+from kukuri_sidecar.node.rendezvous.resting import Lineup
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.storage.entries import Entries, Entry
 from kukuri_sidecar.node.storage.state_files import HexId
@@ -98,6 +99,7 @@ class RememberedTopic(Entry, frozen=True):
     group: RememberedGroup | msgspec.UnsetType = msgspec.UNSET
     joined_at_ms: int | msgspec.UnsetType = msgspec.UNSET
     expected_ms: int | msgspec.UnsetType = msgspec.UNSET
+    lineup: Lineup | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
@@ -123,6 +125,7 @@ class RememberedTopic(Entry, frozen=True):
             index=settings.index or msgspec.UNSET,
             joined_at_ms=settings.joined_at_ms or msgspec.UNSET,
             expected_ms=topic.expected_ms // EXPECTED_STEP_MS * EXPECTED_STEP_MS or msgspec.UNSET,
+            lineup=topic.lineup or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
             group=RememberedGroup(keys.is_keeper, keys.ticket.hex(), keys.person.hex(), keys.nonce.hex())
             if isinstance(keys, GroupKeys)

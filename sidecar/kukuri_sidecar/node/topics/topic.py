@@ -6,12 +6,14 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AsyncExitStack
 from enum import IntEnum, auto
+from math import inf
 from typing import TypeVar, cast
 
 import anyio
 from msgspec import Struct
 
 from kukuri_sidecar.common_types import NeighborDownReason, Role
+from kukuri_sidecar.node.rendezvous.resting import Lineup
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
 from kukuri_sidecar.node.topics.dates import Dates
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
@@ -171,6 +173,8 @@ class Topic:
         self.on_member: Signal[[EndpointId | None]] = Signal()
         self.unsaved: str | None = None  # Why the disk lacks the latest settings, and the remedy.
         self.expected_ms = 0  # The Unix time until which a member was here, or an invitation is open.
+        self.lineup: Lineup | None = None  # Only a group has one.
+        self.quiet_from_ms = inf  # The Unix time from which a group may rest.
         self.last_error: str | None = None
         self.last_received_ms: int | None = None
         self.messages_in = self.messages_out = self.invalid = 0

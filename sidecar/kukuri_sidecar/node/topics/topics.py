@@ -159,6 +159,7 @@ class Topics(Service):
         }
         peers.rank_by(self._known_in, self._is_proven)
         peers.absences.on_news.connect(self._call_back)
+        peers.absences.is_only_in_groups = self._is_only_in_groups
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
         # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
         self.is_flushed = False
@@ -424,6 +425,7 @@ class Topics(Service):
         settings = remembered.settings(remember=remember)
         topic = await self._load(None, settings)
         topic.expected_ms = remembered.expected_ms or 0
+        topic.lineup = remembered.lineup or None
         topic.part(Joining).recall(remembered.member_ids, remembered.named_ids)
         if remembered.is_paused:
             self._paused[topic.topic_id] = topic
@@ -586,6 +588,10 @@ class Topics(Service):
             peer in topic.roles or (topic.keys and topic.keys.is_group and topic.access.lets_in(peer))
             for topic in self._topics.values()
         )
+
+    def _is_only_in_groups(self, peer: EndpointId) -> bool:
+        shared = [self._topics[one] for one in self._known_in(peer)]
+        return bool(shared) and all(one.access.has_persons for one in shared)
 
     def _call_back(self, peer: EndpointId) -> None:
         waiting = [self._topics[one] for one in self._known_in(peer) if self._peers.shares.takes(one, peer)]

@@ -69,6 +69,9 @@ class MemberSearch(Result):
         int, Meta(description="How often it has found a possible member, who may have left since.")
     ]
     announced: Annotated[bool, Meta(description="true: it has made this node known to those who search.")]
+    resting: Annotated[
+        bool, Meta(description="true: it only listens, as the group is quiet; `announced` is then false.")
+    ]
 
 
 class TopicDiagnoseResult(Result):
@@ -117,7 +120,8 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
             if (connection := node.peers.connection(peer))
         ],
         searches=[
-            MemberSearch(one.way, one.lookups, one.found, one.announced) for one in searches_of(node, topic)
+            MemberSearch(one.way, one.lookups, one.found, one.announced, one.is_resting)
+            for one in searches_of(node, topic)
         ],
         proven=len(topic.roles),
     )
