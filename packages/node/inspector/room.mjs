@@ -124,7 +124,7 @@ const TABS = {
     const list = el("div", { className: "scroll" }, note("Asking the room's members. This can take some seconds."));
     function show(/** @type {Row} */ { findings, searches }) {
       const causes = findings.map((/** @type {Row} */ one) => [code(one.code), `${one.message} ${one.remedy}`]);
-      const ways = searches.map((/** @type {Row} */ one) => [one.way, one.lookups, one.found, one.announced ? "yes" : "no"]);
+      const ways = searches.map((/** @type {Row} */ one) => [one.way, one.lookups, one.found, one.resting ? "resting" : one.announced ? "yes" : "no"]);
       put(list, table(["Finding", "Cause and remedy"], causes, "No findings: the room is healthy."), table(["Search by", "Look-ups", "Found", "Announced"], ways, ""));
     }
     ask("diagnose", {}, signal).then(show, (error) => failIn(list)(error.message)); // Only once for a click, as it dials peers.

@@ -13,6 +13,7 @@ WITHOUT_RELAY_S, BY_POLL_S = 240.0, 300.0
 # The lengths share no factor, so that consecutive seeds go through all pairs.
 VISITORS = ("new address", "guest", "recovery key", "never met", "waking", "no relay", "invited now")
 PKARR = ("works", "fails for the visitor", "fails for both", "fails for the waiter")
+NEWCOMERS = ("guest", "recovery key", "invited now")  # A keeper cannot let them in.
 
 
 async def found(town, founder, *guests, role="member"):
@@ -53,7 +54,7 @@ class Story:
     def __init__(self, town, seed):
         self.town, rng = town, town.rng
         self._who, self._pkarr = VISITORS[seed % len(VISITORS)], PKARR[seed % len(PKARR)]
-        self._has_keeper, self._is_released = seed % 3 == 0 and self._who != "invited now", seed % 5 == 0
+        self._has_keeper, self._is_released = seed % 3 == 0 and self._who not in NEWCOMERS, seed % 5 == 0
         self._days, self._hour = rng.choice((2, 4, 9)), rng.choice(HOURS)
         if self._who == "guest":  # An invitation lasts a week.
             self._days = min(self._days, 4)
