@@ -110,7 +110,7 @@ class Story:
         founder, role = town.laptop(), "keeper" if self._has_keeper else "member"
         if self._who == "invited now":
             topic_id = await found(town, waiter, founder)
-        elif self._who == "never met":
+        elif self._who == "never met" and not self._is_released:
             topic_id = await self._admit_apart(founder, role)
         else:
             topic_id = await found(town, founder)
@@ -120,6 +120,8 @@ class Story:
                 way_in = await founder.invite(topic_id)
             else:
                 await admit(town, topic_id, founder, visitor)
+            if self._who == "never met":  # 0.5.0 needs one of the two to have heard of the other.
+                await visitor.quit()
             await admit(town, topic_id, founder, waiter, role)
         for laptop in town.laptops:
             if laptop is visitor and self._who == "waking":
