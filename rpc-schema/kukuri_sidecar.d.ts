@@ -1342,7 +1342,7 @@ export interface MemberSearch {
   found: number;
   /** true: it has made this node known to those who search. */
   announced: boolean;
-  /** true: it only listens, as the group is quiet; `announced` is then false. */
+  /** true: the group is quiet, and announces itself only for a silent address. */
   resting: boolean;
 }
 

@@ -1242,7 +1242,7 @@ class MemberSearch(TypedDict, total=False):
     announced: Required[bool]
     """true: it has made this node known to those who search."""
     resting: Required[bool]
-    """true: it only listens, as the group is quiet; `announced` is then false."""
+    """true: the group is quiet, and announces itself only for a silent address."""
 
 class MessageHealth(TypedDict, total=False):
     """Message rates, summed over all topics."""

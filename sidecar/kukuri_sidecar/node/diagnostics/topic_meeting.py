@@ -57,7 +57,7 @@ def searches_of(node: NodeView, topic: Topic) -> list[Search]:
             way,
             one.lookups,
             one.candidates,
-            bool(one.announces) and way not in resting,
+            bool(one.announces) and not (way in resting and node.rendezvous.only_listens(topic.topic_id)),
             is_resting=way in resting,
         )
         for way, one in node.rendezvous.tried(topic.topic_id).items()

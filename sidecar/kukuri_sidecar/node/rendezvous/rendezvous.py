@@ -44,8 +44,8 @@ OBSERVABLE: dict[Scheme, str] = {
 }
 """What each rendezvous scheme reveals to third parties, as shown by the RPC method ``privacy.describe``."""
 RESTING = (
-    "groups that rest ({count} now) renew nothing in the DHT until they wake, but the DHT nodes that they "
-    "poll see our IP address"
+    "groups that rest ({count} now) renew nothing in the DHT until they wake or a new address stays "
+    "silent, but the DHT nodes that they poll see our IP address"
 )
 
 
@@ -154,8 +154,12 @@ class Rendezvous(Service):
         return bool(is_in_dht or (self.pkarr and self.pkarr.serves(topic_id)))
 
     def is_resting(self, topic_id: TopicId) -> bool:
-        """Return whether the topic is a group that only listens in the DHT."""
+        """Return whether the topic is a group that rests."""
         return topic_id in self._running and self._rests[topic_id].check()
+
+    def only_listens(self, topic_id: TopicId) -> bool:
+        """Return whether it rests, and does not even announce itself for a silent address."""
+        return topic_id in self._running and self._rests[topic_id].only_listens()
 
     def _is_findable_at_rest(self, topic_id: TopicId) -> bool:
         is_listed = self.pkarr is not None and self.pkarr.leads_to_us(topic_id)
@@ -329,7 +333,7 @@ class Rendezvous(Service):
             wall_ms=self._context.wall_ms,
             counters=counters,
             pace=pace,
-            is_resting=rest.check,
+            is_resting=rest.only_listens,
         ).meet()
 
 

@@ -66,6 +66,7 @@ class Rest:
         self._wakes = TokenBucket(WAKES_PER_S, WAKES_BURST)
         self._silent_at: dict[SocketAddr, float] = {}
         self._was_resting = False
+        self._announces_until = -inf
         self.wake()
 
     def wake(self) -> None:
@@ -79,7 +80,12 @@ class Rest:
         self._silent_at[address] = now
         if len(self._silent_at) > KEPT_ADDRESSES:
             del self._silent_at[next(iter(self._silent_at))]
-        self._owes_wake |= is_new and self._was_resting
+        if is_new and self._was_resting:
+            self._owes_wake, self._announces_until = True, now + AWAKE_S
+
+    def only_listens(self) -> bool:
+        """A new silent address gets an announce even when the wakes are used up, as it may be a newcomer."""
+        return self.check() and anyio.current_time() >= self._announces_until
 
     def check(self) -> bool:
         """Return whether the group rests now, and call ``on_wake`` if it has ceased to."""

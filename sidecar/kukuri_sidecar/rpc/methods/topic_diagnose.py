@@ -70,7 +70,7 @@ class MemberSearch(Result):
     ]
     announced: Annotated[bool, Meta(description="true: it has made this node known to those who search.")]
     resting: Annotated[
-        bool, Meta(description="true: it only listens, as the group is quiet; `announced` is then false.")
+        bool, Meta(description="true: the group is quiet, and announces itself only for a silent address.")
     ]
 
 
