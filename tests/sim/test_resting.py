@@ -88,6 +88,8 @@ async def test_addresses_that_stay_silent_do_not_keep_a_group_awake(town):
         await ben.quit()
         await sleep(quiet.BY_POLL_S)
         woke.append(not await quiet.rests(ada))
+        searches = (await ada.call("topic.diagnose", topic_id=topic_id, timeout_ms=1))["searches"]
+        assert searches[0]["announced"]
         await sleep(AWAKE_S)
     assert woke == [True] * WAKES_BURST + [False]
     meeting, node = OURS.module("node.diagnostics.topic_meeting"), ada.sidecar.node
