@@ -2,6 +2,131 @@
 
 export type ErrorKind = "parse_error" | "internal_error" | "invalid_params" | "method_not_found" | "invalid_request" | "not_initialized" | "already_initialized" | "protocol_mismatch" | "cancelled" | "shutting_down" | "invalid_config" | "env_locked" | "profile_in_use" | "identity_corrupt" | "storage_error" | "unknown_subscription" | "outcome_unknown" | "host_identity" | "backup_damaged" | "backup_too_new" | "wrong_password" | "invalid_peer" | "no_addresses" | "unknown_peer" | "peer_blocked" | "unsupported_by_peer" | "not_delivered" | "dial_timeout" | "handshake_failed" | "identity_mismatch" | "refused" | "offline" | "udp_blocked" | "relay_unavailable" | "dns_failure" | "address_in_use" | "unknown_topic" | "message_too_large" | "mode_mismatch" | "no_neighbors" | "duplicate_message" | "access_mismatch" | "unknown_message" | "member_absent" | "no_handler" | "handler_failed" | "request_timeout" | "not_owner" | "not_admitted" | "invitation_expired" | "invitation_used" | "invitation_withdrawn" | "removed" | "not_permitted" | "unknown_member" | "in_doubt" | "limit_reached" | "rate_limited" | "unknown_blob" | "blob_too_large" | "blob_corrupt" | "source_changed" | "transfer_stalled" | "disk_full" | "file_error" | "file_exists";
 
+/** Params of `account.add`. Give one of the two. */
+export interface AccountAddParams {
+  /** A `local` or `offered` group. Default: null. */
+  topic_id?: string | null;
+  /** A `held` device. Default: null. */
+  endpoint_id?: string | null;
+}
+
+/** The result of `account.get` has changed. */
+export interface AccountChangedEvent {
+  type: "account.changed";
+  /** null: this device has no account. `waiting`: it has yet to reach another device or the keeper. `active`: its groups follow. `held`: it gets no groups until `account.add` releases it. The others are as in `group.members`; call `account.leave` to start again. */
+  standing: "active" | "expired" | "full" | "held" | "in_doubt" | "removed" | "used" | "waiting" | "withdrawn" | null;
+  /** true: this device can link, remove and release devices. */
+  unlocked: boolean;
+}
+
+/** Params of `account.create`. */
+export interface AccountCreateParams {
+  /** true: this device hands its earlier private conversations to the other devices. Default: true. */
+  private_messages?: boolean;
+}
+
+/** Result of `account.create`. */
+export interface AccountCreateResult {
+  /** The recovery secret. No device stores it: the user must. */
+  recovery: string;
+  /** An obstacle or a warning, in English. */
+  note: string | null;
+}
+
+/** One device of the account. */
+export interface AccountDevice {
+  /** An endpoint id: the public key of a node, as 64 lower-case hex digits. */
+  endpoint_id: string;
+  /** A `held` device may be stolen, and gets no groups: release or remove it. */
+  standing: "active" | "held" | "left" | "removed";
+}
+
+/** Params of `account.join`. */
+export interface AccountJoinParams {
+  /** A link, or the recovery secret, which also unlocks. */
+  secret: string;
+  /** The keeper or other devices, as in `topic.join`. Default: []. */
+  bootstrap?: Array<string>;
+  /** true: this device hands its earlier private conversations to the other devices. Default: true. */
+  private_messages?: boolean;
+}
+
+/** Result of `account.leave`. */
+export interface AccountLeaveResult {
+  /** Names the groups whose person's key is not stored here. */
+  note: string | null;
+}
+
+/** Params of `account.link`. */
+export interface AccountLinkParams {
+  /** Whom the link is for. Default: "device". */
+  role?: "device" | "keeper";
+}
+
+/** Result of `account.link`. */
+export interface AccountLinkResult {
+  /** A device passes it to `account.join`; a keeper takes it as an invitation. */
+  link: string;
+}
+
+/** Params of `account.remove`. */
+export interface AccountRemoveParams {
+  /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
+  endpoint_id: string;
+}
+
+/** Result of `account.remove`. */
+export interface AccountRemoveResult {
+  /** Groups whose person's key the device stored, so a thief has it. */
+  exposed: Array<string>;
+  /** Groups in which nobody else has heard of it yet, or which this device is not in. */
+  pending: Array<string>;
+  /** The person's devices outside the account. */
+  unknown: Array<string>;
+}
+
+/** The account, by what this device knows. */
+export interface AccountResult {
+  /** null: this device has no account. `waiting`: it has yet to reach another device or the keeper. `active`: its groups follow. `held`: it gets no groups until `account.add` releases it. The others are as in `group.members`; call `account.leave` to start again. */
+  standing: "active" | "expired" | "full" | "held" | "in_doubt" | "removed" | "used" | "waiting" | "withdrawn" | null;
+  /** true: this device can link, remove and release devices. */
+  unlocked: boolean;
+  /** The devices, this one too. */
+  devices: Array<AccountDevice>;
+  /** The keepers of the account itself. */
+  keepers: Array<string>;
+  /** The groups. */
+  rooms: Array<AccountRoom>;
+  /** The `topic_id` of the person's settings, for `state.*` only; null: not in yet. */
+  store: string | null;
+  /** An obstacle or a warning, in English. */
+  note: string | null;
+}
+
+/** One group of the account or of this device. */
+export interface AccountRoom {
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** The group's name. */
+  name: string | null;
+  /** Who the user is in it; null: not known yet. */
+  person: string | null;
+  /** The devices that have left it. */
+  left_by: Array<string>;
+  /** true: the recovery secret opens its person's key. */
+  recoverable: boolean;
+  /** `in`: this device is in it. `waiting`: it is on its way in. `offered`: `account.add` enters it. `local`: it stays on this device until `account.add` shares it. */
+  status: "in" | "local" | "offered" | "waiting";
+  /** An obstacle or a warning, in English. */
+  note: string | null;
+}
+
+/** Params of `account.unlock`. */
+export interface AccountUnlockParams {
+  /** The recovery secret, as it was copied or typed. */
+  recovery: string;
+}
+
 /** One address of this node. */
 export interface Address {
   /** `host:port`, IPv6 in brackets. */
@@ -3259,7 +3384,7 @@ export interface TopicUnfollowResult {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | AccountChangedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {
@@ -3446,6 +3571,24 @@ export interface Methods {
   "group.replaced": { params: GroupReplacedParams; result: GroupReplacedResult };
   /** Write back the values that `group.replaced` lists for a device or person, as this node's own writes. */
   "group.revert": { params: GroupRevertParams; result: GroupRevertResult };
+  /** Make an account, share this device's groups with it, and unlock it for ten minutes. */
+  "account.create": { params: AccountCreateParams; result: AccountCreateResult };
+  /** Make this device one of an account. The call waits for the disk, but not for the network. */
+  "account.join": { params: AccountJoinParams; result: AccountResult };
+  /** List the account's devices and groups. `account.changed` events report the changes. */
+  "account.get": { params: NoParams; result: AccountResult };
+  /** Let this device link, remove and release devices for ten minutes, or until the process ends. */
+  "account.unlock": { params: AccountUnlockParams; result: AccountResult };
+  /** Forget the secret now, and withdraw the unused links for devices. */
+  "account.lock": { params: NoParams; result: AccountResult };
+  /** Make a link for one device or keeper. A device's link works while this one is unlocked and online. */
+  "account.link": { params: AccountLinkParams; result: AccountLinkResult };
+  /** Remove a device from the account and all its groups, for good. This device must be unlocked. */
+  "account.remove": { params: AccountRemoveParams; result: AccountRemoveResult };
+  /** Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device. */
+  "account.add": { params: AccountAddParams; result: AccountResult };
+  /** Take this device out of the account. It keeps its groups and, if unlocked, stores their keys. */
+  "account.leave": { params: NoParams; result: AccountLeaveResult };
   /** Set keys of a topic's shared state. It also works alone, and in a paused topic. */
   "state.set": { params: StateSetParams; result: StateSetResult };
   /** Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for. */

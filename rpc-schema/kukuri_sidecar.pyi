@@ -22,6 +22,117 @@ class EventHeader(TypedDict, total=False):
     ts_ms: Required[int]
     """Unix time of the event in milliseconds."""
 
+class AccountAddParams(TypedDict, total=False):
+    """Params of `account.add`. Give one of the two."""
+    topic_id: str | None
+    """A `local` or `offered` group."""
+    endpoint_id: str | None
+    """A `held` device."""
+
+class AccountChangedEvent(EventHeader, total=False):
+    """The result of `account.get` has changed."""
+    type: Required[Literal["account.changed"]]
+    standing: Required[Literal["active", "expired", "full", "held", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
+    """null: this device has no account. `waiting`: it has yet to reach another device or the keeper. `active`: its groups follow. `held`: it gets no groups until `account.add` releases it. The others are as in `group.members`; call `account.leave` to start again."""
+    unlocked: Required[bool]
+    """true: this device can link, remove and release devices."""
+
+class AccountCreateParams(TypedDict, total=False):
+    """Params of `account.create`."""
+    private_messages: bool
+    """true: this device hands its earlier private conversations to the other devices."""
+
+class AccountCreateResult(TypedDict, total=False):
+    """Result of `account.create`."""
+    recovery: Required[str]
+    """The recovery secret. No device stores it: the user must."""
+    note: Required[str | None]
+    """An obstacle or a warning, in English."""
+
+class AccountDevice(TypedDict, total=False):
+    """One device of the account."""
+    endpoint_id: Required[str]
+    """An endpoint id: the public key of a node, as 64 lower-case hex digits."""
+    standing: Required[Literal["active", "held", "left", "removed"]]
+    """A `held` device may be stolen, and gets no groups: release or remove it."""
+
+class AccountJoinParams(TypedDict, total=False):
+    """Params of `account.join`."""
+    secret: Required[str]
+    """A link, or the recovery secret, which also unlocks."""
+    bootstrap: list[str]
+    """The keeper or other devices, as in `topic.join`."""
+    private_messages: bool
+    """true: this device hands its earlier private conversations to the other devices."""
+
+class AccountLeaveResult(TypedDict, total=False):
+    """Result of `account.leave`."""
+    note: Required[str | None]
+    """Names the groups whose person's key is not stored here."""
+
+class AccountLinkParams(TypedDict, total=False):
+    """Params of `account.link`."""
+    role: Literal["device", "keeper"]
+    """Whom the link is for."""
+
+class AccountLinkResult(TypedDict, total=False):
+    """Result of `account.link`."""
+    link: Required[str]
+    """A device passes it to `account.join`; a keeper takes it as an invitation."""
+
+class AccountRemoveParams(TypedDict, total=False):
+    """Params of `account.remove`."""
+    endpoint_id: Required[str]
+    """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
+
+class AccountRemoveResult(TypedDict, total=False):
+    """Result of `account.remove`."""
+    exposed: Required[list[str]]
+    """Groups whose person's key the device stored, so a thief has it."""
+    pending: Required[list[str]]
+    """Groups in which nobody else has heard of it yet, or which this device is not in."""
+    unknown: Required[list[str]]
+    """The person's devices outside the account."""
+
+class AccountResult(TypedDict, total=False):
+    """The account, by what this device knows."""
+    standing: Required[Literal["active", "expired", "full", "held", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
+    """null: this device has no account. `waiting`: it has yet to reach another device or the keeper. `active`: its groups follow. `held`: it gets no groups until `account.add` releases it. The others are as in `group.members`; call `account.leave` to start again."""
+    unlocked: Required[bool]
+    """true: this device can link, remove and release devices."""
+    devices: Required[list[AccountDevice]]
+    """The devices, this one too."""
+    keepers: Required[list[str]]
+    """The keepers of the account itself."""
+    rooms: Required[list[AccountRoom]]
+    """The groups."""
+    store: Required[str | None]
+    """The `topic_id` of the person's settings, for `state.*` only; null: not in yet."""
+    note: Required[str | None]
+    """An obstacle or a warning, in English."""
+
+class AccountRoom(TypedDict, total=False):
+    """One group of the account or of this device."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    name: Required[str | None]
+    """The group's name."""
+    person: Required[str | None]
+    """Who the user is in it; null: not known yet."""
+    left_by: Required[list[str]]
+    """The devices that have left it."""
+    recoverable: Required[bool]
+    """true: the recovery secret opens its person's key."""
+    status: Required[Literal["in", "local", "offered", "waiting"]]
+    """`in`: this device is in it. `waiting`: it is on its way in. `offered`: `account.add` enters it. `local`: it stays on this device until `account.add` shares it."""
+    note: Required[str | None]
+    """An obstacle or a warning, in English."""
+
+class AccountUnlockParams(TypedDict, total=False):
+    """Params of `account.unlock`."""
+    recovery: Required[str]
+    """The recovery secret, as it was copied or typed."""
+
 class Address(TypedDict, total=False):
     """One address of this node."""
     address: Required[str]
@@ -3017,7 +3128,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, AccountChangedEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -3290,6 +3401,51 @@ class Call(Protocol):
         self, method: Literal["group.revert"], /, *, timeout_s: float = ..., **params: Unpack[GroupRevertParams]
     ) -> GroupRevertResult:
         """Write back the values that `group.replaced` lists for a device or person, as this node's own writes."""
+    @overload
+    def __call__(
+        self, method: Literal["account.create"], /, *, timeout_s: float = ..., **params: Unpack[AccountCreateParams]
+    ) -> AccountCreateResult:
+        """Make an account, share this device's groups with it, and unlock it for ten minutes."""
+    @overload
+    def __call__(
+        self, method: Literal["account.join"], /, *, timeout_s: float = ..., **params: Unpack[AccountJoinParams]
+    ) -> AccountResult:
+        """Make this device one of an account. The call waits for the disk, but not for the network."""
+    @overload
+    def __call__(
+        self, method: Literal["account.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> AccountResult:
+        """List the account's devices and groups. `account.changed` events report the changes."""
+    @overload
+    def __call__(
+        self, method: Literal["account.unlock"], /, *, timeout_s: float = ..., **params: Unpack[AccountUnlockParams]
+    ) -> AccountResult:
+        """Let this device link, remove and release devices for ten minutes, or until the process ends."""
+    @overload
+    def __call__(
+        self, method: Literal["account.lock"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> AccountResult:
+        """Forget the secret now, and withdraw the unused links for devices."""
+    @overload
+    def __call__(
+        self, method: Literal["account.link"], /, *, timeout_s: float = ..., **params: Unpack[AccountLinkParams]
+    ) -> AccountLinkResult:
+        """Make a link for one device or keeper. A device's link works while this one is unlocked and online."""
+    @overload
+    def __call__(
+        self, method: Literal["account.remove"], /, *, timeout_s: float = ..., **params: Unpack[AccountRemoveParams]
+    ) -> AccountRemoveResult:
+        """Remove a device from the account and all its groups, for good. This device must be unlocked."""
+    @overload
+    def __call__(
+        self, method: Literal["account.add"], /, *, timeout_s: float = ..., **params: Unpack[AccountAddParams]
+    ) -> AccountResult:
+        """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
+    @overload
+    def __call__(
+        self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> AccountLeaveResult:
+        """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
     @overload
     def __call__(
         self, method: Literal["state.set"], /, *, timeout_s: float = ..., **params: Unpack[StateSetParams]
@@ -3702,6 +3858,51 @@ class AsyncCall(Protocol):
         self, method: Literal["group.revert"], /, *, timeout_s: float = ..., **params: Unpack[GroupRevertParams]
     ) -> GroupRevertResult:
         """Write back the values that `group.replaced` lists for a device or person, as this node's own writes."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.create"], /, *, timeout_s: float = ..., **params: Unpack[AccountCreateParams]
+    ) -> AccountCreateResult:
+        """Make an account, share this device's groups with it, and unlock it for ten minutes."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.join"], /, *, timeout_s: float = ..., **params: Unpack[AccountJoinParams]
+    ) -> AccountResult:
+        """Make this device one of an account. The call waits for the disk, but not for the network."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> AccountResult:
+        """List the account's devices and groups. `account.changed` events report the changes."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.unlock"], /, *, timeout_s: float = ..., **params: Unpack[AccountUnlockParams]
+    ) -> AccountResult:
+        """Let this device link, remove and release devices for ten minutes, or until the process ends."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.lock"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> AccountResult:
+        """Forget the secret now, and withdraw the unused links for devices."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.link"], /, *, timeout_s: float = ..., **params: Unpack[AccountLinkParams]
+    ) -> AccountLinkResult:
+        """Make a link for one device or keeper. A device's link works while this one is unlocked and online."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.remove"], /, *, timeout_s: float = ..., **params: Unpack[AccountRemoveParams]
+    ) -> AccountRemoveResult:
+        """Remove a device from the account and all its groups, for good. This device must be unlocked."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.add"], /, *, timeout_s: float = ..., **params: Unpack[AccountAddParams]
+    ) -> AccountResult:
+        """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> AccountLeaveResult:
+        """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
     @overload
     async def __call__(
         self, method: Literal["state.set"], /, *, timeout_s: float = ..., **params: Unpack[StateSetParams]

@@ -1,5 +1,6 @@
 """The events that the node sends to the application. These structs also define the events' JSON schema."""
 
+from kukuri_sidecar.events.account import AccountChangedEvent, AccountStanding, Unlocked
 from kukuri_sidecar.events.base import Emit, Event, EventHeader, HandOver
 from kukuri_sidecar.events.groups import (
     GroupChange,
@@ -68,6 +69,8 @@ from kukuri_sidecar.events.transfers import (
 
 __all__ = [
     "EVENTS",
+    "AccountChangedEvent",
+    "AccountStanding",
     "BlobProgressEvent",
     "BlobTask",
     "BlobUnavailableEvent",
@@ -124,6 +127,7 @@ __all__ = [
     "TopicStateEvent",
     "TopicSyncedEvent",
     "TopicSyncingEvent",
+    "Unlocked",
 ]
 
 EVENTS: tuple[type[Event], ...] = (
@@ -156,6 +160,7 @@ EVENTS: tuple[type[Event], ...] = (
     GroupHeardEvent,
     GroupLateEvent,
     GroupDoubtEvent,
+    AccountChangedEvent,
     StateChangedEvent,
     StateSyncedEvent,
     TopicInvalidEvent,

@@ -22,6 +22,7 @@ GROUPS = {
     "peers": ("peer.",),
     "topics": ("topic.",),
     "groups": ("group.",),
+    "accounts": ("account.",),
     "shared state": ("state.",),
     "files": ("blob.",),
     "streams": ("stream.",),

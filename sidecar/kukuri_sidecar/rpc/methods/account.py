@@ -1,0 +1,247 @@
+"""The methods of a person's account."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from msgspec import Meta, convert, field
+
+from kukuri_sidecar.common_types import (
+    MAX_PEER_TEXT_CHARS,
+    EndpointIdHex,
+    EndpointIdText,
+    Params,
+    PeerText,
+    PersonHex,
+    Result,
+    TopicIdHex,
+    TopicIdText,
+)
+from kukuri_sidecar.errors import (
+    OUTSIDE_GROUP,
+    InvalidPeer,
+    InvitationExpired,
+    ModeMismatch,
+    NotPermitted,
+    StorageError,
+    UnknownMember,
+    UnknownTopic,
+)
+from kukuri_sidecar.events import AccountStanding, Unlocked
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.invitations import own_ticket
+from kukuri_sidecar.rpc.methods.values import invalid, read_endpoint_id, read_peer, read_topic_id
+from kukuri_sidecar.rpc.registry import rpc
+
+_ERRORS = (ModeMismatch, NotPermitted, *OUTSIDE_GROUP, StorageError)
+
+SecretText = Annotated[str, Meta(min_length=1, max_length=MAX_PEER_TEXT_CHARS)]
+Note = Annotated[str | None, Meta(description="An obstacle or a warning, in English.")]
+PrivateMessages = Annotated[
+    bool, Meta(description="true: this device hands its earlier private conversations to the other devices.")
+]
+
+
+class AccountCreateParams(Params):
+    """Params of `account.create`."""
+
+    private_messages: PrivateMessages = True
+
+
+class AccountCreateResult(Result):
+    """Result of `account.create`."""
+
+    recovery: Annotated[str, Meta(description="The recovery secret. No device stores it: the user must.")]
+    note: Note
+
+
+class AccountUnlockParams(Params):
+    """Params of `account.unlock`."""
+
+    recovery: Annotated[SecretText, Meta(description="The recovery secret, as it was copied or typed.")]
+
+
+class AccountLinkParams(Params):
+    """Params of `account.link`."""
+
+    role: Annotated[Literal["device", "keeper"], Meta(description="Whom the link is for.")] = "device"
+
+
+class AccountLinkResult(Result):
+    """Result of `account.link`."""
+
+    link: Annotated[
+        str, Meta(description="A device passes it to `account.join`; a keeper takes it as an invitation.")
+    ]
+
+
+class AccountJoinParams(Params):
+    """Params of `account.join`."""
+
+    secret: Annotated[SecretText, Meta(description="A link, or the recovery secret, which also unlocks.")]
+    bootstrap: Annotated[
+        list[PeerText], Meta(max_length=64, description="The keeper or other devices, as in `topic.join`.")
+    ] = field(default_factory=list)
+    private_messages: PrivateMessages = True
+
+
+class AccountRemoveParams(Params):
+    """Params of `account.remove`."""
+
+    endpoint_id: EndpointIdText
+
+
+class AccountRemoveResult(Result):
+    """Result of `account.remove`."""
+
+    exposed: Annotated[
+        list[TopicIdHex], Meta(description="Groups whose person's key the device stored, so a thief has it.")
+    ]
+    pending: Annotated[
+        list[TopicIdHex],
+        Meta(description="Groups in which nobody else has heard of it yet, or which this device is not in."),
+    ]
+    unknown: Annotated[list[EndpointIdHex], Meta(description="The person's devices outside the account.")]
+
+
+class AccountAddParams(Params):
+    """Params of `account.add`. Give one of the two."""
+
+    topic_id: Annotated[TopicIdText | None, Meta(description="A `local` or `offered` group.")] = None
+    endpoint_id: Annotated[EndpointIdText | None, Meta(description="A `held` device.")] = None
+
+
+class AccountLeaveResult(Result):
+    """Result of `account.leave`."""
+
+    note: Annotated[str | None, Meta(description="Names the groups whose person's key is not stored here.")]
+
+
+class AccountDevice(Result):
+    """One device of the account."""
+
+    endpoint_id: EndpointIdHex
+    standing: Annotated[
+        Literal["active", "held", "left", "removed"],
+        Meta(description="A `held` device may be stolen, and gets no groups: release or remove it."),
+    ]
+
+
+class AccountRoom(Result):
+    """One group of the account or of this device."""
+
+    topic_id: TopicIdHex
+    name: Annotated[str | None, Meta(description="The group's name.")]
+    person: Annotated[PersonHex | None, Meta(description="Who the user is in it; null: not known yet.")]
+    left_by: Annotated[list[EndpointIdHex], Meta(description="The devices that have left it.")]
+    recoverable: Annotated[bool, Meta(description="true: the recovery secret opens its person's key.")]
+    status: Annotated[
+        Literal["in", "waiting", "offered", "local"],
+        Meta(
+            description="`in`: this device is in it. `waiting`: it is on its way in. `offered`: "
+            "`account.add` enters it. `local`: it stays on this device until `account.add` shares it."
+        ),
+    ]
+    note: Note
+
+
+class AccountResult(Result):
+    """The account, by what this device knows."""
+
+    standing: AccountStanding
+    unlocked: Unlocked
+    devices: Annotated[list[AccountDevice], Meta(description="The devices, this one too.")]
+    keepers: Annotated[list[EndpointIdHex], Meta(description="The keepers of the account itself.")]
+    rooms: Annotated[list[AccountRoom], Meta(description="The groups.")]
+    store: Annotated[
+        TopicIdHex | None,
+        Meta(description="The `topic_id` of the person's settings, for `state.*` only; null: not in yet."),
+    ]
+    note: Note
+
+
+@rpc("account.create", errors=(ModeMismatch, StorageError))
+async def account_create(call: Call, params: AccountCreateParams) -> AccountCreateResult:
+    """Make an account, share this device's groups with it, and unlock it for ten minutes.
+
+    If this device has an account already, the error is `mode_mismatch`.
+    """
+    node = call.server.node
+    recovery = await node.accounts.create(private_messages=params.private_messages)
+    note = None if node.autosave else "the account is not remembered, as this node has no profile"
+    return AccountCreateResult(recovery, note)
+
+
+@rpc("account.get")
+def account_get(call: Call) -> AccountResult:
+    """List the account's devices and groups. `account.changed` events report the changes."""
+    return _shown(call)
+
+
+@rpc("account.unlock", errors=(ModeMismatch, StorageError))
+async def account_unlock(call: Call, params: AccountUnlockParams) -> AccountResult:
+    """Let this device link, remove and release devices for ten minutes, or until the process ends.
+
+    Without an account, the error of this and the following methods is `mode_mismatch`.
+    """
+    await call.server.node.accounts.require().unlock(params.recovery)
+    return _shown(call)
+
+
+@rpc("account.lock", errors=(ModeMismatch, StorageError))
+async def account_lock(call: Call) -> AccountResult:
+    """Forget the secret now, and withdraw the unused links for devices."""
+    await call.server.node.accounts.require().lock()
+    return _shown(call)
+
+
+@rpc("account.link", errors=_ERRORS)
+async def account_link(call: Call, params: AccountLinkParams) -> AccountLinkResult:
+    """Make a link for one device or keeper. A device's link works while this one is unlocked and online."""
+    return AccountLinkResult(await call.server.node.accounts.require().link(params.role, own_ticket(call)))
+
+
+@rpc("account.join", errors=(ModeMismatch, InvalidPeer, InvitationExpired, StorageError))
+async def account_join(call: Call, params: AccountJoinParams) -> AccountResult:
+    """Make this device one of an account. The call waits for the disk, but not for the network.
+
+    Ask the user first: the account's owner gets the keys of all groups that this device joins afterwards.
+    """
+    bootstrap = tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap))
+    await call.server.node.accounts.join(params.secret, bootstrap, private_messages=params.private_messages)
+    return _shown(call)
+
+
+@rpc("account.remove", errors=(*_ERRORS, UnknownMember), waits=True)
+async def account_remove(call: Call, params: AccountRemoveParams) -> AccountRemoveResult:
+    """Remove a device from the account and all its groups, for good. This device must be unlocked.
+
+    The call waits a few seconds at most for others to hear of it. Repeat it to see what is still `pending`.
+    """
+    lists = await call.server.node.accounts.require().remove(read_endpoint_id(params.endpoint_id))
+    return AccountRemoveResult(*([one.hex() for one in ids] for ids in lists))
+
+
+@rpc("account.add", errors=(*_ERRORS, UnknownTopic, UnknownMember))
+async def account_add(call: Call, params: AccountAddParams) -> AccountResult:
+    """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
+    accounts = call.server.node.accounts
+    if params.topic_id and not params.endpoint_id:
+        await accounts.require().add_room(read_topic_id(params.topic_id, "topic_id"))
+    elif params.endpoint_id and not params.topic_id:
+        await accounts.require().release(read_endpoint_id(params.endpoint_id))
+    else:
+        raise invalid("topic_id", "exactly one of topic_id and endpoint_id is expected")
+    return _shown(call)
+
+
+@rpc("account.leave", errors=(ModeMismatch, StorageError), waits=True)
+async def account_leave(call: Call) -> AccountLeaveResult:
+    """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
+    return AccountLeaveResult(await call.server.node.accounts.leave())
+
+
+def _shown(call: Call) -> AccountResult:
+    if account := call.server.node.accounts.current:
+        return convert(account.describe(), AccountResult)
+    return AccountResult(None, False, [], [], [], None, None)
