@@ -21,7 +21,14 @@ class GroupKeys(TopicKeys):
     is_saved = True  # False from reading an invitation until the disk has these keys.
 
     def __init__(
-        self, secret: bytes, *, is_keeper: bool, ticket: bytes = b"", person: bytes = b"", nonce: bytes = b""
+        self,
+        secret: bytes,
+        *,
+        is_keeper: bool,
+        ticket: bytes = b"",
+        person: bytes = b"",
+        nonce: bytes = b"",
+        bound: bytes = b"",
     ) -> None:
         """``secret`` is the group's id and its access key."""
         super().__init__(secret)
@@ -29,6 +36,7 @@ class GroupKeys(TopicKeys):
         self.ticket = ticket  # The seed of the key with which this device asks to get in.
         self.person = person  # The seed of a person's key.
         self.nonce = nonce  # Tells one use of a ticket by this device from an earlier one.
+        self.bound = bound  # In place of a ticket: a link's public key, and its signature of our request.
 
     @property
     def restores(self) -> bool:
@@ -39,5 +47,10 @@ class GroupKeys(TopicKeys):
         """Return the keys with another person's key or none, of which no copy stays as the ticket."""
         ticket = b"" if self.ticket == self.person != person else self.ticket
         return GroupKeys(
-            self.secret, is_keeper=self.is_keeper, ticket=ticket, person=person, nonce=self.nonce
+            self.secret,
+            is_keeper=self.is_keeper,
+            ticket=ticket,
+            person=person,
+            nonce=self.nonce,
+            bound=self.bound,
         )

@@ -72,7 +72,7 @@ class Departure:
     def __init__(self, membership: Membership) -> None:
         self._group, self._conversations = membership.group, membership.conversations
         self._own, self._heirs = self._group.own, self._conversations.heirs()
-        self._had_key, self._was_last_admin = bool(self._group.person_key), self._group.is_last_admin
+        self._had_key, self._was_last_admin = bool(self._group.stored_key), self._group.is_last_admin
 
     def warnings(self, *, is_handed_over: bool) -> Iterator[str]:
         """A handover that no neighbour has confirmed counts as unfinished."""

@@ -4,17 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from msgspec.structs import replace
+
 from kukuri_sidecar.proto.group.doubts import Doubts
 from kukuri_sidecar.proto.group.log import Grant, Log, invited_as, terms_of
 from kukuri_sidecar.proto.group.roster import Roster
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 from kukuri_sidecar.wire.group_log import Admit, Request
+from kukuri_sidecar.wire.ids import ID_BYTES
 from kukuri_sidecar.wire.keys import SecretKey
 
 
 def public_key(seed: bytes) -> bytes:
     """Return the public key of a seed, or nothing for an empty one."""
     return bytes(SecretKey(seed).endpoint_id) if seed else b""
+
+
+def ticket_key(keys: GroupKeys) -> bytes:
+    """Return the public key of the invitation or link with which a device asks, if it has one."""
+    return keys.bound[:ID_BYTES] or public_key(keys.ticket)
 
 
 def holds_owner_key(log: Log, keys: GroupKeys) -> bool:
@@ -37,6 +45,11 @@ def by_ticket(roster: Roster, device: SecretKey, keys: GroupKeys) -> list[Reques
     restores = roster.has_person(ours) and all(
         came_by(one, ours, keys.nonce) and not one.is_ended for one in log.by_key.get(device.endpoint_id, ())
     )
+    if keys.bound and not restores:
+        half = Request(ticket_key(keys), bytes(device.endpoint_id), b"", keys.nonce).signed(
+            log.group_id, device
+        )
+        return [replace(half, signatures=(keys.bound[ID_BYTES:], *half.signatures))]
     seed = keys.person if restores else keys.ticket
     persons = [b""] if keys.person in (b"", seed) else [b"", keys.person]
     return [_request(log, seed, device, person, keys.nonce) for person in persons if seed]
@@ -66,7 +79,7 @@ def sent_since_removal(log: Log, device: bytes) -> list[Grant]:
 
 def has_new_ticket(log: Log, device: bytes, keys: GroupKeys) -> bool:
     """Return whether the device holds an invitation that it has not come by yet, and may come by."""
-    key, grants = public_key(keys.ticket), log.devices_with(device)
+    key, grants = ticket_key(keys), log.devices_with(device)
     is_outdated = any(predates_removal(via, grants) for via in log.by_key.get(key, ()))
     return bool(key) and not is_outdated and not any(came_by(one, key, keys.nonce) for one in grants)
 
@@ -76,8 +89,8 @@ def renewed(
 ) -> GroupKeys:
     """Return a device's keys after the host has given it a further invitation."""
     log = roster.log
-    if offer.ticket == keys.ticket:
-        ours = [one for one in log.devices_with(device) if came_by(one, public_key(keys.ticket), keys.nonce)]
+    if (offer.ticket, offer.bound) == (keys.ticket, keys.bound):
+        ours = [one for one in log.devices_with(device) if came_by(one, ticket_key(keys), keys.nonce)]
         has_left = any(one.is_ended and not one.removals for one in ours)
         if not has_left:
             return keys

@@ -19,7 +19,7 @@ from kukuri_sidecar.errors import (
     UnknownMember,
 )
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.group import asking, returns
+from kukuri_sidecar.proto.group import asking, bound_links, returns
 from kukuri_sidecar.proto.group.doubts import Claim, Doubt, Doubts
 from kukuri_sidecar.proto.group.keyring import Keyring, boxed_ticket, commitment, random_bytes
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, invited_as, terms_of
@@ -52,15 +52,21 @@ from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 class Group:
     """Calls ``wrote`` after each change that it makes, before anything can be sealed under it."""
 
-    def __init__(self, keys: GroupKeys, device: SecretKey, rng: Rng, wall_ms: Callable[[], int]) -> None:
+    def __init__(
+        self, keys: GroupKeys, device: SecretKey, rng: Rng, wall_ms: Callable[[], int], log: Log | None = None
+    ) -> None:
         self.keys, self.device, self.rng, self.wall_ms = keys, device, rng, wall_ms
-        self.log = Log(keys.topic_id)
+        self.log = log or Log(keys.topic_id)
         self.keyring = Keyring(self.log, device)
         self.wrote: Callable[[], None] = lambda: None
         self.refusal: Reason | None = None  # What a peer has answered to our request.
         self.is_new = False  # True from a join without a stored log until a member has sent us one.
         self.claims: dict[bytes, Claim] = {}  # By endpoint id.
         self.refused: dict[bytes, bytes] = {}  # The admission of each device whose claim was refused here.
+        self.lent_key: SecretKey | None = None  # The person's key, while an account is unlocked.
+        self.keeps_person = False  # True if an account's other devices may still come as our person.
+        # Only an account's home has this. It takes the place of ``admit`` for all but keepers.
+        self.admit_to_home: Callable[[Grant, Request], None] | None = None
         self._roster = Roster(self.log)
         self._doubts = Doubts(self._roster)
 
@@ -186,12 +192,22 @@ class Group:
 
     @property
     def person_key(self) -> SecretKey | None:
+        """The key of this device's person, if the device can sign with it now."""
+        key, own = self.lent_key, self.own
+        return key if key and own and own.person.key == key.endpoint_id else self.stored_key
+
+    @property
+    def stored_key(self) -> SecretKey | None:
         """The key of this device's person, if the device holds it."""
         key, own = SecretKey(self.keys.person) if self.keys.person else None, self.own
         return key if key and own and own.person.key == key.endpoint_id else None
 
     def requests(self) -> list[Request]:
         """Return how this device asks to get in."""
+        if (
+            self.admit_to_home and self.own
+        ):  # A withdrawn invitation would keep peers from introducing themselves.
+            return []
         if self.is_recalled:
             own_id = self.device.endpoint_id
             tickets = {
@@ -260,7 +276,12 @@ class Group:
         sent = (via for one in devices if one.kind != "office" for via in self._tickets_of(one.key))
         doomed |= dict.fromkeys(via for via in sent if self._may_end(signer, office, via))
         removed = (one for one in targets if one.kind == "device" and one is not own)
-        links = (link for one in removed for link in _links_of(self.log, one.person))
+        links = (
+            link
+            for one in removed
+            for link in _links_of(self.log, one.person)
+            if bound_links.may_serve(link, one.key)
+        )
         # A link that has expired here is still open at a member whose clock is behind.
         doomed |= dict.fromkeys(one for one in links if self.obstacle(one) in (None, "expired"))
         marks = tuple(open_marks(one.id) for one in devices if one.kind == "device")[-MAX_NAMED:]
@@ -276,6 +297,10 @@ class Group:
     def leave(self) -> None:
         """End this device, and with the last one its person."""
         own = self._require_own()
+        if self.keeps_person:
+            while grant := self.own:  # It has several if it was admitted by several links at once.
+                self.end([grant])
+            return
         is_last = all(one is own or one.is_ended for one in own.person.below if one.kind == "device")
         if self.open_links(own.person):  # A device that we have not heard of may have come by it.
             is_last = False
@@ -381,6 +406,9 @@ class Group:
 
     def admit(self, via: Grant, request: Request) -> None:
         """Let a device in that ``judge`` has passed."""
+        if self.admit_to_home and invited_as(via) != "keeper":
+            self.admit_to_home(via, request)
+            return
         with suppress(LimitReached):
             self._as_device(Admit(via.id, request))
             self._share(self._missing_boxes([request.device]))
@@ -607,7 +635,8 @@ def _links_of(log: Log, person: Grant) -> list[Grant]:
 
 
 def _predates_a_removal(roster: Roster, link: Grant) -> bool:
-    removals = (end for one in link.person.below if one.kind == "device" for end in one.removals)
+    devices = (one for one in link.person.below if one.kind == "device")
+    removals = (end for one in devices for end in one.removals if bound_links.may_serve(link, one.key))
     return any(end in roster.counted and end.sees(link.made[0]) for end in removals)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hmac
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, terms_of
@@ -82,15 +82,12 @@ class Keyring:
     def new_epoch(self, devices: Iterable[bytes], rng: Rng) -> Epoch:
         """Return an epoch after the log's heads for these devices. It opens the newest ones that we have."""
         secret, earlier = random_bytes(rng), self.newest[:MAX_EARLIER]
-        plain = b"".join(self.secrets[name] for name in earlier)
-        chain = encrypt(derive(secret, b"chain"), bytes(NONCE_BYTES), plain, b"")
-        return Epoch(
-            commitment(secret, self._log.heads), *_boxes(secret, devices, rng), tuple(earlier), chain
-        )
+        opened = {name: self.secrets[name] for name in earlier}
+        return epoch_of(secret, self._log.heads, opened, devices, random_bytes(rng))
 
     def share(self, epoch: bytes, devices: Iterable[bytes], rng: Rng) -> Share:
         """Return boxes with the secret of an epoch that we have."""
-        return Share(epoch, *_boxes(self.secrets[epoch], devices, rng))
+        return Share(epoch, *_boxes(self.secrets[epoch], devices, random_bytes(rng)))
 
     def learn(self, name: bytes, secret: bytes) -> None:
         """Take a secret if its epoch has committed to it, and those of the epochs before it."""
@@ -130,9 +127,21 @@ class Keyring:
                 return
 
 
+def epoch_of(
+    secret: bytes,
+    parents: Iterable[bytes],
+    earlier: Mapping[bytes, bytes],
+    devices: Iterable[bytes],
+    box_key: bytes,
+) -> Epoch:
+    """Return the epoch with this secret, which opens the ``earlier`` ones. Use a ``box_key`` only once."""
+    chain = encrypt(derive(secret, b"chain"), bytes(NONCE_BYTES), b"".join(earlier.values()), b"")
+    return Epoch(commitment(secret, parents), *_boxes(secret, devices, box_key), tuple(earlier), chain)
+
+
 def boxed_ticket(invitation: bytes, seed: bytes, devices: Iterable[bytes], rng: Rng) -> Share:
     """Return boxes with the seed of an invitation or a link."""
-    return Share(invitation, *_boxes(seed, devices, rng))
+    return Share(invitation, *_boxes(seed, devices, random_bytes(rng)))
 
 
 def _open_chain(secret: bytes, chain: bytes) -> bytes:
@@ -140,6 +149,6 @@ def _open_chain(secret: bytes, chain: bytes) -> bytes:
     return plain if plain and not len(plain) % KEY_BYTES else b""
 
 
-def _boxes(secret: bytes, devices: Iterable[bytes], rng: Rng) -> tuple[bytes, bytes]:
-    sender, boxes = seal_boxes(secret, map(EndpointId, devices), random_bytes(rng))
+def _boxes(secret: bytes, devices: Iterable[bytes], box_key: bytes) -> tuple[bytes, bytes]:
+    sender, boxes = seal_boxes(secret, map(EndpointId, devices), box_key)
     return sender, b"".join(device[:PREFIX_BYTES] + box for device, box in boxes.items())

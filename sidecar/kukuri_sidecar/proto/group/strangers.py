@@ -61,6 +61,9 @@ def introduction(group: Group, peer: bytes, proofs: bytes, requests: Sequence[Re
     is_withdrawn = any(via.is_ended for one in requests for via in group.log.by_key.get(one.key, ()))
     if proofs and not is_withdrawn and _is_insider(group, peer, proofs):
         return (1 << len(group.log.entries)) - 1
+    via = group.log.via_of(own.made[0])
+    if group.admit_to_home and via:  # It may have admitted itself with the recovery secret.
+        return 1 << via.made[0].index | 1 << own.made[0].index
     return sum(1 << one.index for one in own.made if one.chain and one.chain[0].key in former)
 
 

@@ -405,7 +405,7 @@ async def group_export(call: Call, params: GroupExportParams) -> GroupExportResu
     membership = _membership(call, params)
     group, topic = membership.group, membership.topic
     has_left = can_return(group.roster, group.device.endpoint_id, group.keys)
-    if not has_left and _admitted(call, params).group.person_key is None:
+    if not has_left and _admitted(call, params).group.stored_key is None:
         raise NotPermitted("this device does not hold its person's key", needs="person_key")
     recovery = invite_to_group(
         topic, own_ticket(call), call.server.node.peers, "person", group.keys.person, 0
@@ -448,7 +448,7 @@ def _members(membership: Membership) -> GroupMembersResult:
         standing=group.standing,
         person=me.person if me else None,
         role=me.role if me else None,
-        has_person_key=group.person_key is not None,
+        has_person_key=group.stored_key is not None,
         awaits_keys=me is not None and bool(group.keyring.lacking()),
         people=[people[key] for key in sorted(people)],
         keepers=keepers,

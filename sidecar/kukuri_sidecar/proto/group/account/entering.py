@@ -1,0 +1,118 @@
+"""Picks the link or the key with which a device enters a group."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kukuri_sidecar.proto.group.account import removing
+from kukuri_sidecar.proto.group.account.driver import Join, Plan
+from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
+from kukuri_sidecar.proto.group.asking import public_key
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.keyring import random_bytes
+from kukuri_sidecar.wire.account import binding, unseal
+from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
+from kukuri_sidecar.wire.ids import ID_BYTES
+from kukuri_sidecar.wire.keys import SIGNATURE_BYTES
+from kukuri_sidecar.wire.private_topic import KEY_BYTES
+
+TURN_MS = 20_000  # Ours: a link may be a fake, or unknown to the members, so the next gets its turn then.
+
+
+class Entering:
+    """Remembers only whose turn it is, which a restart may forget."""
+
+    def __init__(self) -> None:
+        self._tried: dict[bytes, dict[bytes, int]] = {}  # When each way was last taken, by room.
+
+    def work(self, survey: Survey, plan: Plan) -> None:
+        """Add the joins to the plan, and the erasing of keys that were stored only for entering."""
+        tried, self._tried = self._tried, {}
+        for room in survey.rooms:
+            group = survey.groups.get(room)
+            if group and group.own:
+                _return_key(survey, room, group, plan)
+            elif survey.is_wanted(room) and not (group and _is_left_alone(survey, room, group)):
+                self._tried[room] = tried.get(room, {})
+                self._enter(survey, room, group, plan)
+
+    def _enter(self, survey: Survey, room: bytes, group: Group | None, plan: Plan) -> None:
+        ledger, tried, now = survey.ledger, self._tried[room], survey.home.wall_ms()
+        ways = _ways(survey, room, group)
+        plan.is_waiting |= bool(ways or (group and survey.paper))
+        if group:
+            tried.setdefault(_name(group.keys), now)
+        if not ways:
+            return
+        keys = min(ways, key=lambda one: tried.get(_name(one), -1))
+        is_asking = group and group.standing == "waiting" and (group.keys.bound or group.keys.ticket)
+        may_wait = (
+            is_asking or _name(keys) in tried or (group and group.standing == "waiting" and keys.restores)
+        )
+        if may_wait and any(0 <= now - one < TURN_MS for one in tried.values()):
+            return
+        self._tried[room] = {name: tried[name] for name in list(tried)[-64:]} | {_name(keys): now}
+        best, old = survey.best_report(room), ledger.rooms.get(room)
+        ledger.rooms[room] = replace(
+            best, state="waiting", has_key=bool(keys.person or (old and old.has_key))
+        )
+        if keys.restores and not (group and group.keys.person == keys.person):
+            ledger.borrowed[room] = public_key(keys.person)
+        keys.is_saved = False
+        plan.joins.append(Join(keys, best.directions))
+
+
+def _is_left_alone(survey: Survey, room: bytes, group: Group) -> bool:
+    """The account neither undoes a removal nor replaces an invitation that the host has given."""
+    is_hosts = _has_own_key(survey, room, group) or room not in survey.ledger.rooms
+    is_asking = is_hosts and group.standing == "waiting" and group.keys.ticket and not group.log.entries
+    return bool(is_asking) or room in survey.ledger.local or has_removed(group, survey.own_id)
+
+
+def _has_own_key(survey: Survey, room: bytes, group: Group) -> bool:
+    return bool(group.keys.person) and public_key(group.keys.person) != survey.ledger.borrowed.get(room)
+
+
+def _ways(survey: Survey, room: bytes, group: Group | None) -> list[GroupKeys]:
+    """Links come first, as entering by the key puts that on the disk."""
+    ways, person = [], group.keys.person if group else b""
+    for value in survey.links.get(room, ()):
+        plain = unseal(value, survey.home.device, binding(survey.home_id, "link", room))
+        if len(plain) in (KEY_BYTES, KEY_BYTES + SIGNATURE_BYTES):
+            bound = value[:ID_BYTES] + plain[KEY_BYTES:] if plain[KEY_BYTES:] else b""
+            ways.append(GroupKeys(room + plain[:KEY_BYTES], is_keeper=False, person=person, bound=bound))
+    ways.sort(key=lambda one: not one.bound)
+    if survey.paper and (not ways or (group and (group.refusal or survey.driver.has_contact(room)))):
+        reported = survey.best_report(room).person
+        for key in sorted(survey.keys.get(room, ()), key=lambda one: not one.value.startswith(reported)):
+            plain, nonce = survey.paper.open(key), random_bytes(survey.home.rng, NONCE_BYTES)
+            secret, seed = room + plain[:KEY_BYTES], plain[KEY_BYTES:]
+            ways.append(GroupKeys(secret, is_keeper=False, ticket=seed, person=seed, nonce=nonce))
+    return [one for one in ways if group is None or _may_replace(survey, room, group, one)]
+
+
+def _may_replace(survey: Survey, room: bytes, group: Group, keys: GroupKeys) -> bool:
+    old, has_own_key = group.keys, _has_own_key(survey, room, group)
+    if keys.secret != old.secret:  # The group would be dropped, so it must have nothing to lose.
+        return not (group.log.entries or has_own_key or survey.driver.has_contact(room))
+    if keys.restores:
+        return (keys.ticket != old.ticket or group.is_removed) and (
+            keys.person == old.person or not has_own_key
+        )
+    is_true_key = old.restores and public_key(old.person) == survey.best_report(room).person
+    return keys.bound not in (b"", old.bound) and not (is_true_key and group.standing == "waiting")
+
+
+def _name(keys: GroupKeys) -> bytes:
+    return keys.secret + keys.bound + public_key(keys.ticket)
+
+
+def _return_key(survey: Survey, room: bytes, group: Group, plan: Plan) -> None:
+    if room not in survey.ledger.borrowed:
+        return
+    if public_key(group.keys.person) != survey.ledger.borrowed[room]:
+        del survey.ledger.borrowed[room]
+        return
+    plan.is_waiting = True
+    if group.is_in and survey.driver.has_caught_up(room) and not removing.targets(survey, group):
+        plan.keys[room] = b""

@@ -1,0 +1,87 @@
+"""Shuts removed devices out of groups, and says how far that has got.
+
+Only the groups' logs decide what is ended, so that no entry can hide a group from a removal.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import NamedTuple
+
+from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.proto.group import bound_links
+from kukuri_sidecar.proto.group.account.survey import Survey
+from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.log import Grant
+
+
+class Removal(NamedTuple):
+    """The result of ``account.remove``: two lists of groups, and one of devices."""
+
+    exposed: list[bytes]
+    pending: list[bytes]
+    unknown: list[bytes]
+
+
+def targets(survey: Survey, group: Group) -> list[Grant]:
+    """Return the grants of our person that removals have yet to end."""
+    grants = (one for device in sorted(survey.ledger.removed) for one in _reach(survey, group, device))
+    return [one for one in dict.fromkeys(grants) if not group.roster.counted.intersection(one.removals)]
+
+
+def sweep(survey: Survey) -> None:
+    """End what removed devices have, in each group whose key we can use."""
+    for group in survey.groups.values():
+        if (doomed := targets(survey, group)) and group.person_key:
+            with suppress(LimitReached):  # The group stays pending.
+                group.end(doomed)
+
+
+def withdraw_open_links(survey: Survey) -> None:
+    """Withdraw ordinary links, as a device may have one for a group that it has not entered yet."""
+    for room, group in survey.groups.items():
+        if group.own and group.person_key and room not in survey.ledger.local:
+            links = (one for one in group.open_links(group.own.person) if not bound_links.is_bound(one))
+            if doomed := list(links):
+                with suppress(LimitReached):
+                    group.end(doomed)
+
+
+def outcome(survey: Survey, device: bytes) -> Removal:
+    """Return what the removal of a device has not achieved."""
+    ledger, exposed, pending, unknown = survey.ledger, [], [], set[bytes]()
+    ids = {device, *ledger.former.get(device, ())}
+    for room in survey.rooms if device in survey.devices else ():
+        group = survey.groups.get(room)
+        if group and room in ledger.local and not group.log.devices_with(device):
+            continue
+        if ids - ledger.removed or any(room in ledger.stored.get(one, ()) for one in ids):
+            exposed.append(room)
+        if not (group and group.own) or _is_pending(survey, room, group, device):
+            pending.append(room)
+        if group and group.own:
+            unknown.update(key for key, one in group.roster.active.items() if one.person is group.own.person)
+    return Removal(exposed, pending, sorted(unknown - survey.present - {device}))
+
+
+def _reach(survey: Survey, group: Group, device: bytes) -> list[Grant]:
+    """Return a device's grants, the links that it came by or could come by, and whoever else used those."""
+    if group.own is None or device not in survey.devices:
+        return []
+    person = group.own.person
+    grants = [one for one in group.log.devices_with(device) if one.person is person]
+    vias = (group.log.via_of(one.made[0]) for one in grants)
+    links = [*(one for one in vias if one and one.kind == "link"), *bound_links.links_for(person, device)]
+    twins = [one for link in links for one in link.below if one.key not in survey.present]
+    return [*grants, *twins, *links]
+
+
+def _is_pending(survey: Survey, room: bytes, group: Group, device: bytes) -> bool:
+    grants = _reach(survey, group, device)
+    if device in group.roster.active or not all(one.removals for one in grants):
+        return True
+    if len(group.roster.active) == 1:
+        return False
+    if not grants:  # It may have entered without our knowledge.
+        return not survey.driver.has_caught_up(room)
+    return not all(any(survey.driver.is_heard(room, end.id) for end in one.removals) for one in grants)

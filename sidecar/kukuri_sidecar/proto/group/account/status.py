@@ -1,0 +1,121 @@
+"""Says where an account stands, and what keeps its work from finishing."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Literal, NamedTuple
+
+from kukuri_sidecar.proto.group.account import removing
+from kukuri_sidecar.proto.group.account.home import DeviceStanding
+from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
+from kukuri_sidecar.wire.account import MAX_KEYS
+
+RECOVERING = "no keeper or other device of the account has been reached yet: without one, restore a backup"
+OUTSIDE = "this device is not in the account yet: keep the linking device online and unlocked, or unlock here"
+REMOVED = "this device was removed from the account: it can return only as a new device"
+UNREADABLE = "part of the account cannot be read yet: unlock it, or bring another of its devices online"
+UNFINISHED = "the removal of a device is not finished: unlock the account"
+HELD = "this device is held, and gets no links: unlock the account, and release it with account.add"
+SPLIT = "the account's devices are different persons here: leave the group on one, and add it there again"
+STRANGER = "a removed device is still here as another person: ask an admin to remove it"
+SHUT_OUT = "the group has removed this device: it needs a link or an invitation that is made by hand"
+NO_LINK = "no usable link has come: bring a device with the group's key online, or unlock the account"
+NO_KEY = "the account lacks this group's key: bring a device that has it online, or ask for a new invitation"
+NO_MEMBER = "no member has let this device in yet: one must be online, and if one is, unlock the account"
+BORROWED = "the person's key stays on this device until it has caught up with a member"
+UNCOPIED = f"the group's key is not kept here, as its device has shared more than {MAX_KEYS} keys"
+
+RoomStatus = Literal["in", "waiting", "offered", "local"]
+
+
+class Room(NamedTuple):
+    """One group in ``account.get``."""
+
+    topic_id: bytes
+    name: str | None
+    person: bytes | None
+    left_by: list[bytes]
+    recoverable: bool
+    status: RoomStatus
+    note: str | None
+
+
+class Status(NamedTuple):
+    """The result of ``account.get``."""
+
+    standing: DeviceStanding | Literal["waiting"]
+    devices: dict[bytes, DeviceStanding]
+    rooms: list[Room]
+    note: str | None
+
+
+def status(survey: Survey, obstacles: Mapping[bytes, str]) -> Status:
+    """Describe the account. ``obstacles`` says why the node could not join some groups."""
+    standing = survey.devices.get(survey.own_id)
+    rooms = [_room(survey, room, obstacles.get(room)) for room in survey.rooms]
+    if standing != "removed" and (survey.ledger.is_recovering or not survey.is_member):
+        standing = None
+    return Status(standing or "waiting", survey.devices, rooms, _account_note(survey))
+
+
+def _account_note(survey: Survey) -> str | None:
+    home, ledger = survey.home, survey.ledger
+    if survey.own_id in ledger.removed:
+        return REMOVED
+    if not survey.is_member:
+        return str(home.standing_error()) if home.refusal else OUTSIDE
+    if ledger.is_recovering:
+        return RECOVERING
+    if not ledger.removed.isdisjoint(home.roster.active):
+        return UNFINISHED
+    if survey.paper is None and any(
+        home.log.owner in home.log.by_id[one].chain for one in home.keyring.lacking()
+    ):
+        return UNREADABLE
+    return HELD if survey.devices[survey.own_id] == "held" else None
+
+
+def _room(survey: Survey, room: bytes, obstacle: str | None) -> Room:
+    group, report = survey.groups.get(room), survey.best_report(room)
+    person = group.own.person.key if group and group.own else report.person
+    name = (survey.driver.directions(room) if group else report.directions).name
+    left_by = sorted(one for one in survey.present if survey.state_of(room, one) == "left")
+    is_recoverable = any(one.value.startswith(person) for one in survey.keys.get(room, ()))
+    state: RoomStatus = "offered"
+    if survey.is_local(room):
+        state = "local"
+    elif group and group.is_in:
+        state = "in"
+    elif survey.is_wanted(room) or (group and group.standing == "waiting"):
+        state = "waiting"
+    note = _room_note(survey, room) or (
+        (obstacle or _wait_note(survey, room)) if state == "waiting" else None
+    )
+    return Room(room, name, person or None, left_by, is_recoverable, state, note)
+
+
+def _room_note(survey: Survey, room: bytes) -> str | None:
+    if group := survey.groups.get(room):
+        if has_removed(group, survey.own_id):
+            return SHUT_OUT
+        if survey.is_member and removing.targets(survey, group):
+            return UNFINISHED
+        if survey.is_split(room):
+            return SPLIT
+        grants = map(group.roster.active.get, survey.ledger.removed - {survey.own_id})
+        if group.own and any(one and one.kind == "device" for one in grants):
+            return STRANGER
+        if group.own and room in survey.ledger.borrowed:
+            return BORROWED
+    return UNCOPIED if room in survey.uncopied else None
+
+
+def _wait_note(survey: Survey, room: bytes) -> str:
+    group = survey.groups.get(room)
+    if group and group.standing == "waiting":
+        return NO_MEMBER
+    if group and group.standing in ("full", "in_doubt"):
+        return str(group.standing_error())
+    if survey.devices.get(survey.own_id) == "held":
+        return HELD
+    return NO_LINK if room in survey.keys else NO_KEY

@@ -1,0 +1,127 @@
+"""Codec of what an account's devices write into their home, and keep on disk (docs/wire/accounts.md)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Annotated, Literal
+
+import msgspec
+from msgspec import Meta, Struct, field
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.group_log import Id, OptionalId
+from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
+from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.private_message import box, decode_boxed, encode_boxed
+
+MAX_KEYS = 1_024  # A device copies this many sealed keys of each author.
+SEALED_KEY_BYTES = 258
+_NAME = re.compile(rb"(room|former)/([0-9a-f]{64})|(key|copy|link|release)/([0-9a-f]{64})/([0-9a-f]{64})")
+_ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
+
+
+class Directions(Struct, frozen=True, array_like=True):
+    """A group's name and how to find it, as in an invitation."""
+
+    name: Annotated[str, Meta(max_length=1_024)] | None = None
+    members: Annotated[tuple[Annotated[bytes, Meta(max_length=4_096)], ...], Meta(max_length=16)] = ()
+    schemes: Annotated[tuple[Annotated[str, Meta(max_length=64)], ...], Meta(max_length=16)] | None = None
+
+
+class Report(Struct, frozen=True, array_like=True):
+    """What one device says about one group."""
+
+    state: Literal["in", "waiting", "left"]
+    person: OptionalId = b""
+    has_key: bool = False  # Whether the device has ever stored the person's key.
+    directions: Directions = Directions()
+    lineup: OptionalId = b""  # A hash of the members at the time of ``directions``.
+
+
+class SealedKey(Struct, frozen=True, array_like=True):
+    """A person's key that only the paper device opens, and the device from which we have it."""
+
+    room: Id
+    value: bytes
+    author: Id
+    is_copy: bool
+
+
+class Ledger(Struct):
+    """What a device saves of its account. Others can rewrite their entries, but not this."""
+
+    private_messages: bool = True
+    is_recovering: bool = False  # True from joining by the secret until it has caught up.
+    local: set[Id] = field(default_factory=set)
+    rooms: dict[Id, Report] = field(default_factory=dict)
+    keys: dict[Id, SealedKey] = field(default_factory=dict)  # By the hash of the room and the value.
+    borrowed: dict[Id, Id] = field(default_factory=dict)  # By room: the person whose key is to be erased.
+    removed: set[Id] = field(default_factory=set)
+    # The rest is by device.
+    stored: dict[Id, set[Id]] = field(default_factory=dict)  # The rooms whose keys it has had.
+    former: dict[Id, set[Id]] = field(default_factory=dict)  # The devices from whose backups it comes.
+    holds: dict[Id, set[Id]] = field(default_factory=dict)  # The causes for holding it.
+    releases: dict[Id, dict[Id, bytes]] = field(default_factory=dict)  # The paper's signature, by cause.
+
+
+_encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode
+_reports = msgspec.msgpack.Decoder(Report)
+
+
+def encode_name(kind: str, *ids: bytes) -> bytes:
+    """Return the name of a personal key in the home."""
+    return "/".join((kind, *(one.hex() for one in ids))).encode()
+
+
+def decode_name(name: bytes) -> tuple[str, bytes, bytes]:
+    """Return the kind and the ids, of which the second may be empty. Raises DecodeError."""
+    if not (match := _NAME.fullmatch(name)):
+        raise DecodeError("account", 0, "not the name of an entry")
+    kind, first, *second = (one.decode() for one in match.groups() if one)
+    return kind, bytes.fromhex(first), bytes.fromhex("".join(second))
+
+
+def encode_report(report: Report) -> bytes:
+    """Return the value of a ``room`` entry."""
+    return _encode(report)
+
+
+def decode_report(value: bytes) -> Report:
+    """Reverse ``encode_report``. Raises DecodeError."""
+    try:
+        return _reports.decode(value)
+    except _ERRORS:
+        raise DecodeError("account", 0, "not a report") from None
+
+
+def encode_ledger(ledger: Ledger) -> bytes:
+    """Return the bytes to save. They open nothing without the recovery secret."""
+    return _encode(ledger)
+
+
+def decode_ledger(data: bytes) -> Ledger:
+    """Reverse ``encode_ledger``. Raises DecodeError."""
+    try:
+        return msgspec.msgpack.decode(data, type=Ledger)
+    except _ERRORS:
+        raise DecodeError("account", 0, "not a ledger") from None
+
+
+def binding(home: bytes, kind: str, *ids: bytes) -> bytes:
+    """Return what ties a box or a signature to one use in one home."""
+    return b"kukuri-sidecar/account/1/" + home + encode_name(kind, *ids)
+
+
+def seal(label: bytes, plain: bytes, device: bytes, bound_to: bytes, bits: Callable[[int], int]) -> bytes:
+    """Return an id that all devices can read, followed by a box that only ``device`` opens."""
+    return label + encode_boxed(box(label, plain, [EndpointId(device)], bits, places=1, binding=bound_to))
+
+
+def unseal(value: bytes, device: SecretKey, bound_to: bytes) -> bytes:
+    """Return what ``seal`` has hidden, or nothing if it does not open."""
+    try:
+        opened = decode_boxed(value[ID_BYTES:]).open(device, bound_to)
+    except DecodeError:
+        return b""
+    return opened[1] if opened and opened[0] == value[:ID_BYTES] else b""
