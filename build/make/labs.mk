@@ -78,6 +78,9 @@ sim-state: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--first 7"]: is the shared state t
 sim-groups: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--first 7"] [ARGS=--break]: do groups keep their invariants through partitions, crashes, wrong clocks and liars?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.groups --seeds $(or $(SEEDS),1000) $(ARGS)
 
+sim-accounts: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--first 7 -v"]: do accounts keep their invariants through kills, backups, absent friends and a thief?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.accounts --seeds $(or $(SEEDS),1000) $(ARGS)
+
 sim-delivery: $(CAN_TEST) ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contract kept through stalls, kills, partitions, loss and wrong clocks?
 	PYTHONPATH=sidecar:tests $(PY) -m sim.delivery --seeds $(or $(SEEDS),1000) $(ARGS)
 

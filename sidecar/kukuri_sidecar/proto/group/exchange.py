@@ -294,7 +294,7 @@ class Exchange:
     def _wishes(self) -> tuple[object, ...]:
         group = self._group
         recall = group.requests() if group.is_recalled else None
-        return group.keys, group.own is None, self._lacks(), recall
+        return group.keys, group.own is None, self._lacks(), recall, group.lent_request
 
     def _lacks(self) -> tuple[bytes, ...]:
         own = self._group.own

@@ -64,6 +64,7 @@ class Group:
         self.claims: dict[bytes, Claim] = {}  # By endpoint id.
         self.refused: dict[bytes, bytes] = {}  # The admission of each device whose claim was refused here.
         self.lent_key: SecretKey | None = None  # The person's key, while an account is unlocked.
+        self.lent_request: Request | None = None  # Signed with that key, and never saved.
         self.keeps_person = False  # True if an account's other devices may still come as our person.
         # Only an account's home has this. It takes the place of ``admit`` for all but keepers.
         self.admit_to_home: Callable[[Grant, Request], None] | None = None
@@ -208,6 +209,8 @@ class Group:
             self.admit_to_home and self.own
         ):  # A withdrawn invitation would keep peers from introducing themselves.
             return []
+        if self.lent_request and not self.own:
+            return [self.lent_request]
         if self.is_recalled:
             own_id = self.device.endpoint_id
             tickets = {

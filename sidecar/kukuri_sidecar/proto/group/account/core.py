@@ -118,7 +118,7 @@ class Account:
                 paper.withdraw_links()
         self._paper = None
         for group in self._driver.groups().values():
-            group.lent_key = None
+            group.lent_key = group.lent_request = None
 
     def link(self, role: Literal["device", "keeper"], expires_ms: int) -> tuple[bytes, bytes]:
         """Return the id and seed of an invitation to the home. Raises NotPermitted while locked."""

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.proto.group.account import removing
 from kukuri_sidecar.proto.group.account.driver import Join, Plan
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
-from kukuri_sidecar.proto.group.asking import public_key
+from kukuri_sidecar.proto.group.asking import by_ticket, came_by, public_key
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.wire.account import binding, unseal
@@ -35,6 +35,8 @@ class Entering:
             elif survey.is_wanted(room) and not (group and _is_left_alone(survey, room, group)):
                 self._tried[room] = tried.get(room, {})
                 self._enter(survey, room, group, plan)
+            elif group:
+                group.lent_request = None
 
     def _enter(self, survey: Survey, room: bytes, group: Group | None, plan: Plan) -> None:
         ledger, tried, now = survey.ledger, self._tried[room], survey.home.wall_ms()
@@ -45,13 +47,20 @@ class Entering:
         if not ways:
             return
         keys = min(ways, key=lambda one: tried.get(_name(one), -1))
-        is_asking = group and group.standing == "waiting" and (group.keys.bound or group.keys.ticket)
-        may_wait = (
-            is_asking or _name(keys) in tried or (group and group.standing == "waiting" and keys.restores)
-        )
+        # A thief could hide that the key is on the disk, so it stays in memory until the group's log shows it.
+        is_lent = keys.restores and not survey.has_recovered(survey.own_id)
+        if is_lent and not (group and group.keys.secret == keys.secret):
+            keys, is_lent = GroupKeys(keys.secret, is_keeper=False), False
+        is_asking = group and (group.requests() or (keys.restores and room in survey.links))
+        may_wait = _name(keys) in tried or (is_asking and group and group.standing == "waiting")
         if may_wait and any(0 <= now - one < TURN_MS for one in tried.values()):
             return
         self._tried[room] = {name: tried[name] for name in list(tried)[-64:]} | {_name(keys): now}
+        if group:
+            group.lent_request = by_ticket(group.roster, group.device, keys)[0] if is_lent else None
+            if is_lent:
+                group.wrote()
+                return
         best, old = survey.best_report(room), ledger.rooms.get(room)
         ledger.rooms[room] = replace(
             best, state="waiting", has_key=bool(keys.person or (old and old.has_key))
@@ -108,6 +117,15 @@ def _name(keys: GroupKeys) -> bytes:
 
 
 def _return_key(survey: Survey, room: bytes, group: Group, plan: Plan) -> None:
+    asked, group.lent_request = group.lent_request, None
+    is_by_key = asked and group.own and came_by(group.own, asked.key, asked.nonce)
+    if is_by_key and not group.keys.person and (key := group.person_key):  # It opens private messages.
+        survey.ledger.borrowed[room], plan.keys[room], plan.is_waiting = (
+            bytes(key.endpoint_id),
+            key.seed,
+            True,
+        )
+        return
     if room not in survey.ledger.borrowed:
         return
     if public_key(group.keys.person) != survey.ledger.borrowed[room]:

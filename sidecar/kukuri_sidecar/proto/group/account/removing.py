@@ -51,11 +51,12 @@ def outcome(survey: Survey, device: bytes) -> Removal:
     """Return what the removal of a device has not achieved."""
     ledger, exposed, pending, unknown = survey.ledger, [], [], set[bytes]()
     ids = {device, *ledger.former.get(device, ())}
+    may_have_all = bool(ids - ledger.removed) or any(map(survey.has_recovered, ids))
     for room in survey.rooms if device in survey.devices else ():
         group = survey.groups.get(room)
         if group and room in ledger.local and not group.log.devices_with(device):
             continue
-        if ids - ledger.removed or any(room in ledger.stored.get(one, ()) for one in ids):
+        if may_have_all or any(room in ledger.stored.get(one, ()) for one in ids):
             exposed.append(room)
         if not (group and group.own) or _is_pending(survey, room, group, device):
             pending.append(room)

@@ -98,6 +98,10 @@ class Survey:
         """Return whether this device keeps a group to itself."""
         return room in self.groups and (room in self.ledger.local or self.is_split(room))
 
+    def has_recovered(self, device: bytes) -> bool:
+        """Return whether a device has joined by the secret, and so stores keys before anybody can know."""
+        return any(map(homes.is_recovery, self.home.log.devices_with(device)))
+
     def causes(self, device: bytes) -> set[bytes]:
         """Return the causes for holding a device from which it has not been released."""
         return self.ledger.holds.get(device, set()) - self.ledger.releases.get(device, {}).keys()
