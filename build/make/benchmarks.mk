@@ -43,6 +43,9 @@ bench-files: $(CAN_TEST) $(BINARY) ## [ARGS="--only picture large"]: files besid
 bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
 
+bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on 0.5.0
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
+
 bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
 

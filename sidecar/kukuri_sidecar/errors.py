@@ -402,7 +402,7 @@ OUTSIDE_GROUP = (NotAdmitted, InvitationExpired, InvitationUsed, InvitationWithd
 
 
 class NotPermitted(SidecarError):
-    """This device may not do that in the group; `needs` is `admin`, `owner`, `person_key` or `nobody`."""
+    """This device may not do that; `needs` is `admin`, `owner`, `person_key`, `recovery` or `nobody`."""
 
     kind, code = "not_permitted", 1335
 

@@ -132,6 +132,15 @@ SCENARIO: list[tuple[str, Json]] = [
     ("group.send_private", {"topic_id": GROUP, "person": PEER, "payload_b64": "aGk="}),
     ("group.replaced", {"topic_id": GROUP}),
     ("group.revert", {"topic_id": GROUP, "endpoint_id": PEER}),
+    ("account.create", {}),
+    ("account.get", {}),
+    ("account.join", {"secret": "mistyped"}),
+    ("account.unlock", {"recovery": "mistyped"}),
+    ("account.link", {}),
+    ("account.add", {"topic_id": GROUP}),
+    ("account.remove", {"endpoint_id": PEER}),
+    ("account.lock", {}),
+    ("account.leave", {}),
     ("profile.backup", {"path": "/missing/backup"}),
     ("profile.restore", {"path": "/missing/backup", "data_dir": "/missing/profile"}),
     ("events.grant", {"subscription": 1, "credit": 1}),
@@ -141,7 +150,7 @@ SCENARIO: list[tuple[str, Json]] = [
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
 FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
-FAILS |= {"topic.edit", "topic.react"}
+FAILS |= {"topic.edit", "topic.react", "account.join", "account.unlock", "account.remove"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 
@@ -289,3 +298,13 @@ def test_a_host_hears_that_its_read_mark_has_moved(host: Host) -> None:
         pass
     assert (event["type"], event["topic_id"]) == ("topic.marked", topic_id)
     host.result("events.unsubscribe", subscription=number)
+
+
+def test_a_host_hears_that_its_account_has_changed(host: Host) -> None:
+    number = host.result("events.subscribe", types=["account.changed"])["subscription"]
+    host.result("account.create")
+    while (event := host.event())["subscription"] != number:
+        pass
+    assert (event["standing"], event["unlocked"]) == ("active", True)
+    host.result("events.unsubscribe", subscription=number)
+    host.result("account.leave")

@@ -86,3 +86,10 @@ def test_the_self_test_imports_everything() -> None:
     run = subprocess.run([*REAL, "--selftest"], capture_output=True, text=True, timeout=60, env=ENV)
     assert run.returncode == 0, run.stderr
     assert run.stdout.startswith("selftest ok, ")
+
+
+def test_a_node_without_an_account_imports_none_of_its_rules() -> None:
+    code = f"{SERVE}; methods.load(); import sys, kukuri_sidecar.node.node; print(*sys.modules)"
+    run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, env=ENV)
+    ours = {name.removeprefix("kukuri_sidecar.") for name in run.stdout.split() if "account" in name}
+    assert ours == {"events.account", "rpc.methods.account", "node.account", "node.account.service"}

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.node.account.service import Accounts, EventFilter
 from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.dht.dht_service import DhtService
 from kukuri_sidecar.node.direct.direct import DirectMessages
@@ -44,6 +45,8 @@ from kukuri_sidecar.node.startup import NodeOptions, begin, wait_for_profile
 from kukuri_sidecar.node.streams.service import Streams
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.node.transport import Transport
+from kukuri_sidecar.wire.addr import EndpointAddr
+from kukuri_sidecar.wire.ticket import encode_ticket
 
 HAS_SYSTEM_PROXY = sys.platform in ("win32", "darwin")
 
@@ -66,8 +69,9 @@ class Node:
         self.startup = state
         self.endpoint_id = state.secret.endpoint_id
         self.settings, self.profile, self.opened = state.settings, state.profile, state.opened
+        events = EventFilter(emit)
         self.context = context = NodeContext(
-            state.secret, state.settings.for_services(), emit, SystemRandom(), wall_ms
+            state.secret, state.settings.for_services(), events.emit, SystemRandom(), wall_ms
         )
         add = context.add
 
@@ -125,6 +129,11 @@ class Node:
         self.autosave = (
             add(Autosave(context, state.files, state, peers, topics, dht)) if state.files else None
         )
+        self.accounts = add(Accounts(self.groups, events, state.topics, self.own_ticket))
+
+    def own_ticket(self) -> str:
+        """Return this node's ticket, even before it knows an address."""
+        return self.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(self.endpoint_id, (), ()))
 
     def _proxy_changed(self) -> None:
         self._transport.check_proxies()

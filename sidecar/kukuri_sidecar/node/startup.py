@@ -17,7 +17,7 @@ from kukuri_sidecar.node.dht.memory import DhtMemory
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.history.file_traces import trace_files
 from kukuri_sidecar.node.peers.address_book import AddressBook
-from kukuri_sidecar.node.persistence.memory import Memory, members_of
+from kukuri_sidecar.node.persistence.memory import Memory, members_of, split_homes
 from kukuri_sidecar.node.persistence.startup_state import Opened, StartupState
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
@@ -96,7 +96,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     saved = DhtMemory(files, config.dht.bootstrap_nodes).nodes() if files and keeps_dht else {}
     warnings += files.warnings if files else []
     warnings += profile.exposure() if profile else []
-    most = config.limits.topics
+    most, (homes, topics) = config.limits.topics, split_homes(topics)
     if len(topics) > most:
         warnings.append(f"{len(topics) - most} remembered topics are not joined: limits.topics is {most}")
         topics = topics[:most]
@@ -123,7 +123,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         opinions={opinion.id: opinion.opinion for opinion in opinions},
         bans=bans,
         dht=saved,
-        topics=topics,
+        topics=topics + homes,
         saved_topics=saved_topics,
         traces=traces,
         kept=tuple(dict.fromkeys(kept)),

@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import DecodeError, HostIdentity, StorageError
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.groups.log_file import LogFile
 from kukuri_sidecar.node.groups.names import log_name
-from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, Memory
+from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, Memory, split_homes
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.proto.group import asking
@@ -29,6 +29,7 @@ OWNED = (
     "an owner cannot be removed, so after a theft replace these groups with new ones"
 )
 KEYLESS = "the backup lacks a person's key for these groups, so join with a recovery key, link or invitation"
+OUTSIDE_ACCOUNT = "this device is not in the account yet: enter the recovery secret, then remove the old one"
 SHARED_KEY = "nobody can be removed from these private topics, so after a theft replace them with new ones"
 
 
@@ -47,13 +48,15 @@ def settle_device(folder: Path, *, is_new: bool) -> list[str]:
     former = [identity.from_profile(profile)[0], *identity.former_keys(profile)]
     device = SecretKey(os.urandom(identity.SEED_BYTES))
     names: dict[str, list[str]] = {}
-    for topic in Memory(profile).topics():
+    homes, topics = split_homes(Memory(profile).topics())
+    for topic in topics:
         if keys := topic.keys:
             warning = _move(profile, keys, former, device) if isinstance(keys, GroupKeys) else SHARED_KEY
             if warning:
                 names.setdefault(warning, []).append(repr(topic.name or topic.topic_id))
     identity.replace(profile, device, former)
-    return [THIEF_STAYS, *(f"{warning}: {', '.join(some)}" for warning, some in names.items())]
+    of_topics = (f"{warning}: {', '.join(some)}" for warning, some in names.items())
+    return [THIEF_STAYS, *of_topics, *[OUTSIDE_ACCOUNT] * len(homes)]
 
 
 def _move(profile: Profile, keys: GroupKeys, former: list[SecretKey], device: SecretKey) -> str | None:

@@ -68,6 +68,9 @@ class Owner(Protocol):
     founded: dict[TopicId, list[bytes]]
     former_keys: list[SecretKey]
 
+    def changed(self) -> None:
+        """Handle a change of a log or a standing."""
+
 
 class _SavedAccess(GroupAccess):
     """Nobody can read what is sealed under an epoch that is not on our disk, as that is not sent."""
@@ -93,7 +96,7 @@ class Membership:
     def __init__(self, service: Owner, topic: Topic, group: Group, file: LogFile | None) -> None:
         self.group, self.access = group, _SavedAccess(group)
         self.people = People(group)
-        self._histories = service.history.open
+        self._histories, self._tell_service = service.history.open, service.changed
         self._retractions = Retractions(topic, group, self.access, service.history, self._swept)
         self.changed = anyio.Event()  # Set, and replaced, after each event for the host.
         self.topic, self._context = topic, topic.context
@@ -122,6 +125,8 @@ class Membership:
         context, profile = topic.context, service.history.disk.profile
         group = Group(keys, context.secret, context.rng, context.wall_ms)
         group.keyring.former = service.former_keys
+        if topic.settings.account:  # No device gets in before the account's rules have taken over.
+            group.admit_to_home = lambda _via, _request: None
         file = LogFile(profile, log_name(topic.topic_id)) if profile else None
         writer = service.history.disk.writer
         founded = service.founded.get(topic.topic_id, [])
@@ -157,7 +162,8 @@ class Membership:
                 group.refusal = None
             self.use_keys(keys)
         if self.topic.is_open:
-            devices = [EndpointId(one) for one in group.roster.active]
+            paper = group.log.devices[:1] if group.admit_to_home else ()  # It is never online.
+            devices = [EndpointId(key) for key, one in group.roster.active.items() if one not in paper]
             self._seek(sample(self._context.rng, devices, CANDIDATES))
             self._seek(self.people.keepers)
         self._book(0.0)
@@ -220,6 +226,11 @@ class Membership:
         """Whether this device has a neighbour, and has fetched what that holds."""
         history = self._histories.get(self.topic.topic_id)
         return bool(self.topic.join.neighbors and history and history.catch_up.synced is not None)
+
+    @property
+    def has_contact(self) -> bool:
+        """Whether a peer with the access key is connected, even if one of us is not let in."""
+        return any(not link.connection.is_closed for link in self._links.values())
 
     def is_heard(self, record_id: bytes) -> bool:
         """Return whether another active device or keeper is known to hold this Invite or End of our log."""
@@ -439,6 +450,7 @@ class Membership:
         before, self._known = self._known, (len(group.log.entries), len(group.keyring.secrets), *group.claims)
         if before == self._known and self.people.standing == group.standing:
             return
+        self._tell_service()
         topic.lineup, topic.quiet_from_ms = quiet_time(group, topic.lineup)
         keepers, doubts = self.people.keepers, self.people.doubts
         if event := self.people.update(topic.topic_id):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import anyio
 
@@ -22,7 +22,7 @@ from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Joined, Topics
 from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, GroupKeys
-from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_topic import TopicKeys
 
@@ -39,6 +39,16 @@ SHARES_KEY = (
 )
 
 
+class Follower(Protocol):
+    """An account, which watches all groups."""
+
+    def wake(self) -> None:
+        """Handle a group that has come or gone, or a change of its log, keys or neighbours."""
+
+    async def leaving(self, room: TopicId) -> None:
+        """Handle a group that this device is about to leave."""
+
+
 class Groups(Service):
     """Holds the membership of each joined or paused group."""
 
@@ -50,6 +60,7 @@ class Groups(Service):
         self.open: dict[TopicId, Membership] = {}
         self.founded: dict[TopicId, list[bytes]] = {}  # The first records of a group that is being created.
         self.former_keys: list[SecretKey] = []
+        self.follower: Follower | None = None
         self._is_restored: bool | None = None
         topics.parts[Place.GROUP] = partial(GroupPart, service=self)
 
@@ -80,6 +91,11 @@ class Groups(Service):
         """Wait for the records that are being saved."""
         for membership in list(self.open.values()):
             await membership.saved()
+
+    def changed(self) -> None:
+        """Tell the account, if there is one."""
+        if self.follower:
+            self.follower.wake()
 
     def of(self, topic_id: TopicId) -> Membership:
         """Return the membership of a joined or paused group. Raises UnknownTopic or ModeMismatch."""
@@ -148,6 +164,12 @@ class GroupPart(Part):
         if self._membership:
             self._service.open[self.topic.topic_id] = self._membership
             self._membership.apply()
+            self._service.changed()
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Have an account note one more member to dial."""
+        if self._membership:
+            self._service.changed()
 
     async def save(self) -> None:
         """Ask to be let in, now that the disk has the keys that an admission would be for."""
@@ -157,6 +179,8 @@ class GroupPart(Part):
     async def finish_writing(self) -> None:
         """Hand over the private conversations that links have promised."""
         if self._membership:
+            if follower := self._service.follower:
+                await follower.leaving(self.topic.topic_id)
             await self._membership.finish_handovers()
 
     def farewell(self) -> None:
@@ -173,6 +197,7 @@ class GroupPart(Part):
         """Stop the timers."""
         if membership := self._service.open.pop(self.topic.topic_id, None):
             membership.release()
+            self._service.changed()
 
     async def erase(self) -> None:
         """Delete the log, also one of an earlier run."""

@@ -247,6 +247,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             "every neighbour in that topic, also one that joins later, may ask for them and learns which "
             "ones we have"
             for topic_id, one in self.open.items()
+            if not one.topic.settings.account
         ]
 
 

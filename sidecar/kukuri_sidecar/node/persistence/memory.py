@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Sequence
 from functools import partial
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeVar
 
 import anyio
 from msgspec import UNSET, Meta, Struct, UnsetType
@@ -56,6 +56,7 @@ MS_PER_S = 1000
 SAVE_INTERVAL_S = 5.0
 
 _log = logging.getLogger(__name__)
+_TopicT = TypeVar("_TopicT", bound=RememberedTopic)
 
 
 class RememberedPeer(Entry, frozen=True):
@@ -172,6 +173,11 @@ def met_peers(book: AddressBook, peers: PeerPool) -> list[RememberedPeer]:
     ]
 
 
+def split_homes(topics: Collection[_TopicT]) -> tuple[list[_TopicT], list[_TopicT]]:
+    """Return the home of an account, if there is one, and the host's topics."""
+    return [one for one in topics if one.account], [one for one in topics if not one.account]
+
+
 def members_of(topics: Iterable[RememberedTopic]) -> dict[EndpointId, None]:
     """Return the saved members of all ``topics``."""
     return dict.fromkeys(member for topic in topics for member in topic.member_ids)
@@ -251,9 +257,11 @@ class _PrivateTopic(RememberedTopic, frozen=True):
         return self.topic_id
 
 
-class _PrivateTopicsFile(Struct):
+class _PrivateTopicsFile(Struct, omit_defaults=True):
     version: Literal[1]
     topics: Entries[_PrivateTopic]
+    # The home of an account. Older versions keep this field and back it up, but do not join what it lists.
+    homes: Entries[_PrivateTopic] = []
 
 
 class _TracesFile(Struct):
@@ -309,8 +317,9 @@ class Memory(StateFiles):
         for name in (PRIVATE_TOPICS_FILE, GROUPS_FILE):
             if secret_file := self.load(name, _PrivateTopicsFile):
                 self._secret_files |= {name}
-                topics += secret_file.topics
-        return list({topic.topic_id: topic for topic in topics}.values())[:MAX_TOPICS]
+                topics += secret_file.topics + secret_file.homes
+        homes, others = split_homes({topic.topic_id: topic for topic in topics}.values())
+        return others[:MAX_TOPICS] + homes[-1:]
 
     def traces(self) -> list[Trace]:
         """Return the traces of topics."""
@@ -359,7 +368,8 @@ class Memory(StateFiles):
             ]
             if chosen or name in self._secret_files:
                 self._secret_files |= {name}
-                self.save(name, _PrivateTopicsFile(VERSION, chosen))
+                homes, others = split_homes(chosen)
+                self.save(name, _PrivateTopicsFile(VERSION, others, homes))
         self.save(TOPICS_FILE, _TopicsFile(VERSION, [topic for topic in topics if not topic.private]))
 
     def scrub_topics(self, secrets: Sequence[str]) -> None:

@@ -122,6 +122,7 @@ class SharedStates(Replication["Replica", "StateStore"]):
             f"{places[one.topic.access.name] if self.disk.profile else 'in memory'}; every neighbour in "
             "that topic may ask for it, and a keeper sees who changes an entry when, but no key or value"
             for topic_id, one in self.open.items()
+            if not one.topic.settings.account
         ]
 
 

@@ -23,8 +23,10 @@ from kukuri_sidecar.wire.private_topic import TopicKeys
 from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
 
 PREFIX = "kukuritopic"
+ACCOUNT_PREFIX = "kukuriaccount"  # It takes the place of ``PREFIX`` in the link for an account's device.
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
+_SECRET_CHARS = 32  # A shorter text has too little of a recovery secret to give it away.
 _LONGEST_CHARS = 1 << 16
 # What mail and terminals put into a long word: line breaks, quote marks, and the = of quoted-printable.
 _WRAPPING = rf"<w?br ?/?>|&gt;|[\s>|={INVISIBLE}]"
@@ -73,7 +75,7 @@ class Invitation(Struct, frozen=True, array_like=True):
     @property
     def hints(self) -> tuple[PeerHint, ...]:
         """The members to dial. Raises DecodeError."""
-        return _hints(self.members)
+        return hints_of(self.members)
 
     @property
     def true_name(self) -> str | None:
@@ -108,10 +110,11 @@ class GroupInvitation(Struct, frozen=True, array_like=True):
     @property
     def hints(self) -> tuple[PeerHint, ...]:
         """The members to dial. Raises DecodeError."""
-        return _hints(self.members)
+        return hints_of(self.members)
 
 
-def _hints(members: list[bytes]) -> tuple[PeerHint, ...]:
+def hints_of(members: list[bytes]) -> tuple[PeerHint, ...]:
+    """Read ``Invitation.members``. Raises DecodeError."""
     return tuple(parse_peer(TICKET_PREFIX + encode_base32(member)) for member in members)
 
 
@@ -136,7 +139,11 @@ def decode_invitation(pasted: str) -> Invitation | GroupInvitation:
     bodies = set(map(_body_at_start, set(texts)))  # A reply may quote the same one again.
     if len(bodies) != 1:
         reason = "give one invitation at a time" if texts else f"an invitation begins with {PREFIX!r}"
-        if not texts and is_invitation(pasted):
+        if not texts and (ACCOUNT_PREFIX in _unwrapped(pasted) or _is_secret(pasted)):
+            reason = (
+                "it is an account's link or secret: pass it to account.join, if the account is the user's"
+            )
+        elif not texts and has_invitation(pasted):
             reason = f"its start is missing or altered: copy all of it, which begins with {PREFIX!r}"
         raise DecodeError("invitation", 0, reason)
     if (body := bodies.pop()) is None:
@@ -157,10 +164,33 @@ def decode_invitation(pasted: str) -> Invitation | GroupInvitation:
     return invitation
 
 
+def decode_account_link(pasted: str) -> GroupInvitation:
+    """Read the link for an account's device. Raises DecodeError("invitation")."""
+    text = _unwrapped(pasted)
+    link = decode_invitation(text.replace(ACCOUNT_PREFIX, PREFIX)) if ACCOUNT_PREFIX in text else None
+    if not isinstance(link, GroupInvitation) or link.role != "member":
+        reason = f"a device's link begins with {ACCOUNT_PREFIX!r}; an invitation is for topic.join"
+        raise DecodeError("invitation", 0, reason)
+    return link
+
+
 def is_invitation(text: str) -> bool:
-    """Return whether a text is an invitation, perhaps a damaged one, and so must not become a name."""
+    """Return whether a text is an invitation or a recovery secret, and so must not become a name."""
+    return has_invitation(text) or _is_secret(text)
+
+
+def has_invitation(text: str) -> bool:
+    """Return whether a text has an invitation or a link, perhaps a damaged one."""
     plain = re.sub("[^a-z2-7]", "", _unwrapped(text))
     return any(mark in plain for mark in _MARKS)
+
+
+def _is_secret(text: str) -> bool:
+    if len(text) < _SECRET_CHARS:
+        return False
+    from kukuri_sidecar.wire.account_secret import is_secret
+
+    return is_secret(text)
 
 
 def _unwrapped(pasted: str) -> str:

@@ -8,7 +8,7 @@ from typing import Literal
 import msgspec
 
 from kukuri_sidecar.errors import DecodeError, ModeMismatch
-from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.fields import Config, Scheme
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.search import Plan
@@ -23,7 +23,7 @@ from kukuri_sidecar.node.topics.invitation import (
 from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.limits import STATE_BYTES, HistoryLimits
-from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.addr import EndpointAddr, PeerHint, SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.group_keys import MESSAGE_BYTES, NONCE_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
@@ -58,7 +58,7 @@ def invite(topic: Topic, own_ticket: str, peers: PeerPool, *, for_keeper: bool) 
             author_per_s=settings.author_per_s,
             schemes=list(plan.schemes) if plan else None,
             rendezvous_secret=plan.secret if plan else None,
-            members=_members(topic, own_ticket, peers),
+            members=members_to_dial(topic, own_ticket, peers),
             forever_bytes=limits.forever_bytes if limits else 0,
             state_bytes=settings.state_bytes or 0,
         )
@@ -85,7 +85,7 @@ def invite_to_group(
             seed=seed,
             expires_ms=expires_ms,
             schemes=list(settings.rendezvous.schemes) if settings.rendezvous else None,
-            members=_members(topic, own_ticket, peers),
+            members=members_to_dial(topic, own_ticket, peers),
         )
     )
 
@@ -133,7 +133,7 @@ def accept(invitation: Invitation | GroupInvitation, config: Config) -> JoinRequ
 
 
 def _accept_group(invitation: GroupInvitation, config: Config) -> JoinRequest:
-    role, seed, schemes = invitation.role, invitation.seed, invitation.schemes
+    role, seed = invitation.role, invitation.seed
     keys = GroupKeys(
         invitation.topic,
         is_keeper=role == "keeper",
@@ -142,19 +142,29 @@ def _accept_group(invitation: GroupInvitation, config: Config) -> JoinRequest:
         nonce=os.urandom(NONCE_BYTES),
     )
     keys.expires_ms, keys.is_saved = invitation.expires_ms, False
+    return group_request(keys, invitation.name, invitation.schemes, invitation.hints, config)
+
+
+def group_request(
+    keys: GroupKeys,
+    name: str | None,
+    schemes: list[Scheme] | None,
+    hints: tuple[PeerHint, ...],
+    config: Config,
+) -> JoinRequest:
+    """Return how to join a group with these keys."""
     plan = None if schemes is None else Plan(tuple(schemes if config.rendezvous.schemes else ()), None)
     settings = TopicSettings(
-        *(keys.topic_id, invitation.name, Mode.SIGNED, MESSAGE_BYTES, keys),
+        *(keys.topic_id, name, Mode.SIGNED, MESSAGE_BYTES, keys),
         rendezvous=plan,
         history=HistoryLimits.forever(),
         state_bytes=STATE_BYTES,
     )
-    return JoinRequest(
-        keys.topic_id, settings.name, invitation.hints, None, None, keys=keys, invited=settings
-    )
+    return JoinRequest(keys.topic_id, name, hints, None, None, keys=keys, invited=settings)
 
 
-def _members(topic: Topic, own_ticket: str, peers: PeerPool) -> list[bytes]:
+def members_to_dial(topic: Topic, own_ticket: str, peers: PeerPool) -> list[bytes]:
+    """Return the members that an invitation names."""
     # Peers that the host named come first, because a keeper among them is the most likely to be there.
     named = [peer for peer in topic.bootstrap if peer in topic.join.neighbors]
     others = [

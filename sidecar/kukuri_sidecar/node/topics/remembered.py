@@ -70,6 +70,7 @@ class RememberedGroup(Struct, frozen=True):
     ticket_hex: _Seed
     person_hex: _Seed
     nonce_hex: Annotated[str, Meta(pattern=r"^([0-9a-f]{2}){0,16}\Z")]
+    bound_hex: Annotated[str, Meta(pattern=r"^[0-9a-f]{192}\Z")] | msgspec.UnsetType = msgspec.UNSET
 
     def __repr__(self) -> str:
         return "RememberedGroup()"
@@ -100,6 +101,7 @@ class RememberedTopic(Entry, frozen=True):
     joined_at_ms: int | msgspec.UnsetType = msgspec.UNSET
     expected_ms: int | msgspec.UnsetType = msgspec.UNSET
     lineup: Lineup | msgspec.UnsetType = msgspec.UNSET
+    account: str | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
@@ -126,8 +128,15 @@ class RememberedTopic(Entry, frozen=True):
             joined_at_ms=settings.joined_at_ms or msgspec.UNSET,
             expected_ms=topic.expected_ms // EXPECTED_STEP_MS * EXPECTED_STEP_MS or msgspec.UNSET,
             lineup=topic.lineup or msgspec.UNSET,
+            account=settings.account or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
-            group=RememberedGroup(keys.is_keeper, keys.ticket.hex(), keys.person.hex(), keys.nonce.hex())
+            group=RememberedGroup(
+                keys.is_keeper,
+                keys.ticket.hex(),
+                keys.person.hex(),
+                keys.nonce.hex(),
+                keys.bound.hex() or msgspec.UNSET,
+            )
             if isinstance(keys, GroupKeys)
             else msgspec.UNSET,
         )
@@ -152,6 +161,7 @@ class RememberedTopic(Entry, frozen=True):
             free_files=self.free_files or False,
             index=self.index or (),
             joined_at_ms=self.joined_at_ms or None,
+            account=self.account or None,
         )
 
     @property
@@ -164,6 +174,7 @@ class RememberedTopic(Entry, frozen=True):
                 ticket=bytes.fromhex(group.ticket_hex),
                 person=bytes.fromhex(group.person_hex),
                 nonce=bytes.fromhex(group.nonce_hex),
+                bound=bytes.fromhex(group.bound_hex or ""),
             )
         return TopicKeys(bytes.fromhex(self.private.secret_hex)) if self.private else None
 

@@ -48,6 +48,7 @@ class TopicSettings(Struct, frozen=True):
     free_files: FreeFiles = False
     joined_at_ms: int | None = None  # None if a release that did not note the time has joined the topic.
     index: tuple[str, ...] = ()  # The fields of messages that this node indexes, once it has a history.
+    account: str | None = None  # Only the home of an account has it: this device's ledger, in base64.
 
     @property
     def frees_files(self) -> bool:

@@ -124,6 +124,7 @@ class Topics(Service):
         # Topics that were left with ``forget=False``; a later join resumes them with their settings.
         self._paused: dict[TopicId, Topic] = {}
         self._locks: WeakValueDictionary[TopicId, anyio.Lock] = WeakValueDictionary()
+        self.hidden: TopicId | None = None  # The home of an account, which the host neither sees nor names.
         self.counters = TopicTotals()
         self.traces = Traces() if traces is None else traces
         self.streams = streams = TopicStreams(peers, config)
@@ -297,7 +298,7 @@ class Topics(Service):
         series = Series.NEIGHBORS if neighbors_only else Series.KEPT if keep else Series.LIVE_ONLY
         topic = self._topics.get(topic_id)
         message = Outgoing(payload, series, queue, queue_ttl_s, confirm, to_person)
-        if topic is None or topic.is_leaving:
+        if topic is None or topic.is_leaving or topic.settings.account:
             raise UnknownTopic("this topic is not joined")
         if topic.access.name == "keeper":
             raise ModeMismatch("a keeper cannot write: join with a member's invitation")
@@ -314,7 +315,7 @@ class Topics(Service):
         return [
             self._info(known[topic_id], now)
             for topic_id in (known if topic_ids is None else topic_ids)
-            if topic_id in known
+            if topic_id in known and topic_id != self.hidden
         ]
 
     def find(self, topic_id: TopicId) -> Topic | None:
@@ -322,8 +323,8 @@ class Topics(Service):
         return self._topics.get(topic_id) or self._paused.get(topic_id)
 
     def require(self, topic_id: TopicId) -> Topic:
-        """Return a joined or paused topic. Raises UnknownTopic."""
-        if topic := self.find(topic_id):
+        """Return a joined or paused topic of the host. Raises UnknownTopic."""
+        if (topic := self.find(topic_id)) and not topic.settings.account:
             return topic
         raise UnknownTopic("this topic is not joined")
 
@@ -334,8 +335,7 @@ class Topics(Service):
 
     def roles_of(self, peer: EndpointId) -> dict[str, Role]:
         """Return what a peer has proved to be in our private topics, by topic id in hex."""
-        topics = self._topics.values()
-        return {topic.topic_id.hex(): topic.roles[peer] for topic in topics if peer in topic.roles}
+        return {topic.topic_id.hex(): topic.roles[peer] for topic in self._shown() if peer in topic.roles}
 
     def observable(self) -> Sequence[str]:
         """Say what private topics do not hide and what presence shows, if we use them."""
@@ -385,7 +385,7 @@ class Topics(Service):
 
     def states(self) -> Counter[TopicState]:
         """Count the topics in each state."""
-        states = Counter(topic.join.state for topic in self._topics.values())
+        states = Counter(topic.join.state for topic in self._shown())
         states[TopicState.PAUSED] = len(self._paused)
         return states
 
@@ -400,7 +400,7 @@ class Topics(Service):
             for part in topic.parts:
                 fullest |= {name: max(one, fullest.get(name, one)) for name, one in part.fill().items()}
         return {
-            "topics": (len(self._topics) + len(self._paused), self._config.limits.topics),
+            "topics": (len(self._shown()) + len(self._paused), self._config.limits.topics),
             "topic_traces": (len(self.traces), MAX_TRACES),
             **fullest,
             **self._turns.fill(),
@@ -413,7 +413,7 @@ class Topics(Service):
     @property
     def queued_messages(self) -> tuple[int, ...]:
         """For each topic, the number of messages that are queued until the topic has a neighbour."""
-        return tuple(len(topic.queue) for topic in self._topics.values())
+        return tuple(len(topic.queue) for topic in self._shown())
 
     def remembered(self, *, all_of_them: bool = False) -> Sequence[RememberedTopic]:
         """Return the topics to restore after a restart, or every topic if ``all_of_them`` is True."""
@@ -494,6 +494,9 @@ class Topics(Service):
 
     # --- private methods -------------------------------------------------------------------------------
 
+    def _shown(self) -> Sequence[Topic]:
+        return [topic for topic in self._topics.values() if not topic.settings.account]
+
     def _lock_of(self, topic_id: TopicId) -> anyio.Lock:
         """Return what keeps the joins and leaves of one topic in the order of the calls."""
         return self._locks.setdefault(topic_id, anyio.Lock(fast_acquire=True))
@@ -518,7 +521,8 @@ class Topics(Service):
     def _require_room(self, topic: Topic) -> None:
         maximum = self._config.limits.topics
         others = len(self._topics) + len(self._paused) - (topic.topic_id in self._paused)
-        if not topic.is_open and others >= maximum:
+        others -= self.hidden in self._topics
+        if not (topic.is_open or topic.settings.account) and others >= maximum:
             raise LimitReached(
                 "too many topics are joined: leave one, or raise limits.topics",
                 limit="topics",

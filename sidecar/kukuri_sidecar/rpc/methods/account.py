@@ -23,13 +23,13 @@ from kukuri_sidecar.errors import (
     InvitationExpired,
     ModeMismatch,
     NotPermitted,
+    Removed,
     StorageError,
     UnknownMember,
     UnknownTopic,
 )
 from kukuri_sidecar.events import AccountStanding, Unlocked
 from kukuri_sidecar.rpc.call import Call
-from kukuri_sidecar.rpc.methods.invitations import own_ticket
 from kukuri_sidecar.rpc.methods.values import invalid, read_endpoint_id, read_peer, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
@@ -178,7 +178,7 @@ def account_get(call: Call) -> AccountResult:
     return _shown(call)
 
 
-@rpc("account.unlock", errors=(ModeMismatch, StorageError))
+@rpc("account.unlock", errors=(ModeMismatch, Removed, StorageError))
 async def account_unlock(call: Call, params: AccountUnlockParams) -> AccountResult:
     """Let this device link, remove and release devices for ten minutes, or until the process ends.
 
@@ -198,7 +198,7 @@ async def account_lock(call: Call) -> AccountResult:
 @rpc("account.link", errors=_ERRORS)
 async def account_link(call: Call, params: AccountLinkParams) -> AccountLinkResult:
     """Make a link for one device or keeper. A device's link works while this one is unlocked and online."""
-    return AccountLinkResult(await call.server.node.accounts.require().link(params.role, own_ticket(call)))
+    return AccountLinkResult(await call.server.node.accounts.require().link(params.role))
 
 
 @rpc("account.join", errors=(ModeMismatch, InvalidPeer, InvitationExpired, StorageError))

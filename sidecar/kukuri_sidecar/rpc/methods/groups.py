@@ -32,7 +32,6 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.events import GroupDoubt
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.filters import IndexParam, read_index
-from kukuri_sidecar.rpc.methods.invitations import own_ticket
 from kukuri_sidecar.rpc.methods.values import invalid, literal, page_of, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
@@ -408,7 +407,7 @@ async def group_export(call: Call, params: GroupExportParams) -> GroupExportResu
     if not has_left and _admitted(call, params).group.stored_key is None:
         raise NotPermitted("this device does not hold its person's key", needs="person_key")
     recovery = invite_to_group(
-        topic, own_ticket(call), call.server.node.peers, "person", group.keys.person, 0
+        topic, call.server.node.own_ticket(), call.server.node.peers, "person", group.keys.person, 0
     )
     if params.forget:
         await membership.conversations.secure()

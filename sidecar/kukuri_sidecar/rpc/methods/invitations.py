@@ -94,7 +94,7 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
     topic.expect(expires_ms)
     if membership := node.groups.open.get(topic.topic_id):
         name, seed = membership.group.invite(params.role, params.uses or 1, expires_ms)
-        text = invite_to_group(topic, own_ticket(call), node.peers, params.role, seed, expires_ms)
+        text = invite_to_group(topic, node.own_ticket(), node.peers, params.role, seed, expires_ms)
 
         async def once_saved() -> TopicInviteResult:
             await membership.commit()
@@ -107,17 +107,8 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
         raise ModeMismatch(
             "only a group has device links and invitations that expire: make one with group.create"
         )
-    text = invite(topic, own_ticket(call), node.peers, for_keeper=params.role == "keeper")
+    text = invite(topic, node.own_ticket(), node.peers, for_keeper=params.role == "keeper")
     return TopicInviteResult(text)
-
-
-def own_ticket(call: Call) -> str:
-    """Return this node's ticket, even before it knows an address."""
-    from kukuri_sidecar.wire.addr import EndpointAddr
-    from kukuri_sidecar.wire.ticket import encode_ticket
-
-    node = call.server.node
-    return node.local.ticket("iroh", "all")[0] or encode_ticket(EndpointAddr(node.endpoint_id, (), ()))
 
 
 def read_invitation(text: str, config: Config, path: str) -> JoinRequest:

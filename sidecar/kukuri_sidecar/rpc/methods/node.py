@@ -132,7 +132,9 @@ async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityR
     """
     require_own_key(call.server.node)
     if call.server.node.groups.open:
-        raise ModeMismatch("a new key would lock this node out of its groups: leave them first")
+        raise ModeMismatch(
+            "a new key would lock this node out of its groups or its account: leave them first"
+        )
     before = call.server.node.endpoint_id
     node = await call.server.rotate(call, await find_key(params.pow_bits))
     return IdentityRotateResult(endpoint_id=node.endpoint_id.hex(), previous_endpoint_id=before.hex())

@@ -341,10 +341,11 @@ def peer_list(call: Call, params: PeerListParams) -> PeerListResult:
         and (topic_id is None or topic_id in peer.topics)
     ]
     page, cursor = page_of(peers, lambda peer: peer.endpoint_id, params.limit, params.cursor)
-    return PeerListResult(peers=[_peer_info(peer) for peer in page], cursor=cursor)
+    hidden = call.server.node.topics.hidden
+    return PeerListResult(peers=[_peer_info(peer, hidden) for peer in page], cursor=cursor)
 
 
-def _peer_info(peer: peer_info.PeerStatus) -> PeerInfo:
+def _peer_info(peer: peer_info.PeerStatus, hidden: bytes | None) -> PeerInfo:
     opinion = peer.standing.opinion
     return PeerInfo(
         endpoint_id=peer.endpoint_id.hex(),
@@ -353,7 +354,7 @@ def _peer_info(peer: peer_info.PeerStatus) -> PeerInfo:
         path=literal(peer.path),
         address=text(peer.address),
         rtt_ms=peer.rtt_ms,
-        topics=[topic_id.hex() for topic_id in peer.topics],
+        topics=[topic_id.hex() for topic_id in peer.topics if topic_id != hidden],
         connected_ms=peer.connected_ms,
         retry_at_ms=peer.retry_at_ms,
         last_error=peer.last_error,

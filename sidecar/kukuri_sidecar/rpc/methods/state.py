@@ -24,6 +24,7 @@ from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.account.store import Store
     from kukuri_sidecar.node.shared_state.host_calls import HostCall
     from kukuri_sidecar.node.shared_state.replica import Replica
 
@@ -223,7 +224,7 @@ def state_list(call: Call, params: StateListParams) -> StateListResult | Awaitab
     return _in_turn(state, read)
 
 
-def _in_turn(state: Replica, read: Callable[[], _R]) -> _R | Awaitable[_R]:
+def _in_turn(state: Replica | Store, read: Callable[[], _R]) -> _R | Awaitable[_R]:
     """A read sees the writes that were sent before it."""
     results: list[_R] = []
 
@@ -236,8 +237,11 @@ def _in_turn(state: Replica, read: Callable[[], _R]) -> _R | Awaitable[_R]:
     return later(waiting) if waiting else results[-1]
 
 
-def _state(call: Call, topic_id: str) -> Replica:
-    return call.server.node.shared_states.of(read_topic_id(topic_id, "topic_id"))
+def _state(call: Call, topic_id: str) -> Replica | Store:
+    node, wanted = call.server.node, read_topic_id(topic_id, "topic_id")
+    if (account := node.accounts.current) and wanted == account.store.topic_id:
+        return account.store
+    return node.shared_states.of(wanted)
 
 
 def _write(

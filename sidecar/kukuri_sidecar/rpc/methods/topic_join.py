@@ -305,6 +305,8 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
 
     node = call.server.node
     base = await _which_topic(params, node.context.config)
+    if (account := node.accounts.current) and base.topic_id in (account.store.topic_id, node.topics.hidden):
+        raise ModeMismatch("this is the account's own topic: pass its `store` to state.* without joining")
     options = {
         "bootstrap": base.bootstrap + tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap)),
         "mode": params.mode and Mode(params.mode),

@@ -181,6 +181,8 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 
     topic_id = read_topic_id(params.topic_id, "topic_id")
+    if topic_id == call.server.node.topics.hidden:
+        raise UnknownTopic("this topic is not joined")
     following = call.server.node.history.following
     if params.cursor_prefix is not None and following.release(topic_id, params.cursor_prefix):
         return TopicLeaveResult(state=literal(call.server.node.topics.list([topic_id])[0].state))

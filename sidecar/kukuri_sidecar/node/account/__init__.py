@@ -1,0 +1,6 @@
+"""Accounts: groups follow the person (docs/reference/accounts.md).
+
+``service`` is all that a node without an account imports. ``account`` answers the host and runs the rules of
+``proto.group.account``, whose ``driver`` reaches the groups and the disk. ``entering`` joins the home, and
+``store`` shows the person's settings.
+"""

@@ -1,0 +1,264 @@
+"""Runs an account's rules after each change, answers the host, and locks when the time is up."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+from typing import Any, Literal
+
+import anyio
+from msgspec.structs import replace
+
+from kukuri_sidecar.common_types import hex_or_none
+from kukuri_sidecar.errors import ModeMismatch, NotPermitted, SidecarError, StorageError
+from kukuri_sidecar.events import AccountChangedEvent, Event, StateChangedEvent, StateSyncedEvent
+from kukuri_sidecar.node.account.driver import NodeDriver
+from kukuri_sidecar.node.account.entering import read_secret, refusal
+from kukuri_sidecar.node.account.store import Store
+from kukuri_sidecar.node.groups.service import Groups
+from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
+from kukuri_sidecar.node.topics.inviting import invite_to_group
+from kukuri_sidecar.node.topics.leaving import CONNECT_S
+from kukuri_sidecar.proto.group.account import core
+from kukuri_sidecar.proto.group.account.removing import Removal
+from kukuri_sidecar.wire.ids import TopicId
+
+GATHER_S = 0.1  # Changes come in bursts, and each round of work looks at all groups.
+FIRST_RETRY_S, LAST_RETRY_S = 0.5, 10.0
+CLOCK_S = 1.0  # Timers stand still in a sleep, so an unlocked account looks at the date this often.
+SYNC_S, HEARING_S = 2.0, 3.0  # A removal waits at most this long before it is made, and after.
+KEEPER_LINK_MS = 7 * 86_400_000
+KEYLESS = "this device lacks the person's key of these groups, so it cannot link or remove devices there: {}"
+UNHEARD = "no other device or keeper is online, so the account goes on listing this device"
+
+
+class Account:
+    """This device's account, from the join of its home until ``close``."""
+
+    def __init__(self, groups: Groups, home: TopicId, own_ticket: Callable[[], str]) -> None:
+        self._groups, self._context, self._own_ticket = groups, groups.context, own_ticket
+        self._driver = driver = NodeDriver(groups, home, own_ticket)
+        self._rules = core.Account(driver, driver.home.group, driver.ledger)
+        self.store = Store(driver.state, self._rules.require_writer)
+        self._working, self._woken = anyio.Lock(), anyio.Event()
+        self._is_closed = False
+        self._locks_at, self._locks_at_ms = inf, 0
+        self._trouble: str | None = None  # Why the latest round of work has failed.
+        self._told: dict[str, Any] = {}
+        groups.follower = self
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether this device has never got into the account, so that another join loses nothing."""
+        driver = self._driver
+        has_keys = bool(driver.home.group.keyring.secrets)
+        return not driver.state.store.size_bytes and (driver.ledger.is_recovering or not has_keys)
+
+    async def run(self) -> None:
+        """Work after each change, and ever more rarely while something is missing."""
+        retry_s = FIRST_RETRY_S
+        while not self._is_closed:
+            self._woken, is_waiting = anyio.Event(), True
+            with suppress(SidecarError):  # ``describe`` shows it.
+                is_waiting = await self._work()
+            with anyio.move_on_after(retry_s if is_waiting else inf):
+                await self._woken.wait()
+            retry_s = FIRST_RETRY_S if self._woken.is_set() else min(2 * retry_s, LAST_RETRY_S)
+            await anyio.sleep(GATHER_S)
+
+    def close(self) -> None:
+        """Lock, and begin no further work."""
+        self._lock()
+        self._is_closed, self._groups.follower = True, None
+
+    async def stop(self, deadline: float) -> None:
+        """Close, and wait for the work that has begun."""
+        self.close()
+        with anyio.CancelScope(deadline=deadline), suppress(StorageError):
+            async with self._working:
+                await self._driver.save_ledger()
+
+    # --- what happens in the node --------------------------------------------------------------------------
+
+    def wake(self) -> None:
+        """Have the rules look at everything again."""
+        self._woken.set()
+
+    def heard(self, event: Event) -> None:
+        """Take an event of the home. The host gets only those of its settings."""
+        if isinstance(event, StateChangedEvent):
+            self._context.emit(self.store.changed(event))
+        elif isinstance(event, StateSyncedEvent):
+            self._context.emit(replace(event, topic_id=self.store.topic_id.hex()))
+        else:
+            return
+        self.wake()
+
+    async def leaving(self, room: TopicId) -> None:
+        """Save that the host leaves a group, or the account would bring it back."""
+        if room != self._driver.dropping:
+            self._rules.leaving(room)
+            with suppress(StorageError):  # Leaving is how a full disk is freed.
+                await self._driver.save_ledger()
+
+    # --- for the host --------------------------------------------------------------------------------------
+
+    def describe(self) -> dict[str, Any]:
+        """Return the result of `account.get`."""
+        status, home = self._checked().status(), self._driver.home
+        is_in = status.standing in ("active", "held")
+        is_refused = status.standing == "waiting" and not home.group.is_in
+        return {
+            "standing": home.group.standing if is_refused else status.standing,
+            "unlocked": self._rules.is_unlocked,
+            "devices": [{"endpoint_id": key.hex(), "standing": one} for key, one in status.devices.items()],
+            "keepers": [one.hex() for one in home.people.keepers],
+            "rooms": [
+                room._asdict()
+                | {
+                    "topic_id": room.topic_id.hex(),
+                    "person": hex_or_none(room.person),
+                    "left_by": [one.hex() for one in room.left_by],
+                }
+                for room in status.rooms
+            ],
+            "store": self.store.topic_id.hex() if is_in else None,
+            "note": self._trouble or status.note,
+        }
+
+    async def begin(self, secret: bytes) -> None:
+        """Do the first work after a join, which has unlocked if it had the secret."""
+        if secret:
+            self._unlock(secret)
+        await self._work()
+
+    async def unlock(self, recovery: str) -> None:
+        """Raises InvalidParams, Removed or StorageError."""
+        try:
+            self._unlock(read_secret(recovery, "recovery"))
+        except NotPermitted as error:
+            raise refusal("recovery", error.message) from None
+        await self._work()
+
+    async def lock(self) -> None:
+        """Finish what needs the secret, and forget it even if that fails."""
+        try:
+            await self._work()
+        finally:
+            self._lock()
+        await self._work()
+
+    async def link(self, role: Literal["device", "keeper"]) -> str:
+        """Return the text of a link, once it is saved."""
+        home, around = self._driver.home, (self._own_ticket(), self._groups.peers)
+        expires_ms = self._locks_at_ms if role == "device" else self._context.wall_ms() + KEEPER_LINK_MS
+        _, seed = self._checked().link(role, expires_ms)
+        home.topic.expect(expires_ms)
+        await home.commit()
+        if role == "keeper":
+            return invite_to_group(home.topic, *around, role, seed, expires_ms)
+        # It names no expiry, as the other clock may be off by more than these few minutes.
+        return ACCOUNT_PREFIX + invite_to_group(home.topic, *around, "member", seed, 0).removeprefix(PREFIX)
+
+    async def remove(self, device: bytes) -> Removal:
+        """Catch up, remove a device everywhere, and wait for those who can hear of it now."""
+        rules = self._checked()
+        await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
+        self._checked().remove(device)
+        await self._work()
+        await _wait(
+            HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
+        )
+        return self._checked().removal(device)
+
+    async def add_room(self, room: TopicId) -> None:
+        """Share a local group, or enter an offered one."""
+        self._checked().add(room)
+        await self._work()
+
+    async def release(self, device: bytes) -> None:
+        """Let a held device get groups."""
+        self._checked().release(device)
+        await self._work()
+
+    async def leave(self) -> str | None:
+        """Store the keys that we can open, close, and return a warning. The caller erases the home."""
+        async with self._working:
+            status, (plan, keyless) = self._checked().status(), self._rules.leave()
+            await self._driver.carry_out(plan, self._rules.obstacles)
+            self.close()
+        for group in self._driver.groups().values():
+            group.keeps_person = False
+        names = [repr(one.name or one.topic_id.hex()) for one in status.rooms if one.topic_id in keyless]
+        notes, home = [KEYLESS.format(", ".join(names))] if names else [], self._driver.home
+        has_others = len(home.group.roster.active) > 2  # The paper device is one.
+        if home.group.is_in and has_others and not home.topic.join.neighbors:
+            notes.append(UNHEARD)
+        return "; ".join(notes) or None
+
+    # --- private methods -----------------------------------------------------------------------------------
+
+    async def _work(self) -> bool:
+        """Carry out one plan, and return whether waiting can bring more work."""
+        async with self._working:
+            try:
+                if not self._driver.state.is_whole:
+                    raise StorageError("the account's file cannot be read: see health.get", operation="read")
+                plan = self._checked().work()
+                await self._driver.carry_out(plan, self._rules.obstacles)
+            except SidecarError as error:
+                self._tell(error.message)
+                raise
+            except BaseException:  # If the host has cancelled its call, ``run`` finishes the work.
+                self.wake()
+                raise
+            self._tell(None)
+            if plan.keys:
+                self.wake()
+            return plan.is_waiting
+
+    def _tell(self, trouble: str | None) -> None:
+        self._trouble = trouble
+        if not self._is_closed and (now := self.describe()) != self._told:
+            self._told = now
+            self._context.emit(AccountChangedEvent(now["standing"], now["unlocked"]))
+            self.wake()  # After a call of the host, ``run`` may have something to retry.
+
+    def _is_catching_up(self, room: TopicId) -> bool:
+        topic = self._groups.open[room].topic
+        is_connecting = topic.join.candidates and anyio.current_time() < topic.opened_at + CONNECT_S
+        return bool(
+            topic.is_open and (topic.join.neighbors or is_connecting)
+        ) and not self._driver.has_caught_up(room)
+
+    def _unlock(self, secret: bytes) -> None:
+        self._checked().unlock(secret)
+        now = anyio.current_time()
+        self._locks_at = now + core.UNLOCKED_S
+        self._locks_at_ms = self._context.wall_ms() + int(1000 * core.UNLOCKED_S)
+        self._watch_clock(now)
+
+    def _watch_clock(self, now: float) -> None:
+        if self._checked().is_unlocked:
+            self._context.timer_queue.set(self, now + CLOCK_S, self._watch_clock)
+
+    def _checked(self) -> core.Account:
+        """Return the rules, locked if either clock says so: one stops in a sleep, the other can be set."""
+        if self._is_closed:
+            raise ModeMismatch("this device has left its account, or is shutting down")
+        is_over = anyio.current_time() >= self._locks_at or self._context.wall_ms() >= self._locks_at_ms
+        if is_over and self._rules.is_unlocked:
+            self._lock()
+        return self._rules
+
+    def _lock(self) -> None:
+        self._context.timer_queue.cancel(self)
+        self._rules.lock()
+        self.wake()
+
+
+async def _wait(most_s: float, is_due: Callable[[], bool]) -> None:
+    with anyio.move_on_after(most_s):
+        while is_due():  # noqa: ASYNC110 - no single event covers all groups
+            await anyio.sleep(GATHER_S)

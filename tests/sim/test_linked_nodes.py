@@ -1,0 +1,380 @@
+"""Accounts on whole nodes: the driver, the disk, and what the host sees."""
+
+import json
+import logging
+from asyncio import gather, sleep
+from base64 import b64decode, b64encode
+
+import msgspec
+import pytest
+
+from kukuri_sidecar.errors import (
+    InvalidParams,
+    LimitReached,
+    ModeMismatch,
+    NotAdmitted,
+    NotPermitted,
+    UnknownTopic,
+)
+from kukuri_sidecar.node.account.store import STORE_BYTES
+from kukuri_sidecar.node.backup.restoring import restore
+from kukuri_sidecar.node.backup.writing import back_up
+from kukuri_sidecar.wire.account_secret import decode_secret, derive
+from peers import released
+from sim.town.stories import WAYS
+from sim.town.system import OURS, released_program
+from sim.town.town import in_town
+
+
+async def start(town, config=WAYS["no DHT"], **options):
+    laptop = await town.laptop(config, **options).start()
+    await sleep(2)
+    return laptop
+
+
+async def until(read, wanted, patience_s=90):
+    for _ in range(2 * patience_s):
+        if (found := await read()) == wanted:
+            break
+        await sleep(0.5)
+    assert found == wanted
+
+
+async def get(laptop, field):
+    return (await laptop.call("account.get"))[field]
+
+
+async def shows(laptop, **statuses):
+    async def read():
+        return {one["name"]: one["status"] for one in await get(laptop, "rooms")}
+
+    await until(read, statuses)
+
+
+async def standings(laptop):
+    return {one["endpoint_id"]: one["standing"] for one in await get(laptop, "devices")}
+
+
+async def group(owner, name, *guests):
+    topic = (await owner.call("group.create", name=name))["topic_id"]
+    for guest in guests:
+        await guest.call("topic.join", **await owner.invite(topic))
+        await guest.call("group.wait", topic_id=topic)
+    return topic
+
+
+async def members(laptop, topic, field):
+    return (await laptop.call("group.members", topic_id=topic))[field]
+
+
+async def sees(laptop, topic, *persons):
+    async def read():
+        return sorted(sorted(one["devices"]) for one in await members(laptop, topic, "people"))
+
+    await until(read, sorted(sorted(one.id for one in devices) for devices in persons))
+
+
+async def link(first, second):
+    await second.call("account.join", secret=(await first.call("account.link"))["link"])
+    await until(lambda: get(second, "standing"), "active")
+
+
+async def family(town, friend=OURS):
+    """Ada has linked her laptop, and both devices are in Ben's group."""
+    ada, laptop, ben = await gather(start(town), start(town), start(town, program=friend))
+    topic = await group(ben, "club", ada)
+    recovery = (await ada.call("account.create"))["recovery"]
+    await link(ada, laptop)
+    await shows(laptop, club="in")
+    return ada, laptop, ben, topic, recovery
+
+
+async def restart(laptop):
+    await laptop.kill()
+    await laptop.start()
+
+
+async def put(laptop, key, value):
+    store = await get(laptop, "store")
+    return await laptop.call("state.set", topic_id=store, key=key, value_b64=b64encode(value).decode())
+
+
+async def settings(laptop):
+    page = await laptop.call("state.list", topic_id=await get(laptop, "store"))
+    return {one["key"]: b64decode(one["value_b64"]) for one in page["entries"]}
+
+
+def events(laptop, kind):
+    return [one for one in msgspec.to_builtins(laptop.events) if one["type"] == kind]
+
+
+def disk(laptop):
+    return b"".join(one.read_bytes() for one in laptop._profile.rglob("*") if one.is_file())
+
+
+@in_town
+async def test_groups_follow_both_ways_and_leaving_affects_one_device(town):
+    ada, laptop, ben, club, _ = await family(town)
+    assert club in {one["topic_id"] for one in events(laptop, "topic.state")}
+    await ada.call("account.lock")
+    choir = await group(ben, "choir", laptop)
+    await shows(ada, club="in", choir="in")
+    await sees(ben, choir, [ben], [ada, laptop])
+    await laptop.call("topic.leave", topic_id=club)
+    await restart(laptop)
+    await sleep(20)
+    await shows(laptop, club="offered", choir="in")
+    await sees(ben, club, [ben], [ada])
+    await laptop.call("account.add", topic_id=club)
+    await sees(ben, club, [ben], [ada, laptop])
+    assert "club" in (await laptop.call("account.leave"))["note"]
+    assert events(laptop, "account.changed")[-1]["standing"] is None
+    await until(lambda: standings(ada), {ada.id: "active", laptop.id: "left"})
+    await restart(laptop)
+    assert (await get(laptop, "standing"), await members(laptop, club, "standing")) == (None, "active")
+
+
+@in_town
+async def test_earlier_groups_stay_local_until_they_are_added(town):
+    ada, laptop = await gather(start(town), start(town))
+    diary = await group(laptop, "diary")
+    await ada.call("account.create")
+    await link(ada, laptop)
+    await restart(laptop)
+    await sleep(20)
+    assert await get(ada, "rooms") == []
+    await shows(laptop, diary="local")
+    await laptop.call("account.add", topic_id=diary)
+    await shows(ada, diary="in")
+
+
+@pytest.mark.parametrize("hands_over", [True, False])
+@in_town
+async def test_private_conversations_follow_if_wanted(town, hands_over):
+    ada, laptop, ben = await gather(start(town), start(town), start(town))
+    club = await group(ben, "club", ada)
+    person = await members(ada, club, "person")
+    await ben.call("group.send_private", topic_id=club, person=person, payload_b64="aGk=")
+    await ada.call("account.create", private_messages=hands_over)
+    await link(ada, laptop)
+    await shows(laptop, club="in")
+    await sleep(15)
+    assert (await laptop.call("topic.count", topic_id=club, with_person=True))["count"] == hands_over
+
+
+@in_town
+async def test_a_removal_reaches_every_group(town):
+    ada, laptop, ben, club, recovery = await family(town)
+    choir, paused = await group(ben, "choir", laptop), await group(ben, "paused", ada)
+    for one in (ada, laptop):
+        await shows(one, club="in", choir="in", paused="in")
+    await ada.call("topic.leave", topic_id=paused, forget=False)
+    await ada.call("account.lock")
+    with pytest.raises(NotPermitted):
+        await ada.call("account.remove", endpoint_id=laptop.id)
+    await ada.call("account.unlock", recovery=recovery)
+    with pytest.raises(NotPermitted):
+        await ada.call("group.export", topic_id=choir)
+    result = await ada.call("account.remove", endpoint_id=laptop.id)
+    assert result == {"exposed": [choir], "pending": [paused], "unknown": []}
+    await restart(ada)
+    assert (await ada.call("health.get"))["topics"]["paused"] == 1
+    await ada.call("topic.join", topic_id=paused)
+    for topic in (club, choir, paused):
+        await sees(ben, topic, [ben], [ada])
+    assert await standings(ada) == {ada.id: "active", laptop.id: "removed"}
+
+
+@pytest.mark.parametrize(
+    "after_s", [0.3, *(pytest.param(n / 20, marks=pytest.mark.long) for n in (0, 1, 2, 3, 4, 8, 12, 20))]
+)
+@in_town
+async def test_a_group_follows_in_spite_of_kills(town, after_s):
+    ada, laptop, ben, _, _ = await family(town)
+    choir = await group(ben, "choir", ada)
+    for victim in (laptop, ada, laptop):
+        await sleep(after_s)
+        await restart(victim)
+    await shows(laptop, club="in", choir="in")
+    await sees(ben, choir, [ben], [ada, laptop])
+
+
+@in_town
+async def test_no_secret_reaches_a_disk_a_log_or_an_event(town, caplog):
+    caplog.set_level(logging.DEBUG, "kukuri_sidecar")
+    ada, laptop, ben, club, recovery = await family(town)
+    await laptop.call("account.unlock", recovery=recovery)
+    await laptop.call("account.remove", endpoint_id=ada.id)
+    await sleep(6)
+
+    def is_in(secret, data):
+        return any(form in data for form in (secret, secret.hex().encode(), b64encode(secret)))
+
+    told = caplog.text.encode() + msgspec.json.encode(ada.events + laptop.events)
+    root = decode_secret(recovery)
+    for secret in (recovery.encode(), root, derive(root, b"paper"), derive(root, b"owner")):
+        assert not is_in(secret, told + disk(ada) + disk(laptop) + disk(ben))
+    person = ada.sidecar.node.topics.find(bytes.fromhex(club)).keys.person
+    assert (is_in(person, disk(ada)), is_in(person, told + disk(laptop))) == (True, False)
+
+
+@pytest.mark.parametrize("commit", [None, pytest.param(released.SEVENTH, marks=pytest.mark.long)])
+@in_town
+async def test_the_secret_alone_finds_the_keeper_and_the_groups(town, commit):
+    program = released_program(commit) if commit else OURS
+    ada, keeper, ben = [await start(town, {}, program=one) for one in (OURS, program, program)]
+    club = await group(ben, "club", ada)
+    recovery = (await ada.call("account.create"))["recovery"]
+    await keeper.call("topic.join", invitation=(await ada.call("account.link", role="keeper"))["link"])
+    await put(ada, "theme", b"dark")
+    await sleep(20)
+    assert await get(ada, "keepers") == [keeper.id]
+    await ada.kill()
+    new = await start(town, {})
+    assert (await new.call("account.join", secret=recovery))["standing"] == "waiting"
+    await shows(new, club="in")
+    assert await standings(new) == {ada.id: "held", new.id: "active"}
+    assert await settings(new) == {"theme": b"dark"}
+    await new.call("account.remove", endpoint_id=ada.id)
+    await sees(ben, club, [ben], [new])
+
+
+@in_town
+async def test_a_recovery_writes_nothing_before_it_has_caught_up(town):
+    ada, new = await gather(start(town), start(town))
+    await new.call("account.join", secret=(await ada.call("account.create"))["recovery"])
+    with pytest.raises(NotAdmitted):
+        await new.call("state.set", topic_id=await get(ada, "store"), key="a", value_b64="")
+    assert await get(new, "note")
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@in_town
+async def test_a_backup_has_the_account(town, tmp_path, is_new):
+    ada, copy, ben = town.laptop(WAYS["no DHT"]), town.laptop(WAYS["no DHT"]), await start(town)
+
+    async def start_with_own_key(laptop):
+        laptop._seed = None
+        laptop.id = (await laptop.start()).sidecar.node.endpoint_id.hex()
+        await sleep(2)
+
+    await start_with_own_key(ada)
+    club = await group(ben, "club", ada)
+    recovery = (await ada.call("account.create"))["recovery"]
+    await put(ada, "theme", b"dark")
+    await ada.quit()
+    back_up(ada._profile, tmp_path / "backup", None, lambda *_: None, files=False, overwrite=False)
+    warnings = restore(tmp_path / "backup", copy._profile, None, lambda *_: None, new_device=is_new)
+    assert any("recovery secret" in one for one in warnings) == is_new
+    await start_with_own_key(copy)
+    await copy.call("account.unlock", recovery=recovery)
+    await shows(copy, club="in")
+    await until(lambda: get(copy, "standing"), "active")
+    assert await settings(copy) == {"theme": b"dark"}
+    if is_new:
+        await copy.call("account.remove", endpoint_id=ada.id)
+    await restart(copy)
+    assert await get(copy, "standing") == "active"
+    await sees(ben, club, [ben], [copy])
+
+
+@pytest.mark.parametrize("how", ["awake", "asleep", "clock set back"])
+@in_town
+async def test_unlocking_lasts_ten_minutes(town, how):
+    ada = await start(town)
+    await ada.call("account.create")
+    if how == "asleep":
+        ada.sleep()
+        await sleep(601)
+        ada.wake()
+    else:
+        ada.ahead_s -= 3600 * (how != "awake")
+        await sleep(599)
+        assert await get(ada, "unlocked")
+        await sleep(2)
+    with pytest.raises(NotPermitted):
+        await ada.call("account.link")
+    await sleep(2)
+    assert not events(ada, "account.changed")[-1]["unlocked"]
+
+
+@in_town
+async def test_the_host_never_sees_the_home(town):
+    ada, laptop = await start(town, {"enable_dht": False, "limits": {"topics": 1}}), await start(town)
+    await ada.call("account.create")
+    await link(ada, laptop)
+    await group(ada, "notes")
+    await restart(ada)
+    await shows(laptop, notes="in")
+    node, home = ada.sidecar.node, ada.sidecar.node.topics.hidden.hex()
+    assert (len(node.topics.list(None)), node.opened.restored_topics, node.opened.warnings) == (1, 1, ())
+    assert sum((await ada.call("health.get"))["topics"].values()) == 1
+    shown = [await ada.call(one) for one in ("account.get", "peer.list", "privacy.describe", "metrics.get")]
+    assert home not in json.dumps(msgspec.to_builtins([shown, ada.events, laptop.events]))
+    for topic in (home, await get(ada, "store")):
+        for method in ("topic.leave", "topic.invite", "topic.history", "topic.sync", "group.export"):
+            with pytest.raises(UnknownTopic):
+                await ada.call(method, topic_id=topic)
+        with pytest.raises(UnknownTopic):
+            await ada.say(topic, b"hello")
+        with pytest.raises(ModeMismatch):
+            await ada.call("topic.join", topic_id=topic)
+    with pytest.raises(UnknownTopic):
+        await ada.call("state.list", topic_id=home)
+
+
+@in_town
+async def test_settings_are_shared_and_bounded(town):
+    ada, laptop, *_ = await family(town)
+    store = await get(ada, "store")
+    await put(ada, "a", b"")
+    await until(lambda: settings(laptop), {"a": b""})
+    changes = [one for one in events(laptop, "state.changed") if one["topic_id"] == store]
+    assert [entry["key"] for one in changes for entry in one["entries"]] == ["a"]
+    assert [one["version"] for one in changes] == list(range(1, len(changes) + 1))
+    await laptop.kill()
+    value = bytes(STORE_BYTES // 8 - 1)
+    await gather(*(put(ada, key, value) for key in "abcdefg"), put(ada, "h", value[1:]))
+    await put(ada, "i", b"")
+    with pytest.raises(LimitReached):
+        await put(ada, "j", b"")
+    await ada.call("state.delete", topic_id=store, key="a")
+    await put(ada, "k" * 1020, b"")
+    with pytest.raises(InvalidParams):
+        await put(ada, "k" * 1021, b"")
+
+
+@in_town
+async def test_each_string_works_only_in_its_place(town):
+    ada, other = await gather(start(town), start(town))
+    recovery = (await ada.call("account.create"))["recovery"]
+    device, keeper = [(await ada.call("account.link", role=one))["link"] for one in ("device", "keeper")]
+    for text in (recovery, recovery[:-3], device, f" <{device.upper()}> "):
+        for param in ("topic", "invitation"):
+            with pytest.raises(InvalidParams, match=r"account\.join"):
+                await other.call("topic.join", **{param: text})
+    for text in (keeper, (await ada.invite(await group(ada, "club")))["invitation"], device[:-9], "hello"):
+        with pytest.raises(InvalidParams):
+            await other.call("account.join", secret=text)
+    foreign = (await other.call("account.create"))["recovery"]
+    with pytest.raises(InvalidParams, match="another account"):
+        await ada.call("account.unlock", recovery=foreign)
+    with pytest.raises(ModeMismatch):
+        await other.call("account.join", secret=device)
+
+
+@pytest.mark.long
+@in_town
+async def test_0_5_0_opens_the_profile_and_keeps_the_account(town):
+    ada, laptop, ben, club, _ = await family(town)
+    await laptop.quit()
+    laptop.program = town.laptop(program=released_program(released.SEVENTH)).program
+    node = (await laptop.start()).sidecar.node
+    assert ([one.topic_id.hex() for one in node.topics.list(None)], node.opened.warnings) == ([club], ())
+    assert await members(laptop, club, "standing") == "active"
+    await sleep(2)
+    await group(ben, "choir", laptop)
+    await laptop.quit()
+    laptop.program = OURS
+    await laptop.start()
+    await shows(ada, club="in", choir="in")
