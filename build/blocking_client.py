@@ -28,6 +28,7 @@ DIFFERENCES = {
         " Cancelling a read loses no message.": "",
     },
     "streams.py": {},
+    "account.py": {},
     "state.py": {
         " Cancelling a read loses nothing.": "",
         "from another task": "from another thread",

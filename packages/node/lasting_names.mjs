@@ -4,12 +4,12 @@ import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 /** @import { RoomPerson } from "./rooms.d.cts" */
 
 export const MAX_NAME_BYTES = 256; // as for the name of a topic
-const KEY = ".kukuri/name";
+export const NAME_KEY = ".kukuri/name";
 
 /** @param {string} key */
 export const isNameKey = (key) => /^(~[0-9a-f]{64}\/)?\.kukuri\/name$/.test(key);
 /** @param {string} person */
-const keyOf = (person) => `~${person}/${KEY}`;
+const keyOf = (person) => `~${person}/${NAME_KEY}`;
 /** @param {unknown} name */
 const isName = (name) => typeof name === "string" && name !== "" && !/\p{Surrogate}/u.test(name) && new TextEncoder().encode(name).length <= MAX_NAME_BYTES;
 
@@ -18,10 +18,20 @@ const isName = (name) => typeof name === "string" && name !== "" && !/\p{Surroga
  * @param {{ value_b64: string | null }} told
  * @returns {string | null}
  */
-function nameIn({ value_b64 }) {
+export function nameIn({ value_b64 }) {
   const name = value_b64 === null ? null : decode(fromBase64(value_b64));
   return isName(name) ? name : null;
 }
+
+/** @param {string | null} typed */
+export function checkedName(typed) {
+  const name = typeof typed === "string" ? typed.trim().normalize() : typed;
+  if (name !== null && !isName(name)) throw new TypeError(`a name is text of 1 to ${MAX_NAME_BYTES} bytes, or null to remove it`);
+  return name;
+}
+
+/** @param {string} key @param {string | null} name */
+export const nameEntry = (key, name) => ({ key, value_b64: name === null ? null : toBase64(encode(name)) });
 
 export class LastingNames {
   isOn = false;
@@ -32,13 +42,17 @@ export class LastingNames {
   /** @type {{ of: RoomPerson[], named: RoomPerson[] } | null} */
   #people = null;
   #room;
+  #isChosen = false; // The app has set the name in this group, so the account's does not fill in.
+  /** The account's earlier names, which this group may still have. @type {Set<string>} */
+  #outdated = new Set();
+  #adopting = Promise.resolve();
 
   /**
    * `read` is a `state.get` that never joins again, as it runs during a join. `get` and `write` are those of the state.
    * @param {{
    *   group: { view: { standing: string | null, people: RoomPerson[] }, admitted(): Promise<void> },
    *   mine(): string, read(key: string): Promise<any>, get(key: string): Promise<any>, write(entries: object[]): Promise<unknown>,
-   *   renamed(name: string | null): void, changed(): void,
+   *   renamed(name: string | null): void, changed(): void, accountName(): Promise<string | null>, isSynced(): Promise<boolean>,
    * }} room
    */
   constructor(room) {
@@ -63,13 +77,56 @@ export class LastingNames {
 
   /** @param {string | null} name */
   setName(name) {
-    return this.#write(() => `${this.#room.mine()}${KEY}`, name);
+    this.#isChosen = true;
+    return this.#write(() => this.#ownKey, name);
   }
 
   /** @param {string | null} name */
   async rename(name) {
     if (this.#room.group.view.standing === null) throw new Error("only a group can be renamed, as other rooms are found by their name");
-    await this.#write(() => KEY, name);
+    await this.#write(() => NAME_KEY, name);
+  }
+
+  /** Writes the account's new name, unless the person has a different one here. @param {string | null} before @param {string | null} name */
+  async replace(before, name) {
+    if (!this.#isActive) return;
+    const present = await this.#ownName();
+    if (present !== name && (present === null ? await this.#isCurrent() : present === before)) await this.#write(() => this.#ownKey, name);
+  }
+
+  /** Takes the account's name if the person has none here, or still has `before`. @param {string | null} before */
+  adopt(before = null) {
+    if (before && this.#isActive) this.#outdated.add(before);
+    // It fails when the room or the process has ended, or in a page that may only read.
+    return (this.#adopting = this.#adopting.then(() => this.#adopt()).catch(() => {}));
+  }
+
+  async #adopt() {
+    if (!this.#isActive) return;
+    const name = await this.#room.accountName();
+    const isDue = (/** @type {string | null} */ present) => present !== name && (present === null ? !this.#isChosen : this.#outdated.has(present));
+    if (name && isDue(this.#names.get(this.#ownKey) ?? null)) {
+      if (!(await this.#isCurrent())) return;
+      if (isDue(await this.#ownName())) await this.#write(() => this.#ownKey, name);
+    }
+    if (name === (await this.#room.accountName())) this.#outdated.clear();
+  }
+
+  /** Until it has caught up, a device may not know of a name that another has chosen for this group. */
+  async #isCurrent() {
+    return this.#room.group.view.people.flatMap(({ devices }) => devices).length === 1 || (await this.#room.isSynced());
+  }
+
+  async #ownName() {
+    return nameIn(await this.#room.get(this.#ownKey));
+  }
+
+  get #ownKey() {
+    return `${this.#room.mine()}${NAME_KEY}`;
+  }
+
+  get #isActive() {
+    return this.isOn && this.#room.group.view.standing === "active";
   }
 
   /** Reads all names again, after events were lost. */
@@ -89,7 +146,7 @@ export class LastingNames {
 
   async #read() {
     const { standing, people } = this.#room.group.view;
-    const keys = standing === null ? [] : [KEY, ...people.map(({ person }) => keyOf(person))];
+    const keys = standing === null ? [] : [NAME_KEY, ...people.map(({ person }) => keyOf(person))];
     let hasChanged = false;
     for (const key of keys.filter((one) => !this.#fresh.has(one))) {
       this.#fresh.add(key);
@@ -101,9 +158,10 @@ export class LastingNames {
       const name = nameIn(told);
       if (name === (this.#names.get(key) ?? null)) continue;
       this.#names.set(key, name);
-      if (key === KEY) this.#room.renamed(name);
+      if (key === NAME_KEY) this.#room.renamed(name);
       else hasChanged = true;
     }
+    void this.adopt();
     if (!hasChanged) return;
     this.#people = null;
     this.#room.changed();
@@ -115,10 +173,9 @@ export class LastingNames {
    */
   async #write(key, typed) {
     if (!this.isOn) throw new Error("this room keeps no names: pass { names: true } to create, join and remembered");
-    const name = typeof typed === "string" ? typed.trim().normalize() : typed;
-    if (name !== null && !isName(name)) throw new TypeError(`a name is text of 1 to ${MAX_NAME_BYTES} bytes, or null to remove it`);
+    const name = checkedName(typed);
     if (this.#room.group.view.standing !== "active") await this.#room.group.admitted();
-    await this.#room.write([{ key: key(), value_b64: name === null ? null : toBase64(encode(name)) }]);
+    await this.#room.write([nameEntry(key(), name)]);
     await this.refresh([key()]);
   }
 }

@@ -2,13 +2,17 @@
  * `kukuri-sidecar/react`: the stores as hooks, for React 18 and later. A hook whose room is null stays `loading`.
  * @module
  */
-import type { CountOptions, FoldedMessage, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
-import type { FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
+import type { AccountInfo, CountOptions, FoldedMessage, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
+import type { AccountActions, FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
 
 export type { RoomInfo, Snapshot, Status, SyncInfo } from "./stores.d.mts";
 
 /** The remembered rooms, in the order of joining. A node has one such list, and warns unless you pass the same options everywhere. */
 export declare function useRooms<Data = any, Value = any, DataIn = any, ValueIn = any>(node: NodeSource, options?: RoomsOptions<Data, Value, DataIn, ValueIn>): Snapshot<readonly Room<Data, Value, DataIn, ValueIn>[], RoomsActions<Data, Value, DataIn, ValueIn>>;
+/** The person's devices, groups and name. `data.standing` is null without an account. */
+export declare function useAccount(node: NodeSource): Snapshot<AccountInfo | undefined, AccountActions>;
+/** The entries of `node.account.settings` whose keys begin with `prefix`. It is empty without an account. */
+export declare function useSettings<Value = any>(node: NodeSource, prefix?: string): Snapshot<readonly RoomEntry<Value>[]>;
 /** Whether the node is switched offline. */
 export declare function useOffline(node: NodeSource): Snapshot<boolean, OfflineSwitch>;
 /** The room's name, and this device's place in it. */

@@ -10,6 +10,10 @@ const useStore = ({ subscribe, getSnapshot }) => useSyncExternalStore(subscribe,
 
 /** @type {typeof Api.useRooms} */
 export const useRooms = (node, options) => useStore(stores.roomsStore(node, options));
+/** @type {typeof Api.useAccount} */
+export const useAccount = (node) => useStore(stores.accountStore(node));
+/** @type {typeof Api.useSettings} */
+export const useSettings = (node, prefix) => useStore(stores.settingsStore(node, prefix));
 /** @type {typeof Api.useOffline} */
 export const useOffline = (node) => useStore(stores.offlineStore(node));
 /** @type {typeof Api.useRoom} */

@@ -49,6 +49,8 @@ export class Room {
       read: (key) => node.call("state.get", { topic_id, key }),
       get: (key) => this.#state.get(key),
       write: (entries) => this.#state.write(entries),
+      accountName: node.accountName,
+      isSynced: async () => (await node.call("topic.sync", { topic_id, timeout_ms: 0 })).state === "synced",
       renamed: (stored) => this.#emit("name", (this.name = stored ?? name)),
       changed: () => this.#emit("people", this.people),
     });
@@ -504,6 +506,7 @@ export class Room {
         break;
       }
       case "topic.synced":
+        void this.#names.adopt();
         this.#emit("synced", { complete: event.complete, older: event.older });
         break;
       case "topic.marked":

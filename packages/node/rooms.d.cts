@@ -1,4 +1,4 @@
-import type { BlobProgressEvent, ErrorKind, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { BlobProgressEvent, ErrorKind, HistoryParams, Methods, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -600,6 +600,65 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+export interface AccountDevice {
+  id: string;
+  /** A `held` device gets no groups until it is released. */
+  standing: "active" | "held" | "left" | "removed";
+  /** Whether it is this device. */
+  own: boolean;
+}
+
+export interface AccountRoom {
+  id: string;
+  name: string | null;
+  person: string | null;
+  /** `addRoom` enters an `offered` group, and shares a `local` one. */
+  status: "in" | "waiting" | "offered" | "local";
+  /** The devices that have left the group. */
+  leftBy: string[];
+  /** Whether the secret brings the person's key back. */
+  recoverable: boolean;
+  note: string | null;
+}
+
+export interface AccountInfo {
+  /** Null without an account. */
+  standing: Methods["account.get"]["result"]["standing"];
+  unlocked: boolean;
+  name: string | null;
+  /** Explains an obstacle, in English. */
+  note: string | null;
+  devices: AccountDevice[];
+  rooms: AccountRoom[];
+}
+
+/** Makes groups follow the person to each of their devices. */
+export interface Account<Value = any> {
+  /** A map of up to 1 MiB that the person's devices share. It is not for secrets. */
+  readonly settings: Omit<SharedState<Value>, "mine">;
+  get(): Promise<AccountInfo>;
+  /** Makes an account with this device's groups, and returns its recovery secret, which nobody stores. `privateMessages` (true) hands earlier conversations to new devices. */
+  create(options?: { privateMessages?: boolean }): Promise<string>;
+  /** Allows `link`, `remove` and `release` for ten minutes. */
+  unlock(recovery: string): Promise<void>;
+  /** Locks at once, which withdraws unused links for devices. */
+  lock(): Promise<void>;
+  /** Returns a secret string with which one device or keeper joins the account. */
+  link(options?: { role?: "device" | "keeper" }): Promise<string>;
+  /** Takes a link or the recovery secret. Ask the user first: a stranger's link collects the keys of groups that are joined afterwards. */
+  join(secret: string, options?: { peers?: string[]; privateMessages?: boolean }): Promise<void>;
+  /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
+  remove(deviceId: string): Promise<Methods["account.remove"]["result"]>;
+  /** Shares a `local` group with the other devices, or enters an `offered` one. */
+  addRoom(roomId: string): Promise<void>;
+  /** Lets a `held` device get groups again. */
+  release(deviceId: string): Promise<void>;
+  /** Leaves the account and keeps the groups. `note` is a warning in English. */
+  leave(): Promise<{ note: string | null }>;
+  /** Names the person in all groups with the option `names`, except where they have a different name. */
+  setName(name: string | null): Promise<void>;
+}
+
 /** What a `Kukuri` can do in Node and in a page of Tauri alike. */
 export interface Rooms {
   /** This node's endpoint id. */
@@ -610,6 +669,12 @@ export interface Rooms {
   setOffline(offline: boolean): Promise<void>;
   /** The listener is called at once, and whenever `offline` changes. Returns a function that removes it. */
   on(name: "offline", listener: (offline: boolean) => void): () => void;
+  /** The listener is called soon, and whenever the result of `account.get` changes. */
+  on(name: "account", listener: (account: AccountInfo) => void): () => void;
+  /** Gives each remembered room that is not from this node's `create` or `join`: those that exist, and those that the account or another window adds. */
+  on<Data = any, Value = any, DataIn = any, ValueIn = any>(name: "room", listener: (room: Room<Data, Value, DataIn, ValueIn>) => void, options?: RememberedOptions<Data, Value, DataIn, ValueIn>): () => void;
+  /** The person's devices, settings and name. */
+  readonly account: Account;
   /** Makes a group, which this node owns. It is remembered, keeps its history for ever and has `state`. */
   create<Data = any, Value = any, DataIn = any, ValueIn = any>(name: string, options?: CreateOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>>;
   /** Joins by name or by invitation. Joining a room again returns the same object, and keeps the options that are left out. */

@@ -1,4 +1,6 @@
 /** The rooms of one sidecar: joins them, hands them their events, and joins them again after a restart. */
+import { Account, AccountView } from "./account.mjs";
+import { Arrivals } from "./arrivals.mjs";
 import { clearFiles } from "./files.mjs";
 import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
@@ -21,7 +23,7 @@ const OLDER = "the sidecar is older than this client, so loops may repeat own me
 export async function eventFilter(call, name) {
   const answer = await call("topic.unfollow", { cursor: NO_CURSOR }).catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
   if (!answer) return { types: [...TYPES, "topic.message"] };
-  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", "topic.marked", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES, "stream.*"];
+  const types = [...TYPES, "topic.entry", "topic.synced", "topic.syncing", "topic.marked", ...REQUEST_TYPES, ...STATE_TYPES, ...GROUP_TYPES, "stream.*", "account.*", "topic.state"];
   return "was_open" in answer ? { types, cursor_prefix: `${name} ` } : { types }; // A sidecar has both fields or neither.
 }
 
@@ -30,8 +32,10 @@ export class Rooms {
   #onOffline = new Set();
   #switching = Promise.resolve();
   #host;
+  #account;
+  #arrivals;
   #isOlder;
-  #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost }
+  #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost, isOwn }
   #progress = new Set();
   #turn = Promise.resolve();
   #isClosed = false;
@@ -48,6 +52,16 @@ export class Rooms {
     this.#isOlder = !host.types.includes("topic.entry");
     this.id = id;
     this.call = host.call;
+    const names = () => Array.from(this.#joined.values(), ({ inside }) => inside.names);
+    const lent = { call: host.call, run: host.run, isDeath: host.isDeath, id: () => this.id, names };
+    this.#account = new AccountView(lent);
+    this.account = new Account(lent, this.#account);
+    this.#arrivals = new Arrivals({
+      list: () => this.#rememberedTopics(),
+      isOwn: (topic_id) => Boolean(this.#joined.get(topic_id)?.isOwn),
+      inTurn: (work) => this.#inTurn(work),
+      isOver: (error) => this.#isClosed || error.kind === "closed" || host.isDeath(error),
+    });
     this.#pump().catch((error) => this.#endAll(error));
   }
 
@@ -81,15 +95,20 @@ export class Rooms {
     return await this.#inTurn(async () => {
       this.#requireOpen();
       const rooms = [];
-      for (const { topic_id, mode, state, access, remember } of await this.#all("topic.list", {}, "topics")) {
-        if (!remember || mode !== "signed" || state === "paused") continue;
-        const known = this.#joined.get(topic_id);
-        known?.inside.use(local);
-        await known?.inside.names.refresh();
-        rooms.push(known?.room ?? (await this.#enter({ topic_id, ...params, access }, local)));
-      }
+      for (const topic of await this.#rememberedTopics()) rooms.push(await this.#openRemembered(topic, params, local));
       return rooms;
     });
+  }
+
+  async #rememberedTopics() {
+    return (await this.#all("topic.list", {}, "topics")).filter(({ remember, mode, state }) => remember && mode === "signed" && state !== "paused");
+  }
+
+  async #openRemembered({ topic_id, access }, params, local) {
+    const known = this.#joined.get(topic_id);
+    known?.inside.use(local);
+    await known?.inside.names.refresh();
+    return known?.room ?? (await this.#enter({ topic_id, ...params, access }, local, { isOwn: false }));
   }
 
   async setOffline(offline) {
@@ -97,8 +116,13 @@ export class Rooms {
     await this.#switch(() => this.call("node.set_offline", { offline }).then(() => offline));
   }
 
-  on(name, listener) {
-    if (name !== "offline") throw new TypeError(`a node has no event "${name}": use offline`);
+  on(name, listener, options = {}) {
+    if (name === "account") return this.#account.on(listener);
+    if (name === "room") {
+      const [params, local] = [paramsOf("remembered", options), localOptions(options)];
+      return this.#arrivals.on(listener, (topic) => this.#openRemembered(topic, params, local));
+    }
+    if (name !== "offline") throw new TypeError(`a node has no event "${name}": use offline, account or room`);
     this.#onOffline.add(listener);
     listener(this.offline);
     return () => void this.#onOffline.delete(listener);
@@ -147,6 +171,11 @@ export class Rooms {
     void this.#switch(async () => (await this.call("node.info")).working_offline ?? false);
   }
 
+  #readAccount() {
+    void this.#account.refresh();
+    this.#arrivals.look();
+  }
+
   /** Events wait for a join, because those of a room can come before the answer that names it. */
   #inTurn(work) {
     const done = this.#turn.then(work);
@@ -159,7 +188,10 @@ export class Rooms {
       await this.#turn;
       const inside = this.#joined.get(event.topic_id)?.inside;
       if (event.type === "lagged" || event.working_offline === !this.offline) this.#readSwitch();
+      this.#arrivals.hear(event);
       if (event.type === "lagged") this.#lagged(event.missed);
+      else if (event.type === "account.changed") this.#readAccount();
+      else if (event.type.startsWith("state.") && event.topic_id === this.#account.store) await this.#account.state.hear(event, this.#host.runOf(event));
       else if (event.type === "topic.mismatch") warn(`room ${JSON.stringify(this.#joined.get(event.topic_id)?.room.name ?? event.topic_id.slice(0, 8))}: ${event.message} ${event.remedy}`);
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));
       else if (event.type === "blob.unavailable") for (const id of event.topic_ids) await this.#joined.get(id)?.inside.hear(event);
@@ -195,7 +227,7 @@ export class Rooms {
     if (this.#isClosed) throw this.#host.closedError();
   }
 
-  async #enter(params, local) {
+  async #enter(params, local, { isOwn = true } = {}) {
     this.#requireOpen();
     const run = await this.#restore();
     const isKnown = Array.from(this.#joined.values()).some(({ joins }) => joins.has(params));
@@ -213,6 +245,7 @@ export class Rooms {
       throw new Error(`this room has access ${entry.room.access}: leave it first`);
     }
     entry.room.note = null;
+    entry.isOwn ||= isOwn;
     entry.inside.use(local);
     entry.joins.add(used, joined);
     if (joined.follow) entry.inside.loops.followed(run, joined.follow, !known);
@@ -338,6 +371,7 @@ export class Rooms {
         name: this.#host.name,
         call: this.call,
         errorOf: this.#host.errorOf,
+        accountName: () => this.#account.name(),
         follow: (work) =>
           this.#inTurn(async () => {
             const run = await this.#host.run();
@@ -436,7 +470,10 @@ export class Rooms {
         await this.#inTurn(() => entry.streams?.free());
       }
     };
-    return Promise.all(Array.from(this.#joined, recover));
+    const recovered = Promise.all(Array.from(this.#joined, recover));
+    this.#account.state.reload();
+    this.#readAccount();
+    return recovered;
   }
 
   async #all(method, params, field) {
@@ -451,6 +488,7 @@ export class Rooms {
   }
 
   #endAll(error) {
+    this.#account.state.end(error);
     for (const entry of this.#joined.values()) entry.error = error;
     for (const { inside } of this.#joined.values()) inside.loops.end(error);
     for (const [topic_id, { inside }] of this.#joined) inside.requests.close(topic_id);

@@ -164,7 +164,10 @@ export class State {
   }
 
   async #hear(event, run) {
-    if (event.type === "state.synced") return this.#setFull(event.full);
+    if (event.type === "state.synced") {
+      void this.#room.names.refresh();
+      return this.#setFull(event.full);
+    }
     const named = event.entries.map(({ key }) => key).filter(isNameKey);
     if (named.length > 0) void this.#room.names.refresh(named);
     for (const key of named) if (key.startsWith("~")) this.#room.emit(NAMED, key.slice(1, key.indexOf("/")));

@@ -3,7 +3,7 @@
  * Equal arguments give the same store. A store of a room that is null stays `loading`.
  * @module
  */
-import type { CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
+import type { Account, AccountInfo, CountOptions, FoldedMessage, JoinOptions, MessageFilters, RememberedOptions, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, Rooms, SharedFile, Synced } from "./rooms.d.cts";
 
 /** `ready`: `data` is what this device holds. `not_admitted`: this device is not in the group, and its `standing` says why. */
 export type Status = { status: "loading" | "ready" | "not_admitted"; error: null } | { status: "failed"; error: Error & { kind?: string } };
@@ -56,10 +56,15 @@ export interface RoomsActions<Data = any, Value = any, DataIn = any, ValueIn = a
 export type RoomInfo = Pick<Room, "name" | "standing" | "person" | "role" | "inDoubt"> & { mine: string };
 export type SyncInfo = Pick<Synced, "state" | "complete" | "older"> & { progress: { fetched: number; expected: number } | null };
 export type FileProgress = { progress: { bytes: number; size: number } | null };
+export type AccountActions = Omit<Account, "get" | "settings">;
 export type OfflineSwitch = { setOffline: (offline: boolean) => Promise<void> };
 
 /** The remembered rooms, in the order of joining. A node has one such store, and warns unless you pass the same options everywhere. */
 export declare function roomsStore<Data = any, Value = any, DataIn = any, ValueIn = any>(node: NodeSource, options?: RoomsOptions<Data, Value, DataIn, ValueIn>): Store<Snapshot<readonly Room<Data, Value, DataIn, ValueIn>[], RoomsActions<Data, Value, DataIn, ValueIn>>>;
+/** The person's devices, groups and name. `data.standing` is null without an account. */
+export declare function accountStore(node: NodeSource): Store<Snapshot<AccountInfo | undefined, AccountActions>>;
+/** The entries of `node.account.settings` whose keys begin with `prefix`. It is empty without an account. */
+export declare function settingsStore<Value = any>(node: NodeSource, prefix?: string): Store<Snapshot<readonly RoomEntry<Value>[]>>;
 /** Whether the node is switched offline. */
 export declare function offlineStore(node: NodeSource): Store<Snapshot<boolean, OfflineSwitch>>;
 /** The room's name, and this device's place in it. */

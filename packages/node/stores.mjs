@@ -9,12 +9,13 @@ import { MessageWindow, NO_MESSAGES } from "./stores/messages.mjs";
 import { Timeline } from "./stores/timeline.mjs";
 import { warnOnce } from "./warnings.mjs";
 
-/** @import { JoinOptions, Room, RoomEntry } from "./rooms.d.cts" */
+/** @import { AccountInfo, JoinOptions, Room, RoomEntry } from "./rooms.d.cts" */
 /** @import * as Api from "./stores.d.mts" */
 
 const SYNC_POLL_MS = 1000; // No event says that a room has stopped being in sync.
 /** @type {{ data: readonly any[] }} */
 const NO_ITEMS = { data: Object.freeze([]) };
+const ACCOUNT_ACTIONS = ["create", "unlock", "lock", "link", "join", "remove", "addRoom", "release", "leave", "setName"];
 const OTHER_OPTIONS = "useRooms and roomsStore keep the options of their first call for a node, and ignore these: pass the same everywhere";
 /** The options of each node's store of rooms, as text. @type {WeakMap<object, string>} */
 const roomOptions = new WeakMap();
@@ -58,10 +59,46 @@ export function roomsStore(node, { invitationOnly, ...options } = {}) {
       const opened = await node;
       for (const room of await patiently(signal, () => opened.remembered(options))) add(room);
       show();
+      defer(opened.on("room", add, options));
     });
   });
   if (roomOptions.get(node) !== text) warnOnce(OTHER_OPTIONS);
   return store;
+}
+
+/** @type {typeof Api.accountStore} */
+export function accountStore(node) {
+  return shared(node, "account", () => {
+    const later = (/** @type {string} */ name) => async (/** @type {unknown[]} */ ...args) => Object((await node).account)[name](...args);
+    const actions = /** @type {Api.AccountActions} */ (Object.fromEntries(ACCOUNT_ACTIONS.map((name) => [name, Object(later(name))])));
+    return createStore({ data: /** @type {AccountInfo | undefined} */ (undefined), ...actions }, async ({ get, set, defer, signal }) => {
+      const opened = await node;
+      set({ data: await patiently(signal, () => opened.account.get()) });
+      defer(opened.on("account", (info) => set({ data: reuse(get().data, info) })));
+    });
+  });
+}
+
+/** @type {typeof Api.settingsStore} */
+export function settingsStore(node, prefix = "") {
+  return shared(node, `settings ${prefix}`, () =>
+    createStore(NO_ITEMS, async ({ get, set, fail, defer, signal }) => {
+      const opened = await node;
+      const isActive = async () => (await patiently(signal, () => opened.account.get())).standing === "active";
+      let isWatching = false;
+      const watch = async () => {
+        isWatching = true;
+        try {
+          for await (const entries of opened.account.settings.watch({ prefix, signal })) set({ data: reuseItems(get().data, entries, "key") });
+        } catch (error) {
+          isWatching = false;
+          if (await isActive()) throw error; // Otherwise the account was left, and another may follow.
+        }
+      };
+      if (!(await isActive())) set(NO_ITEMS);
+      defer(opened.on("account", ({ standing }) => (standing === "active" ? isWatching || watch().catch(fail) : set(NO_ITEMS))));
+    }),
+  );
 }
 
 /** @type {typeof Api.offlineStore} */

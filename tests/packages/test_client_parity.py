@@ -14,13 +14,15 @@ from kukuri_client.rooms import options
 NODE = Path(__file__).parents[2] / "packages/node"
 ONLY_IN_JAVASCRIPT = {"url"}  # A `blob:` URL is for pages.
 LIST = """
+import { Account } from "./account.mjs";
 import { Room } from "./room.mjs";
 import { optionsOf } from "./room_options.mjs";
 import { State } from "./state.mjs";
 const methods = ({ prototype }) => Object.entries(Object.getOwnPropertyDescriptors(prototype))
   .flatMap(([name, { value }]) => (value && name !== "constructor" ? [name] : []));
 const options = ["join", "create", "remembered"].map((call) => [call, optionsOf(call)]);
-console.log(JSON.stringify({ Room: methods(Room), State: methods(State), ...Object.fromEntries(options) }));
+const classes = { Account: methods(Account), Room: methods(Room), State: methods(State) };
+console.log(JSON.stringify({ ...classes, ...Object.fromEntries(options) }));
 """
 
 
@@ -34,7 +36,9 @@ def javascript():
     return {what: snake(names) for what, names in json.loads(listed).items()}
 
 
-@pytest.mark.parametrize(("name", "interface"), [("Room", "Room"), ("State", "SharedState")])
+@pytest.mark.parametrize(
+    ("name", "interface"), [("Account", "Account"), ("Room", "Room"), ("State", "SharedState")]
+)
 def test_every_client_has_every_method(javascript, name, interface):
     declarations = (NODE / "rooms.d.cts").read_text(encoding="utf-8")
     body = re.search(rf"^export interface {interface}<.*?^}}", declarations, re.MULTILINE | re.DOTALL)[0]

@@ -106,8 +106,9 @@ fn require(scope: &Scope, method: &str) -> Result<()> {
     }
     let permission = match method {
         INVITE => "kukuri:invite",
-        "group.invitations" | "group.members" | "group.wait" => "kukuri:default",
+        "account.get" | "group.invitations" | "group.members" | "group.wait" => "kukuri:default",
         _ if method.starts_with("group.") => "kukuri:groups",
+        _ if method.starts_with("account.") => "kukuri:account",
         "profile.backup" => "kukuri:backup",
         _ if method.starts_with("blob.") => "kukuri:files",
         _ => "kukuri:talk or another",

@@ -12,6 +12,7 @@ export const SETS = {
       "start"
     ],
     "methods": [
+      "account.get",
       "config.get",
       "diagnostics.run",
       "discovery.resolve",
@@ -96,6 +97,21 @@ export const SETS = {
       "group.withdraw"
     ]
   },
+  "account": {
+    "commands": [
+      "call"
+    ],
+    "methods": [
+      "account.add",
+      "account.create",
+      "account.join",
+      "account.leave",
+      "account.link",
+      "account.lock",
+      "account.remove",
+      "account.unlock"
+    ]
+  },
   "files": {
     "commands": [
       "call"
@@ -159,6 +175,7 @@ export const SETS = {
       "start"
     ],
     "methods": [
+      "account.get",
       "config.get",
       "diagnostics.run",
       "discovery.resolve",

@@ -9,6 +9,7 @@
 ``kukuri_client.aio`` has the same names for asyncio and trio.
 """
 
+from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
 from kukuri_client.feed import MAX_WAITING_EVENTS
@@ -19,6 +20,7 @@ from kukuri_client.launch import GRACE_S as GRACE_S
 from kukuri_client.names import tidy_name
 from kukuri_client.network import TestNetwork
 from kukuri_client.restarts import FIRST_PAUSE_S as FIRST_PAUSE_S
+from kukuri_client.rooms.account import AccountDevice, AccountInfo, AccountRoom, DeviceRemoval
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.diagnosis import Diagnosis, Finding
 from kukuri_client.rooms.group import Doubt, Invitation, Late, Person
@@ -46,7 +48,12 @@ from kukuri_client.subscription import Subscription
 
 __all__ = [
     "MAX_WAITING_EVENTS",
+    "Account",
+    "AccountDevice",
+    "AccountInfo",
+    "AccountRoom",
     "Caller",
+    "DeviceRemoval",
     "Diagnosis",
     "Doubt",
     "Entry",

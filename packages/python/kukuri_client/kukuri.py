@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
+from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
@@ -36,6 +37,8 @@ class Kukuri:
         self._state = NodeState(has_profile=not params.get("ephemeral"))
         self._changed = threading.Condition()
         self._rooms: dict[str, Room] = {}
+        self.account = Account(self._state.account, self)
+        """The person's devices, settings and name."""
 
         def prepare(sidecar: Sidecar) -> None:
             started = sidecar.call("initialize", **self._state.switch.initialize_params(params))
@@ -99,9 +102,15 @@ class Kukuri:
         """Take this node off the network, or bring it back. Everything local goes on working."""
         self._run(self._state.switch.set(offline))
 
-    def on(self, name: Literal["offline"], listener: Listener) -> Callable[[], None]:
-        """Call ``listener`` at once, and whenever ``offline`` changes. Returns a function that removes it."""
-        return self._now(lambda: self._state.switch.on(name, listener))
+    def on(
+        self, name: Literal["offline", "account", "room"], listener: Listener, **options: Unpack[JoinOptions]
+    ) -> Callable[[], None]:
+        """Call ``listener`` at once, and after each change. Returns a function that removes it.
+
+        ``room`` gives each remembered room that is not from ``create`` or ``join``, opened with ``options``.
+        """
+        tell = (lambda state: listener(self._room(state))) if name == "room" else listener
+        return self._now(lambda: self._state.on(name, tell, options))
 
     def backup(
         self, path: FilePath, *, password: str | None = None, files: bool = False, overwrite: bool = False

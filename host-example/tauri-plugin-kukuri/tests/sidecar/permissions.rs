@@ -95,6 +95,18 @@ fn a_denied_invitation_is_not_made() {
 }
 
 #[test]
+fn only_its_own_permission_changes_an_account() {
+    let page = Page::new(&[&RELEASED[..], &["groups"]].concat(), &[]);
+    assert_eq!(page.call("account.get", &json!({})), "ok");
+    let allowed = Page::new(&["account"], &[]);
+    for verb in ["add", "create", "join", "leave", "link", "lock", "remove", "unlock"] {
+        let (method, params) = (format!("account.{verb}"), json!({ "unknown": true }));
+        assert_eq!(page.call(&method, &params), "not_allowed");
+        assert_eq!(allowed.call(&method, &params), "invalid_params");
+    }
+}
+
+#[test]
 fn no_capability_grants_streams() {
     let methods = ["stream.listen", "stream.forward", "stream.list", "stream.close"];
     let rules = Rules { allow: vec![json!({ "methods": methods })], ..Rules::default() };

@@ -39,6 +39,7 @@ from kukuri_client import (
     find_sidecar,
     tidy_name,
 )
+from kukuri_client.aio.account import AsyncAccount as Account
 from kukuri_client.aio.client import AsyncSidecar as Sidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar as KeptSidecar
 from kukuri_client.aio.kukuri import AsyncKukuri as Kukuri
@@ -49,12 +50,18 @@ from kukuri_client.aio.state import AsyncWatch as Watch
 from kukuri_client.aio.streams import AsyncExposed as Exposed
 from kukuri_client.aio.streams import AsyncForward as Forward
 from kukuri_client.aio.subscription import AsyncSubscription as Subscription
+from kukuri_client.rooms.account import AccountDevice, AccountInfo, AccountRoom, DeviceRemoval
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.settings import Settings
 from kukuri_client.rooms.streams import Caller, StreamFailure
 
 __all__ = ["KeptSidecar", "Kukuri", "Messages", "Room", "Sidecar", "State", "Subscription", "Watch"]
 __all__ += [
+    "Account",
+    "AccountDevice",
+    "AccountInfo",
+    "AccountRoom",
+    "DeviceRemoval",
     "Diagnosis",
     "Doubt",
     "Entry",

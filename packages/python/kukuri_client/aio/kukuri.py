@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 import anyio
 
+from kukuri_client.aio.account import AsyncAccount
 from kukuri_client.aio.client import AsyncSidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar
 from kukuri_client.aio.room import AsyncMessages, AsyncRoom
@@ -43,6 +44,8 @@ class AsyncKukuri:
         self._state = NodeState(has_profile=has_profile)
         self._waiters = AsyncWaiters()
         self._rooms: dict[str, AsyncRoom] = {}
+        self.account = AsyncAccount(self._state.account, self)
+        """The person's devices, settings and name."""
 
     @staticmethod
     @asynccontextmanager
@@ -101,9 +104,15 @@ class AsyncKukuri:
         """Take this node off the network, or bring it back. Everything local goes on working."""
         await self._run(self._state.switch.set(offline))
 
-    def on(self, name: Literal["offline"], listener: Listener) -> Callable[[], None]:
-        """Call ``listener`` at once, and whenever ``offline`` changes. Returns a function that removes it."""
-        return self._now(lambda: self._state.switch.on(name, listener))
+    def on(
+        self, name: Literal["offline", "account", "room"], listener: Listener, **options: Unpack[JoinOptions]
+    ) -> Callable[[], None]:
+        """Call ``listener`` at once, and after each change. Returns a function that removes it.
+
+        ``room`` gives each remembered room that is not from ``create`` or ``join``, opened with ``options``.
+        """
+        tell = (lambda state: listener(self._room(state))) if name == "room" else listener
+        return self._now(lambda: self._state.on(name, tell, options))
 
     async def backup(
         self, path: FilePath, *, password: str | None = None, files: bool = False, overwrite: bool = False

@@ -37,6 +37,9 @@ class LastingNames:
 
     def __init__(self, room: Room) -> None:
         self.is_on = False
+        self.must_adopt = False  # The node then runs `adopt`.
+        self._is_chosen = False  # The app has set the name in this group, so the account's does not fill in.
+        self._outdated: set[str] = set()  # the account's earlier names, which this group may still have
         self._room, self._first_name = room, room.name
         self._names: dict[str, str | None] = {}  # by key
         self._fresh: set[str] = set()  # the keys that have not changed since they were read
@@ -52,11 +55,40 @@ class LastingNames:
         """Read one person's name."""
         if not (isinstance(person, str) and re.fullmatch("[0-9a-f]{64}", person)):
             raise ValueError("name_of takes the id of a person, or outside a group that of a member")
-        return _name_in((yield from self._room.shared.read(_key_of(person))))
+        return name_in((yield from self._room.shared.read(_key_of(person))))
 
     def set_name(self, name: str | None) -> Steps[None]:
         """Store the name of this node's person, whose id is known only once it is let in."""
-        yield from self._write(lambda: self._room.shared.mine + NAME_KEY, name)
+        self._is_chosen = True
+        yield from self._write(self._own_key, name)
+
+    def replace(self, before: str | None, name: str | None) -> Steps[None]:
+        """Write the account's new name, unless the person has a different one here."""
+        if not self._is_active() or (present := (yield from self._own_name())) == name:
+            return
+        if (yield from self._is_current()) if present is None else present == before:
+            yield from self._write(self._own_key, name)
+
+    def may_adopt(self, before: str | None = None) -> None:
+        """Note that the account's name, which was ``before``, may be missing here."""
+        self.must_adopt = self._is_active()
+        if before and self.must_adopt:
+            self._outdated.add(before)
+
+    def adopt(self, account_name: Callable[[], Steps[str | None]]) -> Steps[None]:
+        """Take the account's name if the person has none here, or an outdated one."""
+        self.must_adopt = False
+        name, outdated = (yield from account_name()), set(self._outdated)
+
+        def is_due(present: str | None) -> bool:
+            return present != name and (not self._is_chosen if present is None else present in outdated)
+
+        if name and is_due(self._names.get(self._own_key())):
+            if not (yield from self._is_current()):
+                return
+            if is_due((yield from self._own_name())) and self._is_active():
+                yield from self._write(self._own_key, name)
+        self._outdated -= outdated
 
     def rename(self, name: str | None) -> Steps[None]:
         """Store the name of the group."""
@@ -72,6 +104,23 @@ class LastingNames:
         """Read the names of newcomers, and those of the ``changed`` keys."""
         if self.is_on and self._room.group.view.standing:
             yield from self._reading.take(self._read(changed))
+            self.may_adopt()
+
+    def _is_active(self) -> bool:
+        return self.is_on and self._room.group.view.standing == "active"
+
+    def _is_current(self) -> Steps[bool]:
+        """Until it has caught up, a device may not know of a name that another has chosen for this group."""
+        if sum(len(one.devices) for one in self._room.group.view.people) == 1:
+            return True
+        told = yield Call("topic.sync", {"topic_id": self._room.id, "timeout_ms": 0})
+        return bool(told["state"] == "synced")
+
+    def _own_key(self) -> str:
+        return self._room.shared.mine + NAME_KEY
+
+    def _own_name(self) -> Steps[str | None]:
+        return name_in((yield from self._room.shared.read(self._own_key())))
 
     def _read(self, changed: Iterable[str]) -> Steps[None]:
         room, before = self._room, self.people
@@ -80,7 +129,7 @@ class LastingNames:
         with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):
             for key in [NAME_KEY, *(_key_of(one.person) for one in before)]:
                 if key not in self._fresh:
-                    self._names[key] = _name_in((yield Call("state.get", {"topic_id": room.id, "key": key})))
+                    self._names[key] = name_in((yield Call("state.get", {"topic_id": room.id, "key": key})))
                     self._fresh.add(key)
         if (name := self._names.get(NAME_KEY) or self._first_name) != room.name:
             room.name = name
@@ -91,14 +140,24 @@ class LastingNames:
     def _write(self, key: Callable[[], str], typed: str | None) -> Steps[None]:
         if not self.is_on:
             raise RuntimeError("this room keeps no names: pass names=True to create, join and remembered")
-        name = unicodedata.normalize("NFC", typed.strip()) if isinstance(typed, str) else typed
-        if name is not None and not _is_name(name):
-            raise ValueError(f"a name is text of 1 to {MAX_NAME_BYTES} bytes, or None to remove it")
+        name = checked_name(typed)
         if self._room.group.view.standing != "active":
             yield from self._room.group.admitted(TIMEOUT_S)
-        value_b64 = None if name is None else b64encode(encode(name)).decode()
-        yield from self._room.shared.write(entries=[{"key": key(), "value_b64": value_b64}])
+        yield from self._room.shared.write(entries=[name_entry(key(), name)])
         yield from self.refresh([key()])
+
+
+def checked_name(typed: str | None) -> str | None:
+    """Return a name as it is stored."""
+    name = unicodedata.normalize("NFC", typed.strip()) if isinstance(typed, str) else typed
+    if name is not None and not _is_name(name):
+        raise ValueError(f"a name is text of 1 to {MAX_NAME_BYTES} bytes, or None to remove it")
+    return name
+
+
+def name_entry(key: str, name: str | None) -> Json:
+    """Return an entry for ``state.set``."""
+    return {"key": key, "value_b64": None if name is None else b64encode(encode(name)).decode()}
 
 
 def _key_of(person: str) -> str:
@@ -112,7 +171,7 @@ def _is_name(name: object) -> bool:
         return False
 
 
-def _name_in(told: Json) -> str | None:
+def name_in(told: Json) -> str | None:
     """Any member can write anything under these keys."""
     name = None if told["value_b64"] is None else decode(b64decode(told["value_b64"]))
     return name if _is_name(name) else None

@@ -5,12 +5,16 @@ from __future__ import annotations
 import logging
 import sys
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from kukuri_client.errors import RpcError, SidecarExit, is_unknown
 from kukuri_client.names import tidy_name
+from kukuri_client.rooms.account import AccountState
+from kukuri_client.rooms.arrivals import Arrivals
 from kukuri_client.rooms.group import GROUP_TYPES, create_group
+from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Cursor, Loop
 from kukuri_client.rooms.options import (
     CreateOptions,
@@ -35,6 +39,7 @@ from kukuri_client.session import Json
 TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"]
 HISTORY_TYPES = ["topic.entry", "topic.synced", "topic.syncing", "topic.marked"]
 STATE_TYPES = ["state.changed", "state.synced", "node.changed"]  # The last tells of a new key of the node.
+ACCOUNT_TYPES = ["account.*", "topic.state"]  # The last tells of a room that arrives.
 MESSAGE_BYTES = 256 * 1024
 MAX_UNTOLD = 1024
 SETTLE_S = 0.5
@@ -62,6 +67,8 @@ class NodeState:
         self.unfollows: deque[Cursor] = deque()
         self.on_progress: list[Listener] = []
         self.switch = Switch(self.tell)
+        self.account = AccountState(self)
+        self._arrivals = Arrivals(self)
         self._rooms: dict[str, RoomState] = {}
         self._turn = Turn()  # Events wait for a join, because they can come before the answer names the room.
         self._untold: deque[Tell] = deque()
@@ -86,7 +93,7 @@ class NodeState:
         types = TYPES + (
             ["topic.message"]
             if self.is_older
-            else [*HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES, *STREAM_TYPES]
+            else [*HISTORY_TYPES, *REQUEST_TYPES, *STATE_TYPES, *GROUP_TYPES, *STREAM_TYPES, *ACCOUNT_TYPES]
         )
         # A sidecar has both fields or neither.
         return {"types": types, "cursor_prefix": PREFIX} if "was_open" in answer else {"types": types}
@@ -114,6 +121,7 @@ class NodeState:
     def close(self, error: Exception | None = None) -> None:
         """End every room's loops."""
         self._is_closed = True
+        self.account.shared.end(error)
         while self._rooms:
             self._rooms.popitem()[1].end(CLOSED, error)
 
@@ -147,20 +155,41 @@ class NodeState:
 
     def remembered(self, options: JoinOptions) -> Steps[list[RoomState]]:
         """Return the rooms that were joined with ``remember``."""
-        names = RememberedOptions.__annotations__
-        for name in sorted(options.keys() - names.keys()):
-            LOG.warning("remembered has no option %r, and ignores it: use %s", name, ", ".join(names))
+        _check_remembered(options)
         rooms = []
-        for topic in (yield from _all("topic.list", {}, "topics")):
-            if topic["remember"] and topic["mode"] == "signed" and topic["state"] != "paused":
-                enter = self._enter(
-                    {"topic_id": topic["topic_id"], **settings(options), "access": topic["access"]}, options
-                )
-                if known := self._rooms.get(topic["topic_id"]):
-                    known.use(options)
-                    yield from known.names.refresh()
-                rooms.append(known or (yield from self._turn.take(enter)))
+        for topic in (yield from self.remembered_topics()):
+            rooms.append((yield from self._turn.take(self.open_remembered(topic, options))))  # noqa: PERF401
         return rooms
+
+    def remembered_topics(self) -> Steps[list[Json]]:
+        """List the topics that are remembered rooms."""
+        topics = yield from _all("topic.list", {}, "topics")
+        return [
+            one for one in topics if one["remember"] and one["mode"] == "signed" and one["state"] != "paused"
+        ]
+
+    def open_remembered(self, topic: Json, options: JoinOptions) -> Steps[RoomState]:
+        """Within a turn, open one of them."""
+        params = {"topic_id": topic["topic_id"], **settings(options), "access": topic["access"]}
+        if known := self._rooms.get(topic["topic_id"]):
+            known.use(options)
+            yield from known.names.refresh()
+        return known or (yield from self._enter(params, options, is_own=False))
+
+    def is_own(self, topic_id: str) -> bool:
+        """Return whether the app has this room from ``create`` or ``join``."""
+        return topic_id in self._rooms and self._rooms[topic_id].is_own
+
+    def names(self) -> list[LastingNames]:
+        """Return those of the open rooms."""
+        return [room.names for room in self._rooms.values()]
+
+    def on(self, name: str, listener: Listener, options: JoinOptions) -> Callable[[], None]:
+        """Add a listener, and return a function that removes it."""
+        if name == "room":
+            _check_remembered(options)
+            return self._arrivals.on(listener, options)
+        return self.account.on(listener) if name == "account" else self.switch.on(name, listener)
 
     def rejoin(self, room: RoomState, changes: Json) -> Steps[None]:
         """Join a room again, with changed params."""
@@ -213,7 +242,7 @@ class NodeState:
         yield from self.settle(room)
         yield from self._turn.take(work())
 
-    def _enter(self, params: Json, options: CreateOptions) -> Steps[RoomState]:
+    def _enter(self, params: Json, options: CreateOptions, *, is_own: bool = True) -> Steps[RoomState]:
         run = yield from self._restore()
         # Only the answer tells whether the room was joined before, so the name must replace no cursor.
         self._joins += 1
@@ -232,6 +261,7 @@ class NodeState:
         room.note = None
         _note(room, joined["note"])
         room.use(options)
+        room.is_own |= is_own
         yield from _update(room, used, joined)
         return room
 
@@ -288,6 +318,7 @@ class NodeState:
         yield from self._turn.pass_by()
         if event.get("working_offline") is (not self.switch.is_offline):
             yield from self.switch.read()  # The event may be out of date by now.
+        self._hear_of_account(event)
         if event["type"] == "started":
             self._heard = event["run"]
         elif event["type"] == "lagged":
@@ -332,6 +363,23 @@ class NodeState:
             while not self._has_room(room, is_live):
                 yield Until(lambda: self._has_room(room, is_live), DROPPED_LOOP_S)
 
+    def _hear_of_account(self, event: Json) -> None:
+        self._arrivals.hear(event)
+        if event["type"] == "account.changed":
+            self.account.changed()
+            self._arrivals.look()
+        elif event["type"].startswith("state.") and event["topic_id"] == self.account.id:
+            self.account.hear(event, self._heard)
+        elif event["type"].endswith(".synced") and (room := self._rooms.get(event["topic_id"])):
+            room.names.may_adopt()
+
+    def _account_work(self) -> Steps[object] | None:
+        if self.account.is_stale:
+            return self.account.read()
+        if self._arrivals.is_due:
+            return self._turn.take(self._arrivals.open_new())
+        return next((one.adopt(self.account.name) for one in self.names() if one.must_adopt), None)
+
     def _drop_cursors(self) -> None:
         for room in self._rooms.values():  # Later entries must not move a position past the lost ones.
             room.loops.release()
@@ -352,9 +400,17 @@ class NodeState:
                 LOG.exception("a listener of a room has failed")
 
     def _catch_up(self) -> Steps[None]:
-        """Make up for events that were lost, and begin and end the cursors of loops."""
+        """Make up for events that were lost, begin and end the cursors of loops, and follow the account."""
         while True:
-            yield Until(lambda: self._must_recover() or self.unfollows or self._is_closed or self._behind())
+            yield Until(
+                lambda: (
+                    self._must_recover()
+                    or self.unfollows
+                    or self._is_closed
+                    or self._behind()
+                    or self._account_work()
+                )
+            )
             if self._is_closed:
                 return
             if self._must_recover():
@@ -362,11 +418,17 @@ class NodeState:
                 self._has_restarted, self._missed, self._has_new_key = False, 0, False
                 for room in list(self._rooms.values()):
                     yield from self._recover(room, has_restarted, missed)
+                self.account.shared.reload()
+                self.account.changed()
+                self._arrivals.look()
             elif self.unfollows:
                 with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # It ends with its process.
                     yield from self._turn.take(self._unfollow(*self.unfollows.popleft()))
             elif behind := self._behind():
                 yield from self._follow(*behind)
+            elif work := self._account_work():
+                with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # A new process repeats it.
+                    yield from work
 
     def _behind(self) -> tuple[RoomState, Loop] | None:
         loops = (
@@ -422,6 +484,12 @@ class NodeState:
             room.emit("rejoin", None)
         if missed:
             room.emit("gap", Gap(None, missed))
+
+
+def _check_remembered(options: JoinOptions) -> None:
+    names = RememberedOptions.__annotations__
+    for name in sorted(options.keys() - names.keys()):
+        LOG.warning("remembered has no option %r, and ignores it: use %s", name, ", ".join(names))
 
 
 def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:

@@ -108,7 +108,7 @@ class RoomState:
         self.group = Group(self)
         self.loops = Loops(node, self.emit, is_keeper=self.access == "keeper")
         self.requests = Requests(self.call, self.loops.pass_direct, joined)
-        self.shared = SharedMap(node, self, joined["max_payload_bytes"])
+        self.shared = SharedMap(node, self, joined["max_payload_bytes"], lambda: self.group.last_person)
         self.streams = Streams(node, self, lambda: node.make_ready(self))
         self.checks = Checks(self.emit)
         self.names = LastingNames(self)
@@ -116,6 +116,7 @@ class RoomState:
         self.settings: Settings | None = None
         self.is_lost = False  # its process has died, and the next has not been given the room yet
         self.cursor_name = ""
+        self.is_own = False  # The app has it from `create` or `join`.
         self._node = node
         self._others: dict[str, Json] = {}
         self._listeners: dict[str, list[Listener]] = {name: [] for name in EVENTS}

@@ -5,14 +5,13 @@ from __future__ import annotations
 import logging
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Protocol
 from weakref import WeakSet
 
 from kukuri_client.errors import RpcError, is_unknown
 from kukuri_client.rooms.checks import Checks
-from kukuri_client.rooms.group import Group
 from kukuri_client.rooms.steps import Steps
 from kukuri_client.rooms.values import Entry, decode, encode
 from kukuri_client.rooms.watch import Watcher
@@ -44,7 +43,6 @@ class Room(Protocol):
     is_lost: bool
     why_over: str | None
     access: str
-    group: Group
     checks: Checks
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
@@ -57,7 +55,10 @@ class Room(Protocol):
 class SharedMap:
     """What both clients' ``State`` objects share."""
 
-    def __init__(self, node: Node, room: Room, max_payload_bytes: int) -> None:
+    def __init__(
+        self, node: Node, room: Room, max_payload_bytes: int, person: Callable[[], str | None]
+    ) -> None:
+        self._person = person
         self.is_full = False
         self.writing = Writes(node, room)
         self._node, self._room, self._max_payload_bytes = node, room, max_payload_bytes
@@ -68,7 +69,7 @@ class SharedMap:
     @property
     def mine(self) -> str:
         """The prefix of the keys that only this member can write."""
-        return f"~{self._room.group.last_person or self._node.id}/"
+        return f"~{self._person() or self._node.id}/"
 
     def set(self, key: str, value: object) -> Steps[None]:
         """Write one key."""

@@ -28,7 +28,7 @@ class Switch:
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
         """Add a listener, and return a function that removes it."""
         if name != "offline":
-            raise ValueError(f"a node has no event {name!r}: use offline")
+            raise ValueError(f"a node has no event {name!r}: use offline, account or room")
         self._listeners = [*self._listeners, listener]
         self._tell(listener, self.is_offline)
 

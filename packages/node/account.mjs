@@ -1,0 +1,196 @@
+/** A person's devices, settings and name. The rules are the sidecar's (docs/reference/accounts.md). No secret is kept here. */
+import { Checks } from "./checks.mjs";
+import { checkedName, NAME_KEY, nameEntry, nameIn } from "./lasting_names.mjs";
+import { State } from "./state.mjs";
+import { warn } from "./warnings.mjs";
+
+/** @import { AccountInfo } from "./rooms.d.cts" */
+/** @import { LastingNames } from "./lasting_names.mjs" */
+/**
+ * @typedef {object} Node
+ * @property {(method: string, params?: object) => Promise<any>} call
+ * @property {() => string} id
+ * @property {() => Promise<number>} run
+ * @property {(error: unknown) => boolean} isDeath
+ * @property {() => LastingNames[]} names those of the open rooms
+ */
+
+const NONE = { standing: null, unlocked: false, devices: [], rooms: [], store: null };
+const NO_SETTINGS = "settings and the name need an account: call account.create or account.join, and wait until its standing is active";
+const ignore = () => {};
+
+/** Follows the account for one node. It asks the sidecar nothing until somebody wants to know. */
+export class AccountView {
+  /** The topic id of the settings. @type {string | null} */
+  store = null;
+  /** What only the node may call of `settings`. @type {any} */
+  state;
+  /** @type {AccountInfo | null} */
+  #info = null;
+  #isWanted = false;
+  /** Each listener with what it was last told. @type {Map<(info: AccountInfo) => void, string>} */
+  #listeners = new Map();
+  /** @type {Promise<unknown>} */
+  #reading = Promise.resolve();
+  #node;
+
+  /** @param {Node} node */
+  constructor(node) {
+    this.#node = node;
+    const silent = { emit: ignore, hears: () => false };
+    this.settings = new State(
+      { ...node, openTopic: () => null, inTopic: this.#inStore.bind(this) },
+      { ...silent, checks: new Checks(silent), names: this, person: ignore, maxPayloadBytes: Infinity, attach: (/** @type {unknown} */ state) => (this.state = state) },
+    );
+  }
+
+  /** One read at a time, so that an older answer cannot replace a newer one. */
+  read() {
+    this.#isWanted = true;
+    const read = this.#reading.then(() => this.#read());
+    this.#reading = read.catch(ignore);
+    return read;
+  }
+
+  /** A read fails when the process has ended, and the next one is asked again. */
+  async refresh() {
+    if (this.#isWanted) await this.read().catch(ignore);
+  }
+
+  async name() {
+    return (this.#info ?? (await this.read())).name;
+  }
+
+  /** @param {(info: AccountInfo) => void} listener */
+  on(listener) {
+    this.#listeners.set(listener, "");
+    this.read().catch(ignore);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  async #read() {
+    const { call, id, names } = this.#node;
+    const told = await call("account.get").catch((error) => (error.kind === "method_not_found" ? NONE : Promise.reject(error)));
+    const hasName = told.store && told.standing === "active";
+    const name = hasName ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY })) : null;
+    if (this.store && told.store !== this.store) this.state.reload();
+    this.store = told.store;
+    const before = this.#info?.name ?? null;
+    const info = (this.#info = infoOf(told, name, id()));
+    if (name && name !== before) for (const one of names()) void one.adopt(before);
+    const text = JSON.stringify(info);
+    for (const [listener, last] of this.#listeners) {
+      this.#listeners.set(listener, text);
+      if (text !== last) queueMicrotask(() => listener(info));
+    }
+    return info;
+  }
+
+  /** @param {string} method @param {object} params */
+  async #inStore(method, params) {
+    if (!this.store) await this.read();
+    if (!this.store) throw new Error(NO_SETTINGS);
+    return await this.#node.call(method, { topic_id: this.store, ...params });
+  }
+}
+
+/** @param {import("./schema.d.cts").Methods["account.get"]["result"]} told @param {string | null} name @param {string} ownId @returns {AccountInfo} */
+function infoOf({ standing, unlocked, note = null, devices, rooms }, name, ownId) {
+  return {
+    standing,
+    unlocked,
+    name,
+    note,
+    devices: devices.map(({ endpoint_id: id, standing }) => ({ id, standing, own: id === ownId })),
+    rooms: rooms.map(({ topic_id: id, left_by: leftBy, note = null, ...rest }) => ({ id, leftBy, note, ...rest })),
+  };
+}
+
+/** `node.account`. Types are in rooms.d.cts. */
+export class Account {
+  #node;
+  #view;
+
+  /** @param {Node} node @param {AccountView} view */
+  constructor(node, view) {
+    this.#node = node;
+    this.#view = view;
+    this.settings = view.settings;
+  }
+
+  get() {
+    return this.#view.read();
+  }
+
+  /** @param {{ privateMessages?: boolean }} options */
+  async create(options = {}) {
+    requireOptions("account.create", options, ["privateMessages"]);
+    return (await this.#change("create", { private_messages: options.privateMessages })).recovery;
+  }
+
+  /** @param {string} recovery */
+  async unlock(recovery) {
+    await this.#change("unlock", { recovery });
+  }
+
+  async lock() {
+    await this.#change("lock", {});
+  }
+
+  /** @param {{ role?: "device" | "keeper" }} options */
+  async link(options = {}) {
+    requireOptions("account.link", options, ["role"]);
+    return (await this.#change("link", options)).link;
+  }
+
+  /** @param {string} secret @param {{ peers?: string[], privateMessages?: boolean }} options */
+  async join(secret, options = {}) {
+    requireOptions("account.join", options, ["peers", "privateMessages"]);
+    await this.#change("join", { secret, bootstrap: options.peers, private_messages: options.privateMessages });
+  }
+
+  /** @param {string} id */
+  async remove(id) {
+    return await this.#change("remove", { endpoint_id: id });
+  }
+
+  /** @param {string} id */
+  async addRoom(id) {
+    await this.#change("add", { topic_id: id });
+  }
+
+  /** @param {string} id */
+  async release(id) {
+    await this.#change("add", { endpoint_id: id });
+  }
+
+  async leave() {
+    const { note = null } = await this.#change("leave", {});
+    if (note) warn(note);
+    return { note };
+  }
+
+  /** @param {string | null} typed */
+  async setName(typed) {
+    const name = checkedName(typed);
+    const { name: before } = await this.get();
+    await this.#view.state.write([nameEntry(NAME_KEY, name)]);
+    await Promise.all(this.#node.names().map((one) => one.replace(before, name)));
+    await this.#view.refresh();
+  }
+
+  /** The answer can overtake the event, and the caller expects to see its own change. @param {string} verb @param {object} params */
+  async #change(verb, params) {
+    const result = await this.#node.call(`account.${verb}`, params).catch((error) => {
+      if (error.kind === "method_not_found") error.message += "; this sidecar is older than accounts: update it";
+      throw error;
+    });
+    await this.#view.refresh();
+    return result;
+  }
+}
+
+/** A misspelt option would hand over private messages, or make a keeper a device. @param {string} what @param {object} options @param {string[]} names */
+function requireOptions(what, options, names) {
+  if (typeof options !== "object" || Object.keys(options).some((name) => !names.includes(name))) throw new TypeError(`the options of ${what} are { ${names.join(", ")} }`);
+}

@@ -1,0 +1,71 @@
+# Generated from aio/account.py by `make schema`. Do not edit.
+"""A person's account for the blocking client. docs/guides/devices.md describes it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Literal
+
+from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceRemoval
+from kukuri_client.rooms.state import LOG
+from kukuri_client.state import State, _Node
+
+
+class Account:
+    """Makes groups follow the person to each of their devices."""
+
+    def __init__(self, state: AccountState, node: _Node) -> None:
+        self._state, self._node = state, node
+        self.settings: State[Any] = State(state.shared, node)
+        """A map of up to 1 MiB that the person's devices share. It is not for secrets."""
+
+    def get(self) -> AccountInfo:
+        """Return the devices, the groups and the name. ``standing`` is None without an account."""
+        return self._node._run(self._state.read())
+
+    def create(self, *, private_messages: bool = True) -> str:
+        """Make an account with this device's groups, and return its recovery secret, which nobody stores."""
+        return str((self._change("create", private_messages=private_messages))["recovery"])
+
+    def unlock(self, recovery: str) -> None:
+        """Allow ``link``, ``remove`` and ``release`` for ten minutes."""
+        self._change("unlock", recovery=recovery)
+
+    def lock(self) -> None:
+        """Lock at once, which withdraws unused links for devices."""
+        self._change("lock")
+
+    def link(self, *, role: Literal["device", "keeper"] = "device") -> str:
+        """Return a secret string with which one device or keeper joins the account."""
+        return str((self._change("link", role=role))["link"])
+
+    def join(self, secret: str, *, peers: Sequence[str] = (), private_messages: bool = True) -> None:
+        """Join by a link or the recovery secret. Ask the user first: a stranger's link collects keys."""
+        self._change("join", secret=secret, bootstrap=peers, private_messages=private_messages)
+
+    def remove(self, device_id: str) -> DeviceRemoval:
+        """Remove a device from the account and all its groups, for good."""
+        told = self._change("remove", endpoint_id=device_id)
+        return DeviceRemoval(told["exposed"], told["pending"], told["unknown"])
+
+    def add_room(self, room_id: str) -> None:
+        """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
+        self._change("add", topic_id=room_id)
+
+    def release(self, device_id: str) -> None:
+        """Let a ``held`` device get groups again."""
+        self._change("add", endpoint_id=device_id)
+
+    def leave(self) -> str | None:
+        """Leave the account and keep the groups. Returns a warning in English, or None."""
+        note: str | None = (self._change("leave")).get("note")
+        if note:
+            LOG.warning("%s", note)
+        return note
+
+    def set_name(self, name: str | None) -> None:
+        """Name the person in all groups with ``names``, except where they have a different name."""
+        self._node._run(self._state.set_name(name))
+
+    def _change(self, verb: str, **params: object) -> Any:
+        return self._node._run(self._state.change(verb, **params))

@@ -1,0 +1,70 @@
+"""A person's account for asyncio and trio. docs/guides/devices.md describes it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Literal
+
+from kukuri_client.aio.state import AsyncState, _Node
+from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceRemoval
+from kukuri_client.rooms.state import LOG
+
+
+class AsyncAccount:
+    """Makes groups follow the person to each of their devices."""
+
+    def __init__(self, state: AccountState, node: _Node) -> None:
+        self._state, self._node = state, node
+        self.settings: AsyncState[Any] = AsyncState(state.shared, node)
+        """A map of up to 1 MiB that the person's devices share. It is not for secrets."""
+
+    async def get(self) -> AccountInfo:
+        """Return the devices, the groups and the name. ``standing`` is None without an account."""
+        return await self._node._run(self._state.read())
+
+    async def create(self, *, private_messages: bool = True) -> str:
+        """Make an account with this device's groups, and return its recovery secret, which nobody stores."""
+        return str((await self._change("create", private_messages=private_messages))["recovery"])
+
+    async def unlock(self, recovery: str) -> None:
+        """Allow ``link``, ``remove`` and ``release`` for ten minutes."""
+        await self._change("unlock", recovery=recovery)
+
+    async def lock(self) -> None:
+        """Lock at once, which withdraws unused links for devices."""
+        await self._change("lock")
+
+    async def link(self, *, role: Literal["device", "keeper"] = "device") -> str:
+        """Return a secret string with which one device or keeper joins the account."""
+        return str((await self._change("link", role=role))["link"])
+
+    async def join(self, secret: str, *, peers: Sequence[str] = (), private_messages: bool = True) -> None:
+        """Join by a link or the recovery secret. Ask the user first: a stranger's link collects keys."""
+        await self._change("join", secret=secret, bootstrap=peers, private_messages=private_messages)
+
+    async def remove(self, device_id: str) -> DeviceRemoval:
+        """Remove a device from the account and all its groups, for good."""
+        told = await self._change("remove", endpoint_id=device_id)
+        return DeviceRemoval(told["exposed"], told["pending"], told["unknown"])
+
+    async def add_room(self, room_id: str) -> None:
+        """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
+        await self._change("add", topic_id=room_id)
+
+    async def release(self, device_id: str) -> None:
+        """Let a ``held`` device get groups again."""
+        await self._change("add", endpoint_id=device_id)
+
+    async def leave(self) -> str | None:
+        """Leave the account and keep the groups. Returns a warning in English, or None."""
+        note: str | None = (await self._change("leave")).get("note")
+        if note:
+            LOG.warning("%s", note)
+        return note
+
+    async def set_name(self, name: str | None) -> None:
+        """Name the person in all groups with ``names``, except where they have a different name."""
+        await self._node._run(self._state.set_name(name))
+
+    async def _change(self, verb: str, **params: object) -> Any:
+        return await self._node._run(self._state.change(verb, **params))

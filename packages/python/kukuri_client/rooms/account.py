@@ -1,0 +1,189 @@
+"""A person's devices, settings and name (docs/reference/accounts.md). No secret is kept here."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Literal, Protocol
+
+from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.rooms.checks import Checks
+from kukuri_client.rooms.lasting_names import LastingNames, checked_name, name_entry, name_in
+from kukuri_client.rooms.room import Listener
+from kukuri_client.rooms.state import NAME_KEY, SharedMap
+from kukuri_client.rooms.state import Node as MapNode
+from kukuri_client.rooms.steps import Call, Steps, Turn
+from kukuri_client.session import Json
+
+NONE: Json = {"standing": None, "unlocked": False, "devices": [], "rooms": [], "store": None}
+NO_SETTINGS = (
+    "settings and the name need an account: "
+    "call account.create or account.join, and wait until its standing is active"
+)
+
+
+@dataclass(frozen=True)
+class AccountDevice:
+    """A device of the account. One that is ``held`` gets no groups until it is released."""
+
+    id: str
+    standing: Literal["active", "held", "left", "removed"]
+    own: bool
+
+
+@dataclass(frozen=True)
+class AccountRoom:
+    """A group, and whether this device is in it. ``recoverable``: the secret brings its key back."""
+
+    id: str
+    name: str | None
+    person: str | None
+    status: Literal["in", "waiting", "offered", "local"]
+    left_by: list[str]
+    recoverable: bool
+    note: str | None
+
+
+@dataclass(frozen=True)
+class AccountInfo:
+    """``standing`` is None without an account. ``note`` explains an obstacle, in English."""
+
+    standing: str | None
+    unlocked: bool
+    name: str | None
+    note: str | None
+    devices: list[AccountDevice]
+    rooms: list[AccountRoom]
+
+
+@dataclass(frozen=True)
+class DeviceRemoval:
+    """Groups whose key the device stored, groups that have yet to hear, and devices outside the account."""
+
+    exposed: list[str]
+    pending: list[str]
+    unknown: list[str]
+
+
+class Node(MapNode, Protocol):
+    """What the account needs of the node."""
+
+    def tell(self, listener: Listener, value: object) -> None:
+        """Call a listener soon."""
+
+    def names(self) -> list[LastingNames]:
+        """Return those of the open rooms."""
+
+
+class AccountState:
+    """Follows the account once somebody wants to know. To its settings, it stands in for a room."""
+
+    access = "private"
+    is_lost = True  # Each write then goes through `call`, which finds the store.
+    why_over: str | None = None
+
+    def __init__(self, node: Node) -> None:
+        self.id = ""  # the topic id of the settings
+        self.is_stale = False
+        self.checks = Checks(self.emit)
+        self.shared = SharedMap(node, self, sys.maxsize, lambda: None)
+        self._node = node
+        self._info: AccountInfo | None = None
+        self._is_wanted = False
+        self._listeners: dict[Listener, AccountInfo | None] = {}  # each with what it was last told
+        self._reading = Turn()  # One read at a time, so that an older answer cannot replace a newer one.
+
+    def on(self, listener: Listener) -> Callable[[], None]:
+        """Add a listener, and return a function that removes it."""
+        self._listeners[listener] = None
+        self.is_stale = True
+
+        def remove() -> None:
+            self._listeners = {one: last for one, last in self._listeners.copy().items() if one != listener}
+
+        return remove
+
+    def changed(self) -> None:
+        """Note that the account may have changed."""
+        self.is_stale |= self._is_wanted
+
+    def hear(self, event: Json, run: int) -> None:
+        """Take an event ``state.*`` of the settings."""
+        self.shared.hear(event, run)
+        if any(one["key"] == NAME_KEY for one in event.get("entries", ())):
+            self.changed()
+
+    def read(self) -> Steps[AccountInfo]:
+        """Ask the sidecar."""
+        self._is_wanted, self.is_stale = True, False
+        return (yield from self._reading.take(self._read()))
+
+    def name(self) -> Steps[str | None]:
+        """Return the person's name."""
+        return (self._info or (yield from self.read())).name
+
+    def set_name(self, typed: str | None) -> Steps[None]:
+        """Store the name, and copy it into the open groups."""
+        name, before = checked_name(typed), (yield from self.read()).name
+        yield from self.shared.write(entries=[name_entry(NAME_KEY, name)])
+        for names in self._node.names():
+            yield from names.replace(before, name)
+        yield from self.read()
+
+    def change(self, verb: str, **params: object) -> Steps[Any]:
+        """Call a method of the account."""
+        try:
+            result = yield Call(f"account.{verb}", params)
+        except RpcError as error:
+            if error.kind == "method_not_found":
+                error.args = (f"{error}; this sidecar is older than accounts: update it",)
+            raise
+        with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # The result must not be lost.
+            yield from self.read()
+        return result
+
+    def call(self, method: str, **params: Any) -> Steps[Any]:
+        """Call a method for the settings."""
+        if not self.id:
+            yield from self.read()
+        if not self.id:
+            raise RuntimeError(NO_SETTINGS)
+        return (yield Call(method, {"topic_id": self.id, **params}))
+
+    def emit(self, name: str, value: object) -> bool:
+        """Tell nobody, as settings are followed with ``watch``."""
+        return False
+
+    def _read(self) -> Steps[AccountInfo]:
+        told, name = NONE, None
+        try:
+            told = yield Call("account.get", {})
+        except RpcError as error:
+            if error.kind != "method_not_found":
+                raise
+        if told["store"] and told["standing"] == "active":
+            name = name_in((yield Call("state.get", {"topic_id": told["store"], "key": NAME_KEY})))
+        if self.id and told["store"] != self.id:
+            self.shared.reload()
+        before = self._info.name if self._info else None
+        self.id, self._info = told["store"] or "", _info_of(told, name, self._node.id)
+        for names in self._node.names() if name and name != before else ():
+            names.may_adopt(before)
+        listeners = self._listeners
+        for listener, last in listeners.items():
+            if last != self._info:
+                listeners[listener] = self._info
+                self._node.tell(listener, self._info)
+        return self._info
+
+
+def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:
+    devices = [
+        AccountDevice(one["endpoint_id"], one["standing"], one["endpoint_id"] == own_id)
+        for one in told["devices"]
+    ]
+    fields = ("topic_id", "name", "person", "status", "left_by", "recoverable", "note")
+    rooms = [AccountRoom(*map(one.get, fields)) for one in told["rooms"]]
+    return AccountInfo(told["standing"], told["unlocked"], name, told.get("note"), devices, rooms)
