@@ -15,7 +15,7 @@ import { warn } from "./warnings.mjs";
  * @property {() => LastingNames[]} names those of the open rooms
  */
 
-const NONE = { standing: null, unlocked: false, devices: [], rooms: [], store: null };
+const NONE = { standing: null, unlocked: false, devices: [], keepers: [], rooms: [], store: null, note: null };
 const NO_SETTINGS = "settings and the name need an account: call account.create or account.join, and wait until its standing is active";
 const ignore = () => {};
 
@@ -71,8 +71,7 @@ export class AccountView {
   async #read() {
     const { call, id, names } = this.#node;
     const told = await call("account.get").catch((error) => (error.kind === "method_not_found" ? NONE : Promise.reject(error)));
-    const hasName = told.store && told.standing === "active";
-    const name = hasName ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY })) : null;
+    const name = told.store ? nameIn(await call("state.get", { topic_id: told.store, key: NAME_KEY })) : null;
     if (this.store && told.store !== this.store) this.state.reload();
     this.store = told.store;
     const before = this.#info?.name ?? null;
@@ -94,15 +93,16 @@ export class AccountView {
   }
 }
 
-/** @param {import("./schema.d.cts").Methods["account.get"]["result"]} told @param {string | null} name @param {string} ownId @returns {AccountInfo} */
-function infoOf({ standing, unlocked, note = null, devices, rooms }, name, ownId) {
+/** @param {import("./schema.d.cts").AccountResult} told @param {string | null} name @param {string} ownId @returns {AccountInfo} */
+function infoOf({ standing, unlocked, note, devices, keepers, rooms }, name, ownId) {
   return {
     standing,
     unlocked,
     name,
     note,
     devices: devices.map(({ endpoint_id: id, standing }) => ({ id, standing, own: id === ownId })),
-    rooms: rooms.map(({ topic_id: id, left_by: leftBy, note = null, ...rest }) => ({ id, leftBy, note, ...rest })),
+    keepers,
+    rooms: rooms.map(({ topic_id: id, left_by: leftBy, ...rest }) => ({ id, leftBy, ...rest })),
   };
 }
 
@@ -125,7 +125,9 @@ export class Account {
   /** @param {{ privateMessages?: boolean }} options */
   async create(options = {}) {
     requireOptions("account.create", options, ["privateMessages"]);
-    return (await this.#change("create", { private_messages: options.privateMessages })).recovery;
+    const { recovery, note } = await this.#change("create", { private_messages: options.privateMessages });
+    if (note) warn(note);
+    return recovery;
   }
 
   /** @param {string} recovery */
@@ -165,7 +167,7 @@ export class Account {
   }
 
   async leave() {
-    const { note = null } = await this.#change("leave", {});
+    const { note } = await this.#change("leave", {});
     if (note) warn(note);
     return { note };
   }

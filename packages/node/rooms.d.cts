@@ -1,4 +1,4 @@
-import type { BlobProgressEvent, ErrorKind, HistoryParams, Methods, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -600,7 +600,7 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-export interface AccountDevice {
+export interface AccountDeviceInfo {
   id: string;
   /** A `held` device gets no groups until it is released. */
   standing: "active" | "held" | "left" | "removed";
@@ -608,7 +608,7 @@ export interface AccountDevice {
   own: boolean;
 }
 
-export interface AccountRoom {
+export interface AccountRoomInfo {
   id: string;
   name: string | null;
   person: string | null;
@@ -623,13 +623,15 @@ export interface AccountRoom {
 
 export interface AccountInfo {
   /** Null without an account. */
-  standing: Methods["account.get"]["result"]["standing"];
+  standing: AccountResult["standing"];
   unlocked: boolean;
   name: string | null;
   /** Explains an obstacle, in English. */
   note: string | null;
-  devices: AccountDevice[];
-  rooms: AccountRoom[];
+  devices: AccountDeviceInfo[];
+  /** The keepers of the account itself. */
+  keepers: string[];
+  rooms: AccountRoomInfo[];
 }
 
 /** Makes groups follow the person to each of their devices. */
@@ -648,7 +650,7 @@ export interface Account<Value = any> {
   /** Takes a link or the recovery secret. Ask the user first: a stranger's link collects the keys of groups that are joined afterwards. */
   join(secret: string, options?: { peers?: string[]; privateMessages?: boolean }): Promise<void>;
   /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
-  remove(deviceId: string): Promise<Methods["account.remove"]["result"]>;
+  remove(deviceId: string): Promise<AccountRemoveResult>;
   /** Shares a `local` group with the other devices, or enters an `offered` one. */
   addRoom(roomId: string): Promise<void>;
   /** Lets a `held` device get groups again. */

@@ -79,12 +79,15 @@ export function accountStore(node) {
   });
 }
 
+/** @param {AccountInfo} info */
+const hasSettings = ({ standing }) => standing === "active" || standing === "held";
+
 /** @type {typeof Api.settingsStore} */
 export function settingsStore(node, prefix = "") {
   return shared(node, `settings ${prefix}`, () =>
     createStore(NO_ITEMS, async ({ get, set, fail, defer, signal }) => {
       const opened = await node;
-      const isActive = async () => (await patiently(signal, () => opened.account.get())).standing === "active";
+      const isIn = async () => hasSettings(await patiently(signal, () => opened.account.get()));
       let isWatching = false;
       const watch = async () => {
         isWatching = true;
@@ -92,11 +95,11 @@ export function settingsStore(node, prefix = "") {
           for await (const entries of opened.account.settings.watch({ prefix, signal })) set({ data: reuseItems(get().data, entries, "key") });
         } catch (error) {
           isWatching = false;
-          if (await isActive()) throw error; // Otherwise the account was left, and another may follow.
+          if (await isIn()) throw error; // Otherwise the account was left, and another may follow.
         }
       };
-      if (!(await isActive())) set(NO_ITEMS);
-      defer(opened.on("account", ({ standing }) => (standing === "active" ? isWatching || watch().catch(fail) : set(NO_ITEMS))));
+      if (!(await isIn())) set(NO_ITEMS);
+      defer(opened.on("account", (info) => (hasSettings(info) ? isWatching || watch().catch(fail) : set(NO_ITEMS))));
     }),
   );
 }

@@ -139,9 +139,12 @@ def test_the_node_template_is_the_list_of_the_readme() -> None:
     assert shown == files(README)["list.mjs"]
 
 
-def test_the_chat_has_under_200_lines_of_typescript() -> None:
+def test_the_chat_has_at_most_350_lines() -> None:
     project = new_files.project_files(new_files.TEMPLATES["react"], "app", "")
-    assert sum(data.count(b"\n") for name, data in project.items() if name.endswith((".ts", ".tsx"))) < 200
+    assert (
+        sum(data.count(b"\n") for name, data in project.items() if name.endswith((".ts", ".tsx", ".css")))
+        <= 350
+    )
 
 
 def test_the_window_has_the_permissions_that_the_page_is_tested_with() -> None:

@@ -27,6 +27,12 @@ async function list(call, method, field, show) {
   return { rows, isCut: Boolean(cursor) };
 }
 
+/** Whether an id is that of the account's settings, which the inspector does not show. @param {Call} call @param {string} id */
+export async function isStore(call, id) {
+  const account = await call("account.get").catch((error) => (error.kind === "method_not_found" ? null : Promise.reject(error)));
+  return id === account?.store;
+}
+
 /** @param {Row} topic */
 const shownRoom = (topic) => ({
   ...pick(topic, "topic_id name state access standing messages_in messages_out lagged"),
@@ -78,7 +84,8 @@ export const CALLS = {
 
   count: async ({ inRoom, query: { search } }) => pick(await inRoom("topic.count", { search: search || null }), "count"),
 
-  async state({ inRoom, query: { prefix = "" } }) {
+  async state({ call, inRoom, query: { prefix = "", room = "" } }) {
+    if (!/^[0-9a-f]{64}$/.test(room) || (await isStore(call, room))) throw new Error("There is no such room.");
     const page = await inRoom("state.list", { prefix, limit: 200 });
     return { rows: page.entries.map(stateEntry), isCut: page.next !== null }; // `next` is a key, and so may hold a secret.
   },

@@ -1,4 +1,5 @@
 /** Passes the events of all profiles to the inspector's pages, as lines of JSON. It subscribes only while a page is open. */
+import { isStore } from "./calls.mjs";
 import { mask, shownEvent } from "./filter.mjs";
 
 /** @import { Kukuri } from "../client.d.cts" */
@@ -54,8 +55,17 @@ export class InspectorFeed {
     /** @type {{ events: AsyncIterableIterator<any>, failure?: string }} */
     const watch = { events: node.sidecar.subscribe({ passive: true }, { highWaterMark: EVENTS_AHEAD }) };
     this.#watched.set(node, watch);
+    /** Whether each topic is the store of the account's settings. @type {Map<string, boolean>} */
+    const isHidden = new Map();
     try {
-      for await (const event of watch.events) this.#tell(profile, event);
+      for await (const event of watch.events) {
+        if (event.type.startsWith("state.") && !isHidden.has(event.topic_id)) {
+          const answer = await isStore(Object(node).call, event.topic_id).catch(() => null);
+          if (answer === null) continue; // The process has ended.
+          isHidden.set(event.topic_id, answer);
+        }
+        if (!isHidden.get(event.topic_id)) this.#tell(profile, event);
+      }
     } catch (error) {
       const { details, message } = Object(error);
       watch.failure = details?.path === "passive" ? OLDER : mask(String(message));

@@ -25,7 +25,10 @@ class Account:
 
     def create(self, *, private_messages: bool = True) -> str:
         """Make an account with this device's groups, and return its recovery secret, which nobody stores."""
-        return str((self._change("create", private_messages=private_messages))["recovery"])
+        told = self._change("create", private_messages=private_messages)
+        if told["note"]:
+            LOG.warning("%s", told["note"])
+        return str(told["recovery"])
 
     def unlock(self, recovery: str) -> None:
         """Allow ``link``, ``remove`` and ``release`` for ten minutes."""

@@ -3,22 +3,26 @@ import { useRoom, useRooms, useUnread } from "kukuri-sidecar/react";
 import { useState } from "react";
 
 import { Chat } from "./Chat";
+import { Devices } from "./Devices";
 import { Form } from "./Form";
 import { type Group, OPTIONS } from "./model";
 
 export function App({ node }: { node: Promise<Kukuri> }) {
   const { status, data: rooms, error, create, join } = useRooms(node, OPTIONS);
   const [chosen, choose] = useState("");
-  const room = chosen === "new" ? undefined : (rooms.find(({ id }) => id === chosen) ?? rooms.at(-1));
+  const room = chosen === "new" || chosen === "devices" ? undefined : (rooms.find(({ id }) => id === chosen) ?? rooms.at(-1));
+  if (room && !chosen) choose(room.id); // A group that arrives must not take the place of the open one.
   if (status !== "ready") return <main className="welcome">{error?.message ?? "Starting…"}</main>;
   return (
     <>
       <nav>
         <h1>__NAME__</h1>
         {rooms.map((one) => <GroupLink key={one.id} room={one} isCurrent={one === room} onClick={() => choose(one.id)} />)}
-        <button aria-current={!room} onClick={() => choose("new")}>+ Create or join</button>
+        <button aria-current={!room && chosen !== "devices"} onClick={() => choose("new")}>+ Create or join</button>
+        <button aria-current={chosen === "devices"} onClick={() => choose("devices")}>Devices</button>
       </nav>
-      {room ? <Chat key={room.id} room={room} /> : (
+      <Devices node={node} room={rooms[0]} hidden={chosen !== "devices"} />
+      {room ? <Chat key={room.id} node={node} room={room} /> : chosen !== "devices" && (
         <main className="welcome">
           <title>__NAME__</title>
           <h2>Talk without a server</h2>

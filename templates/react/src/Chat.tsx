@@ -1,15 +1,18 @@
-import { useMessages, useName, usePeople, useRoom, useUnread } from "kukuri-sidecar/react";
+import type { Kukuri } from "kukuri-sidecar/page";
+import { useAccount, useMessages, useName, usePeople, useRoom, useUnread } from "kukuri-sidecar/react";
 import { useEffect, useState } from "react";
 
 import { Form } from "./Form";
 import { Message } from "./Message";
 import { type Group, MAX_PICTURE_MB } from "./model";
 
-export function Chat({ room }: { room: Group }) {
+export function Chat({ node, room }: { node: Promise<Kukuri>; room: Group }) {
   const { name, standing, person, role } = useRoom(room).data ?? room;
   const { data: messages, error, hasOlder, loadOlder } = useMessages(room, { folded: true });
   const people = usePeople(room).data;
   const myName = useName(room, person);
+  const account = useAccount(node);
+  const hasName = Boolean(myName.data ?? account.data?.name); // The account's name is copied into each group.
   const unread = useUnread(room).data;
   const [invitation, setInvitation] = useState("");
   const [problem, setProblem] = useState("");
@@ -21,6 +24,11 @@ export function Chat({ room }: { room: Group }) {
     document.addEventListener("visibilitychange", markRead);
     return () => document.removeEventListener("visibilitychange", markRead);
   }, [room, unread, messages]);
+
+  async function saveName(text: string) {
+    await room.setName(text);
+    if (account.data?.standing === "active") await account.setName(text);
+  }
 
   async function share(input: HTMLInputElement) {
     const picture = input.files?.[0];
@@ -49,9 +57,9 @@ export function Chat({ room }: { room: Group }) {
       {standing !== "active" ? <footer>
         <p>{standing === "waiting" ? "Waiting for a member to let you in…" : `You are not in this group (${standing}). Leave it, and ask for a new invitation.`}</p>
         <button onClick={() => attempt(room.leave())}>Leave and delete</button>
-      </footer> : myName.status === "ready" && !myName.data ? <footer>
-        <Form key="name" label="Your name" button="Save" onSave={(text) => room.setName(text)} />
-      </footer> : myName.data && <footer>
+      </footer> : myName.status === "ready" && !hasName ? <footer>
+        <Form key="name" label="Your name" button="Save" onSave={saveName} />
+      </footer> : hasName && <footer>
         <label>Picture<input type="file" accept="image/*" onChange={(event) => attempt(share(event.target))} /></label>
         <Form label="Message" button="Send" onSave={(text) => room.send({ text })} />
       </footer>}

@@ -15,7 +15,7 @@ export function Form({ label, button, initial = "", onSave }: { label: string; b
   }
   return (
     <form onSubmit={submit}>
-      <input aria-label={label} placeholder={label} value={text} onChange={(event) => setText(event.target.value)} />
+      <input aria-label={label} placeholder={label} autoComplete="off" value={text} onChange={(event) => setText(event.target.value)} />
       <button className="primary" disabled={!text.trim()}>{button}</button>
       {problem && <p role="alert">{problem}</p>}
     </form>

@@ -17,7 +17,7 @@ from kukuri_client.rooms.state import Node as MapNode
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.session import Json
 
-NONE: Json = {"standing": None, "unlocked": False, "devices": [], "rooms": [], "store": None}
+NONE: Json = {"standing": None, "unlocked": False, "devices": [], "keepers": [], "rooms": [], "store": None}
 NO_SETTINGS = (
     "settings and the name need an account: "
     "call account.create or account.join, and wait until its standing is active"
@@ -55,6 +55,7 @@ class AccountInfo:
     name: str | None
     note: str | None
     devices: list[AccountDevice]
+    keepers: list[str]
     rooms: list[AccountRoom]
 
 
@@ -163,7 +164,7 @@ class AccountState:
         except RpcError as error:
             if error.kind != "method_not_found":
                 raise
-        if told["store"] and told["standing"] == "active":
+        if told["store"]:
             name = name_in((yield Call("state.get", {"topic_id": told["store"], "key": NAME_KEY})))
         if self.id and told["store"] != self.id:
             self.shared.reload()
@@ -186,4 +187,6 @@ def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:
     ]
     fields = ("topic_id", "name", "person", "status", "left_by", "recoverable", "note")
     rooms = [AccountRoom(*map(one.get, fields)) for one in told["rooms"]]
-    return AccountInfo(told["standing"], told["unlocked"], name, told.get("note"), devices, rooms)
+    return AccountInfo(
+        told["standing"], told["unlocked"], name, told.get("note"), devices, told["keepers"], rooms
+    )

@@ -1,0 +1,97 @@
+/** Accounts in Node, in pages and in the stores, with real sidecars. */
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { PassThrough } from "node:stream";
+import { after, test } from "node:test";
+
+import { serve } from "../bridge.mjs";
+import { Kukuri } from "../client.mjs";
+import { CALLS } from "../inspector/calls.mjs";
+import { InspectorFeed } from "../inspector/feed.mjs";
+import { mask } from "../inspector/filter.mjs";
+import { connect } from "../page.mjs";
+import { accountStore, roomsStore, settingsStore } from "../stores.mjs";
+import { until } from "../testing/ports.mjs";
+import { command, env, initialize, killSidecar } from "../testing/real_sidecar.mjs";
+
+const LIMIT = { timeout: 120_000 };
+const NAMES = { names: true };
+const folder = await mkdtemp(join(tmpdir(), "account-"));
+const config = { ...initialize.config, relay: { mode: "disabled" } };
+const open = (name) => Kukuri.open({ app: "account-test", dataDir: join(folder, name), config, command, env, firstPauseMs: 10 });
+const [desktop, laptop] = await Promise.all([open("desktop"), open("laptop")]);
+after(() => Promise.all([desktop.close(), laptop.close()]).then(() => rm(folder, { recursive: true })));
+
+function page(t, host, ...permissions) {
+  const { port1, port2 } = new MessageChannel();
+  t.after(() => port2.close());
+  void serve(host, port1, { permissions: ["default", ...permissions] });
+  return connect(port2);
+}
+
+function shown(t, store) {
+  t.after(store.subscribe(() => {}));
+  return () => store.getSnapshot().data;
+}
+
+test("without an account, a window lists the group that another creates", LIMIT, async (t) => {
+  const window = await page(t, desktop, "talk");
+  const store = roomsStore(window);
+  const rooms = shown(t, store);
+  await until(() => store.getSnapshot().status === "ready");
+  const room = await desktop.create("notes");
+  await until(() => rooms()[0]?.id === room.id);
+  assert.equal((await window.account.get()).standing, null);
+  await assert.rejects(window.account.settings.get("theme"), /need an account/);
+  await assert.rejects(window.account.create(), { kind: "not_allowed", message: /"account"/ });
+  await assert.rejects(desktop.account.link("keeper"), TypeError);
+  await room.leave();
+});
+
+test("groups, settings and the name follow to a page on the laptop, until it is removed", LIMIT, async (t) => {
+  let inspected = "";
+  const inspector = new PassThrough().on("data", (line) => (inspected += line));
+  new InspectorFeed(() => new Map([["desktop", desktop]])).add(inspector);
+  t.after(() => inspector.destroy());
+  const { account } = desktop;
+  const club = await desktop.create("club", NAMES);
+  await club.setName("Captain");
+  const secret = await account.create();
+  await account.setName("Ada");
+  const garden = await desktop.create("garden", NAMES);
+  await until(() => garden.people[0].name === "Ada");
+
+  const window = await page(t, laptop, "talk", "account");
+  const [rooms, info, settings] = [roomsStore(window, NAMES), accountStore(window), settingsStore(window)].map((store) => shown(t, store));
+  const link = await account.link();
+  for (const text of [secret, secret.toUpperCase(), link]) {
+    await assert.rejects(window.join(text), { kind: "invalid_params" });
+    assert.match(mask(`see ${text}`), /^\[text with/);
+  }
+  await accountStore(window).getSnapshot().join(link);
+  await until(() => info()?.name === "Ada" && rooms().filter(({ people }) => people[0]?.name).length === 2);
+  await account.settings.set("theme", "dark");
+  await until(() => settings()[0]?.value === "dark");
+  await window.account.setName("Ada L.");
+  await until(() => garden.people[0].name === "Ada L.");
+  assert.deepEqual(rooms().map(({ people }) => people[0].name).sort(), ["Ada L.", "Captain"]);
+
+  const reader = await page(t, desktop);
+  assert.equal(await reader.account.settings.get("theme"), "dark");
+  await assert.rejects(reader.account.settings.set("theme", "light"), { kind: "not_allowed" });
+
+  assert.deepEqual((await account.remove(laptop.id)).exposed, []);
+  await until(() => rooms().every(({ standing }) => standing === "removed"));
+  const { store } = await desktop.call("account.get");
+  assert.deepEqual([garden.id, store, "theme"].map((text) => inspected.includes(text)), [true, false, false]);
+  await assert.rejects(CALLS.state({ call: desktop.call, query: { room: store } }), /no such room/);
+
+  // No client keeps the secret, so a new process is locked.
+  const own = shown(t, accountStore(desktop));
+  await until(() => own()?.unlocked);
+  killSidecar(desktop.sidecar.pid);
+  await until(() => !own().unlocked);
+  await assert.rejects(account.link(), { kind: "not_permitted" });
+});

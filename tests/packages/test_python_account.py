@@ -1,0 +1,69 @@
+"""Accounts in both Python clients."""
+
+from queue import Queue
+
+import pytest
+from kukuri_client import AccountDevice, Kukuri, RpcError, aio
+
+from packages.test_python_groups import options, when  # noqa: F401
+from peers import released
+from peers.sidecar import DEADLINE_S
+
+pytestmark = pytest.mark.e2e
+
+
+def is_named(room, name):
+    return when(room, "people", lambda people: [one.name for one in people] == [name])
+
+
+def test_a_group_the_settings_and_the_name_follow_to_a_laptop(options):  # noqa: F811
+    with Kukuri.open("desktop", **options) as desktop, Kukuri.open("laptop", **options) as laptop:
+        desktop.account.create()
+        desktop.account.set_name("Ada")
+        garden, arrived = desktop.create("garden", names=True), Queue()
+        assert is_named(garden, "Ada")
+        laptop.on("room", arrived.put, names=True)
+        laptop.account.join(desktop.account.link())
+        room = arrived.get(timeout=DEADLINE_S)
+        assert is_named(room, "Ada")
+        info = when(laptop, "account", lambda info: info.name == "Ada")
+        assert AccountDevice(laptop.id, "active", own=True) in info.devices
+
+        settings = desktop.account.settings.watch()
+        assert settings.get(DEADLINE_S) == []
+        laptop.account.settings.set("theme", "dark")
+        assert [one.value for one in settings.get(DEADLINE_S)] == ["dark"]
+        assert desktop.account.remove(laptop.id).exposed == []
+        when(room, "standing", lambda standing: standing == "removed")
+        assert arrived.empty()
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_an_async_account_locks_and_spares_a_different_name(options):  # noqa: F811
+    async with aio.Kukuri.open("desktop", **options) as node:
+        rooms = [await node.create(name, names=True) for name in ("club", "garden")]
+        await rooms[0].set_name("Captain")
+        secret = await node.account.create()
+        for name in ("Ada", "Ada L."):
+            await node.account.set_name(name)
+            assert [await room.name_of(room.person) for room in rooms] == ["Captain", name]
+        await node.account.lock()
+        with pytest.raises(RpcError) as refusal:
+            await node.account.link()
+        assert refusal.value.kind == "not_permitted"
+        await node.account.unlock(f" {secret.upper()}\n")
+        assert await node.account.leave() is None
+        with pytest.raises(RuntimeError, match="need an account"):
+            await node.account.settings.get("theme")
+
+
+@pytest.mark.long
+def test_an_older_sidecar_has_no_account_but_tells_of_rooms(options):  # noqa: F811
+    with Kukuri.open("older", **options | {"command": released.command(commit=released.SEVENTH)}) as node:
+        arrived = Queue()
+        node.on("room", arrived.put, names=True)
+        assert node.account.get().standing is None
+        with pytest.raises(RpcError, match="older than accounts"):
+            node.account.create()
+        assert node.call("group.create", name="club")["topic_id"] == arrived.get(timeout=DEADLINE_S).id
