@@ -99,5 +99,6 @@ const plainOf = (text) => text.normalize("NFKC").toLowerCase();
 function isName(which) {
   if (typeof which !== "string") return false;
   const plain = plainOf(which);
+  if (/kukuri(account|secret).{50}/.test(plain.replace(/[^a-z0-9]/g, ""))) return false; // An older sidecar would take it as a name.
   return !plain.includes("kukuritopic") && !plain.replace(/[^a-z]/g, "").includes("kukuritopictq");
 }

@@ -40,10 +40,11 @@ try {
   await type(ada, "Type the secret back", secret);
   await click(ada, "Link a device");
 
+  const link = await field(ada, "Link").inputValue();
   await click(laptop, "Devices");
   for (const answer of ["dismiss", "accept"]) {
     const asked = laptop.waitForEvent("dialog").then((dialog) => dialog[answer]());
-    await Promise.all([asked, type(laptop, "Paste a link or your secret", await field(ada, "Link").inputValue())]);
+    await Promise.all([asked, type(laptop, "Paste a link or your secret", link)]);
   }
   await click(laptop, "Garden");
   await type(laptop, "Message", "From the train");

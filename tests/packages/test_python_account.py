@@ -52,7 +52,7 @@ async def test_an_async_account_locks_and_spares_a_different_name(options):  # n
         with pytest.raises(RpcError) as refusal:
             await node.account.link()
         assert refusal.value.kind == "not_permitted"
-        await node.account.unlock(f" {secret.upper()}\n")
+        await node.account.unlock(f" {secret.lower()}\n")
         assert await node.account.leave() is None
         with pytest.raises(RuntimeError, match="need an account"):
             await node.account.settings.get("theme")

@@ -6,7 +6,7 @@ import { decode } from "../payload.mjs";
 export const MAX_TEXT = 2000;
 const MAX_DEPTH = 16; // A peer can nest JSON deeper than our stack is.
 const HIDDEN = "[hidden]";
-const SECRET_NAME = /password|secret|token|invitation|key_?hex|private_?key/i;
+const SECRET_NAME = /password|secret|recovery|token|invitation|key_?hex|private_?key/i;
 const IDS = new Set(["topic_id", "endpoint_id", "message_id", "author", "person", "hash"]);
 const EVENT_FIELDS = `type ts_ms topic_id endpoint_id author hash kind name state change changes changed standing role reason
   source sink ok error last_error detail path rtt_ms addresses relay_url online overall working_offline neighbors own late
@@ -19,11 +19,18 @@ const EVENT_FIELDS = `type ts_ms topic_id endpoint_id author hash kind name stat
 export function mask(text) {
   const letters = text.normalize("NFKC").toLowerCase().replace(/[^a-z2-7]/g, "");
   if (/kukuritopic[t3][a-z2-7]{40}/.test(letters)) return "[text with an invitation]";
+  if (/kukuri(account|secret)[a-z2-7]{30}/.test(letters) || hasSecretBlocks(text)) return "[text with a secret of an account]";
   return text
     .replace(/private\.[0-9a-f]{64}[\w.]*/gi, "[ticket of a private file]")
     .replace(/\/\/[^\s/]*@/g, `//${HIDDEN}@`)
     .replace(/(password|secret|token|key)=[^\s&]+/gi, `$1=${HIDDEN}`)
     .replace(/[a-z0-9]{40,}/gi, (run) => `${run.slice(0, 6)}…`); // An id looks like a key, a ticket or a piece of an invitation.
+}
+
+/** A recovery secret also works without its prefix. Unlike words, its blocks mix letters and digits. @param {string} text */
+function hasSecretBlocks(text) {
+  const runs = text.normalize("NFKC").match(/\b[a-z0-9]{5}(?:[^a-z0-9]{1,8}[a-z0-9]{5}){6,13}/gi) ?? [];
+  return runs.some((run) => /\d[a-z]/i.test(run));
 }
 
 /** @param {unknown} value @returns {unknown} */

@@ -66,7 +66,7 @@ test("groups, settings and the name follow to a page on the laptop, until it is 
   const window = await page(t, laptop, "talk", "account");
   const [rooms, info, settings] = [roomsStore(window, NAMES), accountStore(window), settingsStore(window)].map((store) => shown(t, store));
   const link = await account.link();
-  for (const text of [secret, secret.toUpperCase(), link]) {
+  for (const text of [secret, secret.replace("KUKURI-SECRET-", "").replaceAll("-", " ").toLowerCase(), link]) {
     await assert.rejects(window.join(text), { kind: "invalid_params" });
     assert.match(mask(`see ${text}`), /^\[text with/);
   }

@@ -161,6 +161,8 @@ def _plain(text: str) -> str:
 def _is_invitation(text: str) -> bool:
     """Accept a damaged invitation too, whose key must not become the name of a public room."""
     plain = _plain(text)
+    if re.search("kukuri(account|secret).{50}", re.sub("[^a-z0-9]", "", plain)):
+        return True  # An older sidecar would take an account's link or secret as a name.
     return "kukuritopic" in plain or "kukuritopictq" in re.sub("[^a-z]", "", plain)
 
 
