@@ -21,12 +21,12 @@ from kukuri_sidecar.node.history.content import Content, term_of
 from kukuri_sidecar.node.history.queries.index_keys import emoji_column
 from kukuri_sidecar.node.history.queries.search import Search
 from kukuri_sidecar.node.history.timeline.position import Position
-from kukuri_sidecar.wire import private_files
+from kukuri_sidecar.wire import account, account_secret, private_files
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_ticket
 from kukuri_sidecar.wire.ids import TopicId
-from kukuri_sidecar.wire.keys import SecretStream
+from kukuri_sidecar.wire.keys import SecretKey, SecretStream
 from kukuri_sidecar.wire.private_files import KEY_BYTES, PIECE_BYTES, Lock
 from kukuri_sidecar.wire.read_mark import MAX_SESSIONS, ReadMark, decode_mark, encode_supplement, encode_whole
 from kukuri_sidecar.wire.room_files import tickets_in
@@ -130,7 +130,25 @@ def _backup_amounts(data: bytes) -> None:
     assert sum(one.files for one in tally.amounts().values()) <= 2
 
 
+def _account_entry(data: bytes) -> None:
+    with suppress(DecodeError):
+        assert account.encode_name(*filter(None, account.decode_name(data))) == data
+    with suppress(DecodeError):
+        report = account.decode_report(data)
+        assert account.decode_report(account.encode_report(report)) == report
+    with suppress(DecodeError):
+        account.decode_ledger(data)
+    assert account.unseal(data, SecretKey(_KEY), b"") in (b"", _ID)
+
+
+def _account_secret(data: bytes) -> None:
+    with suppress(DecodeError):
+        assert account_secret.decode_secret(data.decode(errors="replace")) == _ID
+
+
 CONTENTS: dict[str, Target] = {
+    "account_entry": _account_entry,
+    "account_secret": _account_secret,
     "read_mark": _read_mark,
     "read_mark_supplement": _read_mark_supplement,
     "message_edit": _message_edit,
@@ -164,6 +182,13 @@ def content_seeds() -> dict[str, list[bytes]]:
     )
     held = Held(5, 1, None, (_ID.hex(),), trashed=((_ID.hex(), False),), left_days=(1, 2), is_encrypted=True)
     return {
+        "account_entry": [
+            account.encode_name("link", _ID, _ID),
+            account.encode_report(report := account.Report("in", _ID, True, account.Directions("a", (_ID,)))),
+            account.encode_ledger(account.Ledger(rooms={_ID: report}, stored={_ID: {_ID}})),
+            account.seal(_ID, _ID, SecretKey(_KEY).endpoint_id, b"", lambda bits: bits),
+        ],
+        "account_secret": [account_secret.encode_secret(_ID).encode()],
         "read_mark": [
             encode_whole(ReadMark(floor_ms, {bytes([at]) * 12: (at, NOW_MS + at) for at in range(count)}))[0]
             for floor_ms, count in ((0, 0), (NOW_MS - 1, 1), (NOW_MS, 5))

@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 from copy import deepcopy
-
 from dataclasses import replace
 
 from kukuri_sidecar.errors import DecodeError, SidecarError

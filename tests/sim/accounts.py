@@ -58,6 +58,11 @@ class Life:
         )
         meet(host, guest, [room])
 
+    def found_room(self, owner):
+        group = Group.create(owner.key, self.rng, self.wall_ms)
+        owner.join(group.keys, group.log.entries)
+        return bytes(group.log.group_id)
+
     def link(self, host, guest):
         is_keeper = guest is self.keeper
         seed = host.account.link("keeper" if is_keeper else "device", LAST_MS)[1]
@@ -79,9 +84,7 @@ class Life:
         if len(self.rooms) == 3:
             return None
         (owner, guest), fuse, device.fuse = self.rng.sample([device, self.friend], 2), device.fuse, None
-        group = Group.create(owner.key, self.rng, self.wall_ms)
-        owner.join(group.keys, group.log.entries)
-        self.invite(owner, guest, room := bytes(group.log.group_id), "member")
+        self.invite(owner, guest, room := self.found_room(owner), "member")
         self.rooms[room], device.fuse = device.open[room].own.person.key, fuse
         return room
 
@@ -285,11 +288,9 @@ class Life:
         thief, device = self.thief, self.devices[0]
         result = device.account.removal(thief.id)
         listed = [one.topic_id for one in device.account.status().rooms]
-        require(
-            not any(map(self._has_key, set(result.pending) - set(result.exposed))),
-            5,
-            "a removal stays pending",
-        )
+        for room in set(result.pending) - set(result.exposed):
+            is_known = self._has_key(room) and self.friend.open[room].log.devices_with(thief.id)
+            require(not is_known, 5, "a removal stays pending")
         safe = [one for one in listed if one not in (*result.exposed, *result.pending)]
         for attack in (thief.forget_removal, thief.admit_twins, thief.reuse_links):
             attack()
@@ -299,6 +300,8 @@ class Life:
         for group in (device.account.home, *(self.friend.open[room] for room in safe)):
             require(not {thief.id, thief.twin.id} & group.roster.active.keys(), 2, "the thief is in")
             require(not thief.can_read(group), 2, "the thief reads new data")
+        self.settle()
+        self.check_without_help()  # In a pending group, it may have shown an admission that only it had.
         self.done.update({"rooms shut": len(safe), "rooms exposed": len(result.exposed)})
 
 

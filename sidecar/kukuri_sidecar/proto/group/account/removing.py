@@ -81,8 +81,9 @@ def _is_pending(survey: Survey, room: bytes, group: Group, device: bytes) -> boo
     grants = _reach(survey, group, device)
     if device in group.roster.active or not all(one.removals for one in grants):
         return True
+    # It may hold the only copy of its admission, which no End can name before it shows that.
+    if not group.log.devices_with(device) and (not grants or survey.state_of(room, device)):
+        return True
     if len(group.roster.active) == 1:
         return False
-    if not grants:  # It may have entered without our knowledge.
-        return not survey.driver.has_caught_up(room)
     return not all(any(survey.driver.is_heard(room, end.id) for end in one.removals) for one in grants)

@@ -1,0 +1,10 @@
+"""A few lives of an account. `make sim-accounts` runs a thousand."""
+
+import pytest
+
+from sim.accounts import Life
+
+
+@pytest.mark.parametrize("seed", [0, 1, 2, 3, 11])
+def test_a_life_keeps_the_invariants(seed):
+    Life(seed).play()
