@@ -6,6 +6,7 @@ import time
 import traceback
 from collections import Counter
 from copy import deepcopy
+from functools import lru_cache
 from itertools import combinations
 from random import Random
 
@@ -15,6 +16,7 @@ from kukuri_sidecar.proto.group.account.core import first_ledger
 from kukuri_sidecar.proto.group.account.entering import TURN_MS
 from kukuri_sidecar.proto.group.account.home import derive_home
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.wire import keys as crypto
 from kukuri_sidecar.wire.account_secret import derive, encode_secret
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import LAST_MS
@@ -208,7 +210,7 @@ class Life:
         return [(*map(len, one.disk.logs.values()), dict(one.disk.state), one.disk.ledger) for one in devices]
 
     def help(self):
-        """Do what the notes ask for: unlock, remove what is lost, release the rest, and add what is offered."""
+        """Do what the notes ask for: unlock, remove what is lost, release the rest, and add groups."""
         for one in self.devices:
             one.enter_secret()
         self.settle()
@@ -311,6 +313,9 @@ def main():
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("-v", action="store_true", help="print the events")
     arguments, done, failed, started = parser.parse_args(), Counter(), [], time.process_time()
+    # All devices check the same signatures, and convert the same keys.
+    for name in ("sign_open", "sign_seed_keypair", "sign_ed25519_pk_to_curve25519", "box_beforenm"):
+        setattr(crypto, f"crypto_{name}", lru_cache(1024)(getattr(crypto, f"crypto_{name}")))
     for seed in range(arguments.first, arguments.first + arguments.seeds):
         try:
             life = Life(seed, print) if arguments.v else Life(seed)

@@ -47,7 +47,7 @@ class Entering:
         if not ways:
             return
         keys = min(ways, key=lambda one: tried.get(_name(one), -1))
-        # A thief could hide that the key is on the disk, so it stays in memory until the group's log shows it.
+        # A thief could hide that the key is on the disk, so it stays in memory until the log shows it.
         is_lent = keys.restores and not survey.has_recovered(survey.own_id)
         if is_lent and not (group and group.keys.secret == keys.secret):
             keys, is_lent = GroupKeys(keys.secret, is_keeper=False), False

@@ -86,7 +86,7 @@ def _room(survey: Survey, room: bytes, obstacle: str | None) -> Room:
         state = "local"
     elif group and group.is_in:
         state = "in"
-    elif survey.is_wanted(room) or (group and group.standing == "waiting"):
+    elif survey.is_wanted(room) or (group and group.standing == "waiting" and survey.own_id not in left_by):
         state = "waiting"
     note = _room_note(survey, room) or (
         (obstacle or _wait_note(survey, room)) if state == "waiting" else None
