@@ -229,6 +229,7 @@ async def test_the_secret_alone_finds_the_keeper_and_the_groups(town, commit):
     await put(ada, "theme", b"dark")
     await sleep(20)
     assert await get(ada, "keepers") == [keeper.id]
+    person = ada.sidecar.node.topics.find(bytes.fromhex(club)).keys.person
     await ada.kill()
     new = await start(town, {})
     assert (await new.call("account.join", secret=recovery))["standing"] == "waiting"
@@ -237,6 +238,8 @@ async def test_the_secret_alone_finds_the_keeper_and_the_groups(town, commit):
     assert await settings(new) == {"theme": b"dark"}
     await new.call("account.remove", endpoint_id=ada.id)
     await sees(ben, club, [ben], [new])
+    await sleep(12)
+    assert person.hex().encode() not in disk(new)
 
 
 @in_town
@@ -278,7 +281,7 @@ async def test_a_backup_has_the_account(town, tmp_path, is_new):
     await sees(ben, club, [ben], [copy])
 
 
-@pytest.mark.parametrize("how", ["awake", "asleep", "clock set back"])
+@pytest.mark.parametrize("how", ["asleep", "awake, with the clock set back"])
 @in_town
 async def test_unlocking_lasts_ten_minutes(town, how):
     ada = await start(town)
@@ -288,7 +291,7 @@ async def test_unlocking_lasts_ten_minutes(town, how):
         await sleep(601)
         ada.wake()
     else:
-        ada.ahead_s -= 3600 * (how != "awake")
+        ada.ahead_s -= 3600
         await sleep(599)
         assert await get(ada, "unlocked")
         await sleep(2)
@@ -296,6 +299,18 @@ async def test_unlocking_lasts_ten_minutes(town, how):
         await ada.call("account.link")
     await sleep(2)
     assert not events(ada, "account.changed")[-1]["unlocked"]
+
+
+@in_town
+async def test_a_second_link_replaces_one_that_locking_has_withdrawn(town):
+    ada, laptop = await gather(start(town), start(town))
+    recovery = (await ada.call("account.create"))["recovery"]
+    stale = (await ada.call("account.link"))["link"]
+    await ada.call("account.lock")
+    await laptop.call("account.join", secret=stale)
+    await until(lambda: get(laptop, "standing"), "withdrawn")
+    await ada.call("account.unlock", recovery=recovery)
+    await link(ada, laptop)
 
 
 @in_town
@@ -349,10 +364,17 @@ async def test_each_string_works_only_in_its_place(town):
     ada, other = await gather(start(town), start(town))
     recovery = (await ada.call("account.create"))["recovery"]
     device, keeper = [(await ada.call("account.link", role=one))["link"] for one in ("device", "keeper")]
-    for text in (recovery, recovery[:-3], device, f" <{device.upper()}> "):
+    for text in (
+        recovery,
+        recovery[:-3],
+        f"Keep {recovery} in a safe place, far from any computer",
+        device,
+        f" <{device.upper()}> ",
+    ):
         for param in ("topic", "invitation"):
             with pytest.raises(InvalidParams, match=r"account\.join"):
                 await other.call("topic.join", **{param: text})
+    await other.call("topic.join", topic="kukuri/secret/" + "0123456789abcdef" * 4)
     for text in (keeper, (await ada.invite(await group(ada, "club")))["invitation"], device[:-9], "hello"):
         with pytest.raises(InvalidParams):
             await other.call("account.join", secret=text)

@@ -45,6 +45,12 @@ def is_secret(text: str) -> bool:
     return has_prefix or (len(body) < _CHARS + 2 * len(PREFIX) and from_start + from_end >= _BLOCKS - 4)
 
 
+def reveals_secret(text: str) -> bool:
+    """Return whether a text has most of a secret. A topic's name may have the prefix alone."""
+    body = _split(text)[1]
+    return is_secret(body) or is_secret(body[:_CHARS])
+
+
 def decode_secret(text: str) -> bytes:
     """Read a secret. Raises DecodeError, whose reason says where the mistake is and quotes nothing."""
     body, number = _split(text)[1], 0

@@ -26,7 +26,7 @@ PREFIX = "kukuritopic"
 ACCOUNT_PREFIX = "kukuriaccount"  # It takes the place of ``PREFIX`` in the link for an account's device.
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
-_SECRET_CHARS = 32  # A shorter text has too little of a recovery secret to give it away.
+_SECRET_CHARS = 50  # A shorter text has too little of a recovery secret to give it away.
 _LONGEST_CHARS = 1 << 16
 # What mail and terminals put into a long word: line breaks, quote marks, and the = of quoted-printable.
 _WRAPPING = rf"<w?br ?/?>|&gt;|[\s>|={INVISIBLE}]"
@@ -188,9 +188,9 @@ def has_invitation(text: str) -> bool:
 def _is_secret(text: str) -> bool:
     if len(text) < _SECRET_CHARS:
         return False
-    from kukuri_sidecar.wire.account_secret import is_secret
+    from kukuri_sidecar.wire.account_secret import reveals_secret
 
-    return is_secret(text)
+    return reveals_secret(text)
 
 
 def _unwrapped(pasted: str) -> str:
