@@ -10,8 +10,8 @@ ADVICE = {
     "topic.joined": "did you mean 'topic.",
     "peer": "did you mean 'peer.*'?",
     "log\n": "did you mean 'log'?",
-    "": "the types are blob.progress, ",
-    "xyz*": "the types are blob.progress, ",
+    "": "the types are account.changed, ",
+    "xyz*": "the types are account.changed, ",
 }
 
 
