@@ -13,7 +13,7 @@ const click = (page, name) => page.getByRole("button", { name }).first().click()
 const sees = (page, text) => page.getByText(text).first().waitFor();
 
 async function open(profile) {
-  const page = await browser.newPage({ viewport: { width: 900, height: 600 } });
+  const page = await browser.newPage();
   page.setDefaultTimeout(60_000);
   page.on("pageerror", (error) => errors.push(error));
   await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
