@@ -1,5 +1,6 @@
 """A developer's laptop: container bridges, a VPN, and networks that come and go."""
 
+import signal
 from contextlib import nullcontext, suppress
 
 import anyio
@@ -124,8 +125,9 @@ async def test_a_relay_connection_lives_as_long_as_its_address():
 
 
 @pytest.mark.long
-async def test_addresses_are_published_only_after_the_relay_has_failed():
-    """Connecting to the relay takes about 6 s, at the start and again after a move."""
+@pytest.mark.parametrize("relay_is", ["far", "stalled"])
+async def test_addresses_are_published_only_after_the_relay_has_failed(relay_is):
+    """A far relay takes about 6 s to connect and is kept over a move. A stalled one is lost for a while."""
 
     async def record():
         await anyio.sleep(0.25)
@@ -143,12 +145,16 @@ async def test_addresses_are_published_only_after_the_relay_has_failed():
     async def has_no_relay():
         return (await one.call("node.info"))["relay_url"] is None
 
+    async def is_back():
+        assert not await has_no_relay()
+        return await names_the_relay() and set(connections_to(host, relay.address)) - set(before)
+
     async def names_addresses():
         return (await record())[0]
 
     with lab(network=NETWORK) as net:
         relay, server, host = net.host(), net.host(), net.host()
-        net.far(relay, delay_s=0.6)
+        net.far(relay, delay_s=0.6 if relay_is == "far" else 0)
         bind = ("--bind", f"{server.address}:80", "--dns", f"{server.address}:53")
         config = ALONE | {"relay": {"urls": [f"http://{relay.address}/"]}}
         config["pkarr"] = {"relays": [f"http://{server.address}"]}
@@ -160,8 +166,19 @@ async def test_addresses_are_published_only_after_the_relay_has_failed():
             node(prefix=host.prefix, config=config) as one,
         ):
             await until(names_the_relay, "record with the relay")
-            host.move()
-            await until(has_no_relay, "lost relay")
+            before = connections_to(host, relay.address)
+            if relay_is == "far":
+                host.move()
+                await until(is_back, "new connection")
+            else:
+                served.process.send_signal(signal.SIGSTOP)
+                try:
+                    host.move()
+                    await until(has_no_relay, "lost relay")
+                    for _ in range(8):
+                        assert not await names_addresses()
+                finally:
+                    served.process.send_signal(signal.SIGCONT)
             await until(names_the_relay, "record with the relay after the move")
             net.far(relay, delay_s=0)
             served.process.terminate()
