@@ -1,22 +1,30 @@
 """Accounts in both Python clients."""
 
+import os
 from queue import Queue
 
 import pytest
-from kukuri_client import AccountDevice, Kukuri, RpcError, aio
+from kukuri_client import AccountDevice, Kukuri, RpcError, TestNetwork, aio
 
-from packages.test_python_groups import options, when  # noqa: F401
+from kits.listeners import when
 from peers import released
-from peers.sidecar import DEADLINE_S
+from peers.sidecar import DEADLINE_S, ROOT, command
 
 pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture(scope="module")
+def options():
+    env = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
+    with TestNetwork(command(), env=env) as network:
+        yield {"network": network, "command": command(), "env": env}
 
 
 def is_named(room, name):
     return when(room, "people", lambda people: [one.name for one in people] == [name])
 
 
-def test_a_group_the_settings_and_the_name_follow_to_a_laptop(options):  # noqa: F811
+def test_a_group_the_settings_and_the_name_follow_to_a_laptop(options):
     with Kukuri.open("desktop", **options) as desktop, Kukuri.open("laptop", **options) as laptop:
         desktop.account.create()
         desktop.account.set_name("Ada")
@@ -40,7 +48,7 @@ def test_a_group_the_settings_and_the_name_follow_to_a_laptop(options):  # noqa:
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_an_async_account_locks_and_spares_a_different_name(options):  # noqa: F811
+async def test_an_async_account_locks_and_spares_a_different_name(options):
     async with aio.Kukuri.open("desktop", **options) as node:
         rooms = [await node.create(name, names=True) for name in ("club", "garden")]
         await rooms[0].set_name("Captain")
@@ -59,7 +67,7 @@ async def test_an_async_account_locks_and_spares_a_different_name(options):  # n
 
 
 @pytest.mark.long
-def test_an_older_sidecar_has_no_account_but_tells_of_rooms(options):  # noqa: F811
+def test_an_older_sidecar_has_no_account_but_tells_of_rooms(options):
     with Kukuri.open("older", **options | {"command": released.command(commit=released.SEVENTH)}) as node:
         arrived = Queue()
         node.on("room", arrived.put, names=True)

@@ -4,11 +4,11 @@ import math
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from queue import Queue
 
 import pytest
 from kukuri_client import Kukuri, Member, Person, Retracted, RpcError, TestNetwork, aio
 
+from kits.listeners import heard, when
 from packages.test_python_lasting_rooms import restart
 from packages.test_python_requests import kind_of
 from packages.test_python_rooms import ENV
@@ -22,19 +22,6 @@ pytestmark = pytest.mark.e2e
 def options():
     with TestNetwork(command(), env=ENV) as network:
         yield {"network": network, "command": command(), "env": ENV}
-
-
-def heard(room, name):
-    told = Queue()
-    room.on(name, told.put)
-    return told
-
-
-def when(room, name, is_wanted):
-    told = heard(room, name)
-    while not is_wanted(value := told.get(timeout=DEADLINE_S)):
-        pass
-    return value
 
 
 def enter(node, invitation):

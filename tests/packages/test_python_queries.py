@@ -8,7 +8,8 @@ import pytest
 from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 from kukuri_client.rooms.reader import MAX_UNREAD_BYTES
 
-from packages.test_python_groups import enter, heard
+from kits.listeners import heard
+from packages.test_python_groups import enter
 from packages.test_python_lasting_rooms import restart
 from packages.test_python_rooms import ENV
 from peers import released

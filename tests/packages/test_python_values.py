@@ -7,7 +7,7 @@ import anyio
 import pytest
 from kukuri_client import Kukuri, RpcError, TestNetwork, aio
 
-from packages.test_python_groups import heard, when
+from kits.listeners import heard, when
 from packages.test_python_lasting_rooms import restart
 from packages.test_python_rooms import ENV
 from peers.sidecar import DEADLINE_S, command

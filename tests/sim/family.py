@@ -47,3 +47,9 @@ async def listed(device, **filters):
 
 async def count(device, **filters):
     return (await device.call("topic.count", **filters))["count"]
+
+
+async def switch(*devices, is_up):
+    for device in devices:
+        device.laptop.router.is_up = is_up
+    await sleep(40)

@@ -7,8 +7,7 @@ import pytest
 
 from kukuri_sidecar.errors import NotPermitted
 from peers import released
-from sim.family import count, founder, guest, listed, send
-from sim.test_timeline_cases import switch
+from sim.family import count, founder, guest, listed, send, switch
 from sim.timeline import data_of
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town

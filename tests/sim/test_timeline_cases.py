@@ -13,16 +13,10 @@ from kukuri_sidecar.node.history.queries import mark_sharing, read_marks
 from kukuri_sidecar.node.history.timeline.retraction import _retract_own
 from kukuri_sidecar.wire import read_mark
 from kukuri_sidecar.wire.envelope import parse_envelope
-from sim.family import count, founder, guest, listed, send, start
+from sim.family import count, founder, guest, listed, send, start, switch
 from sim.timeline import data_of
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
-
-
-async def switch(*devices, is_up):
-    for device in devices:
-        device.laptop.router.is_up = is_up
-    await sleep(40)
 
 
 @in_town
