@@ -42,9 +42,9 @@ try {
 
   const link = await field(ada, "Link").inputValue();
   await click(laptop, "Devices");
-  for (const answer of ["dismiss", "accept"]) {
-    const asked = laptop.waitForEvent("dialog").then((dialog) => dialog[answer]());
-    await Promise.all([asked, type(laptop, "Paste a link or your secret", link)]);
+  for (const answer of ["Cancel", "Yes"]) {
+    await type(laptop, "Paste a link or your secret", link);
+    await click(laptop, answer);
   }
   await click(laptop, "Garden");
   await type(laptop, "Message", "From the train");
@@ -58,8 +58,8 @@ try {
   await ada.getByRole("heading", { name: "Choir Ada" }).waitFor();
 
   await click(ada, "Devices");
-  ada.once("dialog", (dialog) => dialog.accept());
   await click(ada, "Remove");
+  await click(ada, "Yes");
   await sees(ada, "It has your key of Choir,");
   await click(laptop, "Garden");
   await sees(laptop, "You are not in this group (removed)");
