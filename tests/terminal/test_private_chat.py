@@ -12,6 +12,7 @@ from kukuri_sidecar.node.config.file import MAX_CONFIG_BYTES
 from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.secret_files import read_lines
+from kukuri_sidecar.wire.account_secret import encode_secret
 from peers.sidecar import command
 from terminal.test_chat import TICKET, messages_in
 from terminal.test_commands import ENV, PATIENCE_S, run, terminal
@@ -99,6 +100,12 @@ def test_an_unusable_invitation_is_refused_and_never_quoted(invitations):
         said = refusal(*arguments)
         assert advice in said
         assert member[40:60] not in said
+
+
+def test_a_recovery_secret_names_no_topic_and_is_never_quoted():
+    secret = encode_secret(bytes(range(32)))
+    said = refusal("chat", f" {secret}")
+    assert ("recovery secret" in said, secret[14:25] in said.upper()) == (True, False)
 
 
 def test_a_missing_or_unusable_password_never_joins_the_public_topic(tmp_path):

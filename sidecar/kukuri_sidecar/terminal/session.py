@@ -12,6 +12,7 @@ from kukuri_sidecar.node.storage.location import why_no_profile
 from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json
 from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.wire.account_secret import reveals_secret
 from kukuri_sidecar.wire.pasted import clean_id
 from kukuri_sidecar.wire.topic_names import tidy_name
 
@@ -44,6 +45,8 @@ def _is_invitation(text: str) -> bool:
 
 
 def _topic_name(typed: str, *, is_exact: bool) -> str:
+    if reveals_secret(typed):
+        raise UnusableInput("this is the recovery secret of an account, which must not name a topic")
     if _is_invitation(typed):
         raise UnusableInput(
             "--topic takes the name of a public topic; an invitation is for `chat`, "
