@@ -2,7 +2,7 @@
 
 import json
 import logging
-from asyncio import gather, sleep
+from asyncio import create_task, gather, sleep
 from base64 import b64decode, b64encode
 
 import msgspec
@@ -197,6 +197,38 @@ async def test_a_group_follows_in_spite_of_kills(town, after_s):
         await restart(victim)
     await shows(laptop, club="in", choir="in")
     await sees(ben, choir, [ben], [ada, laptop])
+
+
+@pytest.mark.parametrize(
+    "after_s", [0.02, *(pytest.param(one, marks=pytest.mark.long) for one in (0.001, 0.005, 0.1))]
+)
+@in_town
+async def test_a_removal_that_a_kill_cuts_short_is_whole_or_undone(town, after_s):
+    ada, laptop, ben, club, recovery = await family(town)
+    await sleep(5)
+    removing = create_task(ada.call("account.remove", endpoint_id=laptop.id))
+    await sleep(after_s)
+    removing.cancel()
+    await restart(ada)
+    await sleep(10)
+    is_removed = (await standings(ada))[laptop.id] == "removed"
+    await sees(ben, club, [ben], [ada] if is_removed else [ada, laptop])
+    if await get(ada, "note"):
+        await ada.call("account.unlock", recovery=recovery)
+    await until(lambda: get(laptop, "standing"), "removed" if is_removed else "active")
+
+
+@in_town
+async def test_a_held_device_gets_no_group_until_it_is_released(town):
+    ada, laptop, ben, club, _ = await family(town)
+    await ada.call("group.remove", topic_id=club, endpoint_id=laptop.id, device_only=True)
+    choir = await group(ben, "choir", ada)
+    await sleep(20)
+    assert (await standings(ada))[laptop.id] == "held"
+    await sees(ben, choir, [ben], [ada])
+    await ada.call("account.add", endpoint_id=laptop.id)
+    await sees(ben, choir, [ben], [ada, laptop])
+    await sees(ben, club, [ben], [ada])
 
 
 @in_town
