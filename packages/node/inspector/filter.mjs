@@ -6,7 +6,7 @@ import { decode } from "../payload.mjs";
 export const MAX_TEXT = 2000;
 const MAX_DEPTH = 16; // A peer can nest JSON deeper than our stack is.
 const HIDDEN = "[hidden]";
-const SECRET_NAME = /password|secret|recovery|token|invitation|key_?hex|private_?key/i;
+const SECRET_NAME = /pass(word|phrase)|secret(?!ar(y|ies|iat))|recovery|token|invitation|key_?hex|(private|api)[-_]?key/i;
 const IDS = new Set(["topic_id", "endpoint_id", "message_id", "author", "person", "hash"]);
 const EVENT_FIELDS = `type ts_ms topic_id endpoint_id author hash kind name state change changes changed standing role reason
   source sink ok error last_error detail path rtt_ms addresses relay_url online overall working_offline neighbors own late

@@ -87,6 +87,8 @@ test("no key, invitation or payload for one peer reaches the page", LIMIT, async
     for (let at = 0; at + 16 <= secret.length; at++) assert.ok(!seen.includes(secret.slice(at, at + 16)), `${at} of ${secret}`);
   }
   assert.deepEqual(shownEvent({ type: "later.event", key: "k", ticket: "t", payload_b64: "aGk=" }), { type: "later.event", payload: "[hidden]" });
+  const named = JSON.stringify(content(btoa(JSON.stringify({ passphrase: "one", apiKey: "two", "role/secretary": "Ada" }))));
+  assert.deepEqual(["one", "two", "Ada"].map((value) => named.includes(value)), [false, false, true]);
 });
 
 test("ordinary text is shown as it is, and hostile text is bounded", () => {
