@@ -107,7 +107,7 @@ export interface AccountResult {
 export interface AccountRoom {
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** The group's name. */
+  /** The name that the group was created with. */
   name: string | null;
   /** Who the user is in it; null: not known yet. */
   person: string | null;

@@ -116,7 +116,7 @@ class AccountRoom(TypedDict, total=False):
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     name: Required[str | None]
-    """The group's name."""
+    """The name that the group was created with."""
     person: Required[str | None]
     """Who the user is in it; null: not known yet."""
     left_by: Required[list[str]]

@@ -14,6 +14,7 @@ from kukuri_sidecar.errors import (
     ModeMismatch,
     NotAdmitted,
     NotPermitted,
+    Removed,
     UnknownTopic,
 )
 from kukuri_sidecar.node.account.store import STORE_BYTES
@@ -232,6 +233,41 @@ async def test_a_held_device_gets_no_group_until_it_is_released(town):
 
 
 @in_town
+async def test_leaving_unheard_names_the_keys_that_it_stores(town):
+    ada, laptop, _, _, recovery = await family(town)
+    await ada.quit()
+    await sleep(5)
+    await laptop.call("account.unlock", recovery=recovery)
+    assert "exposed if it is stolen: 'club'" in (await laptop.call("account.leave"))["note"]
+
+
+@in_town
+async def test_a_group_that_the_remover_has_left_says_how_to_finish(town):
+    ada, laptop, ben, club, _ = await family(town)
+    await sleep(5)
+    assert "only while unlocked" in (await ada.call("topic.leave", topic_id=club))["note"]
+    assert (await ada.call("account.remove", endpoint_id=laptop.id))["pending"] == [club]
+    assert "enter the group" in (await get(ada, "rooms"))[0]["note"]
+    await ada.call("account.add", topic_id=club)
+    await sees(ben, club, [ben], [ada])
+    await shows(laptop, club="offered")
+    with pytest.raises(Removed):
+        await laptop.call("account.link")
+
+
+@in_town
+async def test_a_device_that_is_linked_again_stays_out_of_the_groups_it_has_left(town):
+    ada, laptop, ben, club, _ = await family(town)
+    await laptop.call("topic.leave", topic_id=club)
+    await laptop.call("account.leave")
+    await link(ada, laptop)
+    await sleep(20)
+    await shows(laptop, club="offered")
+    await laptop.call("account.add", topic_id=club)
+    await sees(ben, club, [ben], [ada, laptop])
+
+
+@in_town
 async def test_no_secret_reaches_a_disk_a_log_or_an_event(town, caplog):
     caplog.set_level(logging.DEBUG, "kukuri_sidecar")
     ada, laptop, ben, club, recovery = await family(town)
@@ -407,7 +443,13 @@ async def test_each_string_works_only_in_its_place(town):
             with pytest.raises(InvalidParams, match=r"account\.join"):
                 await other.call("topic.join", **{param: text})
     await other.call("topic.join", topic="kukuri/secret/" + "0123456789abcdef" * 4)
-    for text in (keeper, (await ada.invite(await group(ada, "club")))["invitation"], device[:-9], "hello"):
+    for text in (
+        keeper,
+        (await ada.invite(await group(ada, "club")))["invitation"],
+        device[:-9],
+        "hello",
+        "",
+    ):
         with pytest.raises(InvalidParams):
             await other.call("account.join", secret=text)
     foreign = (await other.call("account.create"))["recovery"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from math import inf
 from typing import Any, Literal
@@ -22,6 +22,7 @@ from kukuri_sidecar.node.topics.inviting import invite_to_group
 from kukuri_sidecar.node.topics.leaving import CONNECT_S
 from kukuri_sidecar.proto.group.account import core
 from kukuri_sidecar.proto.group.account.removing import Removal
+from kukuri_sidecar.proto.group.account.status import Status
 from kukuri_sidecar.wire.ids import TopicId
 
 GATHER_S = 0.1  # Changes come in bursts, and each round of work looks at all groups.
@@ -31,6 +32,10 @@ SYNC_S, HEARING_S = 2.0, 3.0  # A removal waits at most this long before it is m
 KEEPER_LINK_MS = 7 * 86_400_000
 KEYLESS = "this device lacks the person's key of these groups, so it cannot link or remove devices there: {}"
 UNHEARD = "no other device or keeper is online, so the account goes on listing this device"
+UNHEARD_KEYS = (
+    "nor does the account know that this device now stores the person's key of these groups, "
+    "so treat them as exposed if it is stolen: {}"
+)
 
 
 class Account:
@@ -190,11 +195,12 @@ class Account:
             self.close()
         for group in self._driver.groups().values():
             group.keeps_person = False
-        names = [repr(one.name or one.topic_id.hex()) for one in status.rooms if one.topic_id in keyless]
-        notes, home = [KEYLESS.format(", ".join(names))] if names else [], self._driver.home
+        notes, home = [KEYLESS.format(_names(status, keyless))] if keyless else [], self._driver.home
         has_others = len(home.group.roster.active) > 2  # The paper device is one.
         if home.group.is_in and has_others and not home.topic.join.neighbors:
             notes.append(UNHEARD)
+            if plan.keys:
+                notes.append(UNHEARD_KEYS.format(_names(status, plan.keys)))
         return "; ".join(notes) or None
 
     # --- private methods -----------------------------------------------------------------------------------
@@ -256,6 +262,10 @@ class Account:
         self._context.timer_queue.cancel(self)
         self._rules.lock()
         self.wake()
+
+
+def _names(status: Status, rooms: Container[bytes]) -> str:
+    return ", ".join(repr(one.name or one.topic_id.hex()) for one in status.rooms if one.topic_id in rooms)
 
 
 async def _wait(most_s: float, is_due: Callable[[], bool]) -> None:

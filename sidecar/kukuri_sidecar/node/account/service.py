@@ -109,7 +109,7 @@ class Accounts(Service):
             return note
 
     async def _enter(self, entrance: Entrance, *, private_messages: bool) -> None:
-        if self.current and (entrance.how == "create" or not self.current.is_empty):
+        if self.current and not self.current.is_empty:
             raise ModeMismatch("this device has an account already: unlock it, or call account.leave first")
         await self._erase()
         if self._groups.topics.find(home := entrance.request.topic_id):

@@ -31,6 +31,9 @@ TAKES_KEY = (
     "this device had the person's key, which a link does not pass on: unless a device that stays has "
     "joined with the recovery key, none can link or remove devices until it does"
 )
+LEAVES_KEY_TO_ACCOUNT = (
+    "this device had the person's key, so the others now link or remove devices here only while unlocked"
+)
 UNLESS_LINKED = ", unless another device uses or has used the open link"
 UNFINISHED = "the handover of earlier private messages has not finished for these devices: {}"
 OPEN_PROMISE = "a link with private messages is still open, but a device that uses it will not get them"
@@ -83,7 +86,7 @@ class Departure:
             yield LAST_ADMIN + (UNLESS_LINKED if group.open_links(own.person) else "")
         staying = [one for one in group.roster.active.values() if one.person is own.person and one is not own]
         if self._had_key and staying and all(_link_of(group, one) for one in staying):
-            yield TAKES_KEY
+            yield LEAVES_KEY_TO_ACCOUNT if group.keeps_person else TAKES_KEY
         if heirs := [*self._conversations.heirs(), *(() if is_handed_over else self._heirs)]:
             yield UNFINISHED.format(_ids(heirs))
         if self._conversations.has_open_promise:

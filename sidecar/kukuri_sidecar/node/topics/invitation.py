@@ -24,6 +24,7 @@ from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
 
 PREFIX = "kukuritopic"
 ACCOUNT_PREFIX = "kukuriaccount"  # It takes the place of ``PREFIX`` in the link for an account's device.
+OF_AN_ACCOUNT = "it is an account's link or secret: pass it to account.join, if the account is the user's"
 MEMBERS = 4  # An invitation names its maker and up to three others.
 _CHECK_BYTES = 4
 _SECRET_CHARS = 50  # A shorter text has too little of a recovery secret to give it away.
@@ -140,9 +141,7 @@ def decode_invitation(pasted: str) -> Invitation | GroupInvitation:
     if len(bodies) != 1:
         reason = "give one invitation at a time" if texts else f"an invitation begins with {PREFIX!r}"
         if not texts and (ACCOUNT_PREFIX in _unwrapped(pasted) or _is_secret(pasted)):
-            reason = (
-                "it is an account's link or secret: pass it to account.join, if the account is the user's"
-            )
+            reason = OF_AN_ACCOUNT
         elif not texts and has_invitation(pasted):
             reason = f"its start is missing or altered: copy all of it, which begins with {PREFIX!r}"
         raise DecodeError("invitation", 0, reason)

@@ -35,7 +35,7 @@ from kukuri_sidecar.rpc.registry import rpc
 
 _ERRORS = (ModeMismatch, NotPermitted, *OUTSIDE_GROUP, StorageError)
 
-SecretText = Annotated[str, Meta(min_length=1, max_length=MAX_PEER_TEXT_CHARS)]
+SecretText = Annotated[str, Meta(max_length=MAX_PEER_TEXT_CHARS)]
 Note = Annotated[str | None, Meta(description="An obstacle or a warning, in English.")]
 PrivateMessages = Annotated[
     bool, Meta(description="true: this device hands its earlier private conversations to the other devices.")
@@ -131,7 +131,7 @@ class AccountRoom(Result):
     """One group of the account or of this device."""
 
     topic_id: TopicIdHex
-    name: Annotated[str | None, Meta(description="The group's name.")]
+    name: Annotated[str | None, Meta(description="The name that the group was created with.")]
     person: Annotated[PersonHex | None, Meta(description="Who the user is in it; null: not known yet.")]
     left_by: Annotated[list[EndpointIdHex], Meta(description="The devices that have left it.")]
     recoverable: Annotated[bool, Meta(description="true: the recovery secret opens its person's key.")]

@@ -113,15 +113,14 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
 
 def read_invitation(text: str, config: Config, path: str) -> JoinRequest:
     """Return how an invitation joins its topic. Raises InvalidParams."""
-    from kukuri_sidecar.node.topics.invitation import decode_invitation
+    from kukuri_sidecar.node.topics.invitation import OF_AN_ACCOUNT, decode_invitation
     from kukuri_sidecar.node.topics.inviting import accept
 
     try:
         return accept(decode_invitation(text), config)
     except DecodeError as exc:
-        raise invalid(
-            path, exc.reason if path == "invitation" else f"this is an invitation, but {exc.reason}"
-        ) from None
+        is_plain = path == "invitation" or exc.reason == OF_AN_ACCOUNT
+        raise invalid(path, exc.reason if is_plain else f"this is an invitation, but {exc.reason}") from None
 
 
 def read_key(text: str) -> TopicKeys:

@@ -224,6 +224,8 @@ class Account:
     @contextmanager
     def _signing(self) -> Iterator[Paper]:
         if self._paper is None:
+            if self.home.device.endpoint_id in self.ledger.removed:
+                raise Removed(status.REMOVED)
             raise NotPermitted("the account is locked: call account.unlock first", needs="recovery")
         size = len(self.home.log.entries)
         try:

@@ -15,13 +15,15 @@ OUTSIDE = "this device is not in the account yet: keep the linking device online
 REMOVED = "this device was removed from the account: it can return only as a new device"
 UNREADABLE = "part of the account cannot be read yet: unlock it, or bring another of its devices online"
 UNFINISHED = "the removal of a device is not finished: unlock the account"
-HELD = "this device is held, and gets no links: unlock the account, and release it with account.add"
+HELD = "this device is held, and gets no links: unlock the account, and release the device"
 SPLIT = "the account's devices are different persons here: leave the group on one, and add it there again"
 STRANGER = "a removed device is still here as another person: ask an admin to remove it"
 SHUT_OUT = "the group has removed this device: it needs a link or an invitation that is made by hand"
 NO_LINK = "no usable link has come: bring a device with the group's key online, or unlock the account"
 NO_KEY = "the account lacks this group's key: bring a device that has it online, or ask for a new invitation"
 NO_MEMBER = "no member has let this device in yet: one must be online, and if one is, unlock the account"
+NOBODY = "no member has let this device in yet: one must be online, and a group without any needs a backup"
+UNREACHED = "a removed device may still be in this group: unlock the account and enter the group to remove it"
 BORROWED = "the person's key stays on this device until it has caught up with a member"
 UNCOPIED = f"the group's key is not kept here, as its device has shared more than {MAX_KEYS} keys"
 
@@ -86,6 +88,8 @@ def _room(survey: Survey, room: bytes, obstacle: str | None) -> Room:
         state = "local"
     elif group and group.is_in:
         state = "in"
+    elif survey.own_id in survey.ledger.removed:
+        state = "offered"
     elif survey.is_wanted(room) or (group and group.standing == "waiting" and survey.own_id not in left_by):
         state = "waiting"
     note = _room_note(survey, room) or (
@@ -107,13 +111,17 @@ def _room_note(survey: Survey, room: bytes) -> str | None:
             return STRANGER
         if group.own and room in survey.ledger.borrowed:
             return BORROWED
+    if survey.is_member and not (group and group.own) and not survey.is_wanted(room):
+        inside = {one for one in survey.devices if survey.state_of(room, one) == "in"}
+        if inside & survey.ledger.removed and not inside & survey.present:
+            return UNREACHED
     return UNCOPIED if room in survey.uncopied else None
 
 
 def _wait_note(survey: Survey, room: bytes) -> str:
     group = survey.groups.get(room)
     if group and group.standing == "waiting":
-        return NO_MEMBER
+        return NOBODY if survey.paper else NO_MEMBER
     if group and group.standing in ("full", "in_doubt"):
         return str(group.standing_error())
     if survey.devices.get(survey.own_id) == "held":

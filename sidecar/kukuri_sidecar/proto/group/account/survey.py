@@ -112,6 +112,8 @@ class Survey:
             report = decode_report(value)
             if is_current:
                 self.reports.setdefault(first, {})[author] = report
+            elif report.state == "left":  # That holds when a device leaves the account and is linked again.
+                self.reports.setdefault(first, {}).setdefault(author, report)
             if report.has_key:
                 self._note_stored(author, first)
         elif kind in ("key", "copy"):
