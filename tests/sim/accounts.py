@@ -103,7 +103,7 @@ class Life:
 
     def add(self, device):
         for room in device.account.status().rooms:
-            if room.status == "offered" and not room.note:
+            if room.status == "offered" and room.note in (None, status.UNREACHED):
                 device.account.add(room.topic_id)
 
     def unlock(self, device):

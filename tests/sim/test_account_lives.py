@@ -5,6 +5,6 @@ import pytest
 from sim.accounts import Life
 
 
-@pytest.mark.parametrize("seed", [0, 1, 11, 143])
+@pytest.mark.parametrize("seed", [0, 1, 11, 143, 811])
 def test_a_life_keeps_the_invariants(seed):
     Life(seed).play()

@@ -103,7 +103,8 @@ def _ways(survey: Survey, room: bytes, group: Group | None) -> list[GroupKeys]:
 def _may_replace(survey: Survey, room: bytes, group: Group, keys: GroupKeys) -> bool:
     old, has_own_key = group.keys, _has_own_key(survey, room, group)
     if keys.secret != old.secret:  # The group would be dropped, so it must have nothing to lose.
-        return not (group.log.entries or has_own_key or survey.driver.has_contact(room))
+        # A contact proves nothing, as two of our devices can meet under the same false access key.
+        return not (group.log.entries or has_own_key)
     if keys.restores:
         return (keys.ticket != old.ticket or group.is_removed) and (
             keys.person == old.person or not has_own_key
