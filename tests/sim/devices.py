@@ -50,6 +50,7 @@ class Device:
         node = SimpleNamespace(
             shared_states=member.states, history=member.history, topics=member.topics, endpoint_id=member.id
         )
+        node.accounts = SimpleNamespace(current=None)
         call = SimpleNamespace(server=SimpleNamespace(node=node))
         result = contract()[method](call, {"topic_id": self.topic_id.hex(), **params})
         return json.loads(bytes(await result if isawaitable(result) else result))
