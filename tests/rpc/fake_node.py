@@ -188,6 +188,7 @@ class Node:
         self.history.following = SimpleNamespace(names=lambda _: ())
         self.shared_states = SimpleNamespace(warnings=[], backlogged=set())
         self.groups = SimpleNamespace(open={}, standing=lambda _: None)
+        self.accounts, self.topics.hidden = SimpleNamespace(current=None), None
         self.autosave = None
         self.peers = Peers()
         self.direct = SimpleNamespace()
