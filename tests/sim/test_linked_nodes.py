@@ -4,6 +4,9 @@ import json
 import logging
 from asyncio import create_task, gather, sleep
 from base64 import b64decode, b64encode
+from contextlib import closing
+from inspect import isgenerator
+from sqlite3 import connect
 
 import msgspec
 import pytest
@@ -17,7 +20,7 @@ from kukuri_sidecar.errors import (
     Removed,
     UnknownTopic,
 )
-from kukuri_sidecar.node.account.store import STORE_BYTES
+from kukuri_sidecar.node.account.store import STORE_BYTES, entries_under
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.writing import back_up
 from kukuri_sidecar.wire.account_secret import decode_secret, derive
@@ -265,6 +268,27 @@ async def test_a_device_that_is_linked_again_stays_out_of_the_groups_it_has_left
     await shows(laptop, club="offered")
     await laptop.call("account.add", topic_id=club)
     await sees(ben, club, [ben], [ada, laptop])
+
+
+@in_town
+async def test_a_commit_during_a_read_of_the_home_is_not_taken_for_damage(town, monkeypatch):
+    ada = await start(town)
+    await ada.call("account.create")
+    await put(ada, "theme", b"dark")
+    node = ada.sidecar.node
+    state = node.shared_states.open[node.topics.hidden]
+    read_index = state.store._indexed
+
+    def read_index_and_commit(*arguments, **options):
+        found = read_index(*arguments, **options)
+        found = list(found) if isgenerator(found) else found
+        with closing(connect(ada._profile / state.store.database.name)) as other:
+            other.executescript("DELETE FROM slots; DELETE FROM entries")
+        return found
+
+    monkeypatch.setattr(state.store, "_indexed", read_index_and_commit)
+    with ada._running():
+        assert [one.value for one in entries_under(state, b"app/")] == [b"dark"]
 
 
 @in_town

@@ -150,7 +150,8 @@ class Replica(LocalCopy):
 
     def entries(self, low: bytes, high: bytes, limit: int, *, reverse: bool) -> tuple[list[Entry], bool]:
         """Return entries of a range of keys, and whether more follow. Raises StorageError."""
-        page = self.store.entries(low, high, limit, reverse=reverse)
+        # A commit between the reads of a key and of its value would look like damage.
+        page = self.store.at_once(partial(self.store.entries, low, high, limit, reverse=reverse))
         if not self.is_whole:
             raise self._failure("read")
         return page
