@@ -17,6 +17,7 @@ from importlib import import_module
 CLONE_NEWNET = 0x40000000
 MAX_REQUEST_BYTES = 1 << 18
 LATE_FOLDERS = {"blobs", "group", "groups", "history", "replication", "room_files", "shared_state"}
+LATE_FOLDERS |= {"account", "direct", "requests", "streams", "topics"}
 # What nearly every sidecar imports after its start; older releases lack some.
 ON_FIRST_USE = ("cli", "event_loop", "net.file_limit", "rpc.nulls", "terminal.arguments")
 DECODED = ("kukuri_sidecar.node.", "kukuri_sidecar.rpc.")
@@ -32,6 +33,9 @@ def preload() -> None:
             if module.name.split(".")[2] in LATE_FOLDERS:
                 import_module(module.name)
     import_module("ifaddr")
+    import_module("cryptography.hazmat.backends.openssl")
+    # OpenSSL builds its tables of ciphers on first use.
+    import_module("cryptography.hazmat.primitives.ciphers.aead").AESGCM(bytes(16))
     import_module("importlib.metadata")
     for name in ON_FIRST_USE:
         with suppress(ModuleNotFoundError):

@@ -130,7 +130,10 @@ def test_a_decode_error_can_be_told_under_the_name_of_what_contains_it() -> None
 def test_the_declared_details_are_those_that_are_raised():
     classes = {error.__name__: error.kind for error in error_kinds()}
     for path in Path(errors.__file__).parent.rglob("*.py"):
-        for call in ast.walk(ast.parse(path.read_text())):
+        text = path.read_text()
+        if not any(f"{name}(" in text for name in classes):
+            continue
+        for call in ast.walk(ast.parse(text)):
             if isinstance(call, ast.Call) and (kind := classes.get(getattr(call.func, "id", ""))):
                 given, schema = {keyword.arg for keyword in call.keywords}, details_schema(kind)
                 assert set(schema["required"]) <= given - {None} <= set(schema["properties"]), (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ast
-from functools import cache
+import re
 from pathlib import Path
 
 from rpc.process import Host
@@ -118,11 +118,12 @@ KEPT_FULL = """
 """Limits of caches and saved data, which are normally full."""
 
 
-@cache
-def modules() -> dict[str, ast.Module]:
+def modules(pattern: str) -> dict[str, ast.Module]:
+    """Parse only the modules whose text has the pattern, as all would take seconds."""
     return {
-        ".".join(path.relative_to(PACKAGE).with_suffix("").parts): ast.parse(path.read_text())
+        ".".join(path.relative_to(PACKAGE).with_suffix("").parts): ast.parse(text)
         for path in PACKAGE.rglob("*.py")
+        if re.search(pattern, text := path.read_text())
     }
 
 
@@ -168,8 +169,8 @@ def elsewhere(bound: str) -> bool:
 
 
 def test_every_bound_is_told() -> None:
-    trees = modules()
-    known = set().union(*(told(name, tree) for name, tree in trees.items()))
+    trees = modules(r"\nMAX_|\n    max_|= MAX_\w+ =")
+    known = set().union(*(told(name, tree) for name, tree in modules("def fill").items()))
     silent = {
         f"{name}.{bound}"
         for name, tree in trees.items()
@@ -200,7 +201,7 @@ OF_ONE_PEER = {"quic.streams", "quic.stream_backlog", "dials_per_address"}
 
 
 def test_a_running_node_tells_them_all_by_the_names_of_its_errors() -> None:
-    trees = modules()
+    trees = modules(r"def fill|LimitReached\(")
     with Host() as host:
         config = {
             "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},

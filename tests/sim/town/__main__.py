@@ -6,6 +6,7 @@ Exits with 1 if a meeting is late or a budget is broken. docs/performance.md has
 """
 
 import argparse
+import gc
 import multiprocessing
 import os
 import re
@@ -86,6 +87,8 @@ def main():
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
     released_program()
+    gc.freeze()
+    gc.set_threshold(20_000)  # as in tests/conftest.py
     results, seeds = [], range(options.first, options.first + options.seeds)
     with multiprocessing.get_context("fork").Pool(options.workers) as pool:
         if "stories" in options.only:

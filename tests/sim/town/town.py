@@ -1,6 +1,8 @@
 """Runs a story in a new town: ``run(story, seed)`` awaits ``story(town)``."""
 
 import logging
+import os
+import shutil
 import tempfile
 from asyncio import sleep
 from contextlib import suppress
@@ -131,6 +133,12 @@ class _Party:
         return len(reached) == len(neighbors)
 
 
+def _memory_disk():
+    """Return a folder in which files are cheaper than on a disk, if there is one with enough room."""
+    folder = "/dev/shm"  # noqa: S108
+    return folder if os.access(folder, os.W_OK) and shutil.disk_usage(folder).free > 4 << 30 else None
+
+
 def run(story, seed, *arguments):
     """Return what ``story(town, *arguments)`` returns. An error in any sidecar's log fails it."""
     loop, errors = VirtualLoop(), BufferingHandler(capacity=1 << 20)
@@ -150,7 +158,7 @@ def run(story, seed, *arguments):
 
     logging.root.addHandler(errors)
     try:
-        with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory() as folder:
+        with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(dir=_memory_disk()) as folder:
             town = Town(loop, seed, patch, folder)
             result = anyio.run(main, backend_options={"loop_factory": lambda: loop})
             town.pkarr.store.close()
