@@ -89,6 +89,7 @@ async def test_a_narrow_path_is_not_taken_and_is_left_when_it_narrows(town):
     await friends.judge()
 
 
+@long
 @in_town
 async def test_a_download_goes_on_when_its_path_narrows(town):
     friends = await pair(town, Line(2_000, 2_000), "defaults")

@@ -75,7 +75,8 @@ async def test_members_meet_who_have_not_heard_of_each_other(town, case):
     assert ben.laptop.neighbors(ben.topic_id) == {cem.laptop.id}
 
 
-@pytest.mark.parametrize("other", ["member", "keeper", pytest.param("0.5.0", marks=pytest.mark.long)])
+@pytest.mark.parametrize("other", ["member", "keeper", "0.5.0"])
+@pytest.mark.repeated
 @in_town
 async def test_the_host_learns_that_an_invitation_has_been_heard_of(town, other):
     ada = await founder(town)

@@ -70,6 +70,7 @@ async def test_a_restart_of_either_side_resets_the_old_streams(town):
         assert await stream.flows_after_s() < 1
 
 
+@pytest.mark.long
 @in_town
 async def test_a_new_stream_dials_afresh_while_an_old_one_waits(town):
     old, topic_id = await opened(town, WAYS["no DHT"])
@@ -97,6 +98,7 @@ async def test_blocking_and_working_offline_cut_a_waiting_stream_at_once(town, m
     assert stream.ends[1].ending == "reset"
 
 
+@pytest.mark.long
 @in_town
 async def test_a_request_just_before_the_idle_connection_closes_is_not_reset(town):
     stream, topic_id = await opened(town, WAYS["no DHT"])

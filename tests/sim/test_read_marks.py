@@ -122,6 +122,7 @@ async def test_a_shared_mark_does_not_show_who_could_open_a_private_message(town
     assert written[0].devices
 
 
+@pytest.mark.long
 @in_town
 async def test_a_count_by_the_most_marks_of_the_largest_size_loads_each_once(town, monkeypatch):
     ada = await founder(town, is_group=False)

@@ -94,6 +94,7 @@ async def test_a_far_provider_is_waited_for(town):
     await friends.share(ada, 20_000)
 
 
+@pytest.mark.long
 @in_town
 async def test_one_small_message_a_second_goes_on_when_the_round_trip_grows(town):
     ada, ben = laptops(town, 2)

@@ -62,6 +62,7 @@ async def test_a_host_name_that_begins_to_exist_is_found_without_any_server(town
     assert await town.talk([(topic_id, [ada, ben])]) < SOON_S
 
 
+@long
 @in_town
 async def test_without_a_relay_a_new_public_address_is_announced(town):
     ada, ben = (town.laptop(WAYS["no relay"]) for _ in range(2))
@@ -119,6 +120,7 @@ async def test_each_of_many_dials_asks_the_pkarr_relay(town, is_strict):
     assert bool(town.pkarr.refusals) == is_strict
 
 
+@long
 @in_town
 async def test_a_pkarr_relay_that_restarts_empty_soon_has_our_record_and_rosters_again(town):
     ada = await town.laptop(WAYS["no DHT, rosters at pkarr"]).start()

@@ -373,6 +373,7 @@ async def test_reading_changes_nothing() -> None:
         assert (after, we.events) == before
 
 
+@pytest.mark.long
 async def test_looking_costs_the_same_after_a_thousand_messages() -> None:
     """Counts function calls, because times vary on a busy machine.
 

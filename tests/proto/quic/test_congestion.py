@@ -114,6 +114,7 @@ def test_a_clean_path_is_filled_without_loss() -> None:
     assert dropped == 0
 
 
+@pytest.mark.long
 def test_a_shallow_queue_is_not_overrun() -> None:
     (rate,), dropped = rates(NAME, queue_s=0.02)
     assert rate > 12
@@ -133,6 +134,7 @@ def test_chance_loss_costs_little_rate() -> None:
     assert rate > 8  # Reno: below 2
 
 
+@pytest.mark.long
 def test_equal_flows_share() -> None:
     """The first flow may keep twice the rate of the other for a while, because the RTT is not probed."""
     shares, dropped = rates(NAME, NAME)

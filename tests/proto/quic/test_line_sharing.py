@@ -20,6 +20,7 @@ def test_three_downloads_keep_a_deep_buffer_short(seconds):
 
 
 @pytest.mark.parametrize("rtt_s", [0.01, 0.04])
+@pytest.mark.repeated
 def test_a_shallow_buffer_wastes_little(rtt_s):
     got = transfer(2e6, rtt_s, 0.02, 8)
     assert got.used > 0.85
@@ -41,6 +42,7 @@ def test_a_queue_that_never_drops_stays_short():
 @pytest.mark.parametrize(
     ("bits_per_s", "rtt_s", "loss"), [(30e3, 0.7, 0), (64e3, 0.1, 0.05), (64e3, 2.5, 0.05)]
 )
+@pytest.mark.repeated
 def test_three_flows_do_not_fill_the_buffer_of_a_narrow_line(bits_per_s, rtt_s, loss):
     got = transfer(bits_per_s, rtt_s, 4, 200, flows=THREE, loss=loss)
     assert got.used > 0.6
