@@ -14,12 +14,12 @@ build --release`. `make bench-check` compares the rows with budgets.toml.
 import argparse
 import os
 import platform
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from rows import Row, median, table
 from scenarios import Variant, hub, in_turns, stream
-from talk import RustPair, SidecarPair, talk
+from talk import LATE_S, RustPair, SidecarPair, alternate, figures_of
 
 ROOT = Path(__file__).parents[2]
 BINARY = ROOT / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
@@ -66,9 +66,11 @@ def streams(variants: list[Variant], is_quick: bool) -> Iterator[Row]:
     yield _plain("stream, 1 KiB: wheel", runs["wheel"], "per_s", "cpu_us")
 
 
-def hubs(variants: list[Variant], is_quick: bool) -> Iterator[Row]:
-    turns, seconds = (1, 1.0) if is_quick else (5, 3.0)
-    runs = in_turns([*variants, WHEEL], turns, hub, rate=1_000, size=256, seconds=seconds)
+def hubs(
+    variants: list[Variant], is_quick: bool, between: Callable[[], None] = lambda: None
+) -> Iterator[Row]:
+    turns, seconds = (1, 1.0) if is_quick else (9, 2.0)
+    runs = in_turns([*variants, WHEEL], turns, hub, between, rate=1_000, size=256, seconds=seconds)
     yield _spread("hub 1 -> 5, 1,000 x 256 B: % of a core", runs["ours"], "core_percent")
     yield _spread("hub 1 -> 5, 1,000 x 256 B: p99, ms", runs["ours"], "p99_ms")
     for variant in variants:
@@ -76,18 +78,15 @@ def hubs(variants: list[Variant], is_quick: bool) -> Iterator[Row]:
     yield _plain("hub 1 -> 5, 1,000 x 256 B: wheel", runs["wheel"], "core_percent", "p50_ms", "p99_ms")
 
 
-def hosts(binary: Path, is_quick: bool) -> Iterator[Row]:
-    turns, seconds = (1, 1.0) if is_quick else (5, 3.0)
+def hosts(binary: Path, is_quick: bool, between: Callable[[], None] = lambda: None) -> Iterator[Row]:
     if not binary.exists():
         yield Row("host to host", "not measured: run make binary")
         return
     pairs: dict[str, SidecarPair | RustPair] = {"ours": SidecarPair(binary)}
     if rust := rust_peer():
         pairs["rust"] = RustPair(rust)
-    runs: Runs = {name: [] for name in pairs}
-    for _ in range(turns):
-        for name, pair in pairs.items():
-            runs[name].append(talk(pair, rate=1_000, size=256, seconds=seconds))
+    turns = alternate(pairs, 1 if is_quick else 7, rate=1_000, size=256, late_s=LATE_S, between=between)
+    runs: Runs = {name: [*map(figures_of, own)] for name, own in turns.items()}
     yield _spread("host to host, 1,000/s x 256 B: p50, ms", runs["ours"], "p50_ms")
     yield _spread("host to host, 1,000/s x 256 B: p99, ms", runs["ours"], "p99_ms")
     for name in pairs:

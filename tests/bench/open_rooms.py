@@ -10,7 +10,7 @@ import json
 import sys
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
@@ -33,6 +33,7 @@ SHAPES = ((10, 25), (10, 50), (64, 10))  # rooms, and members of each
 # For a while after a topic's last message, gossip dials members to test for a partition.
 SETTLE_S = ProbeConfig().max_age_s + 5
 IDLE_S = 60.0  # Each topic shuffles once a minute.
+TURNS = 7
 
 
 async def _start_crowd(stack: AsyncExitStack, rooms: int, members: int) -> Process:
@@ -69,7 +70,12 @@ async def _enter(host: Sidecar, contacts: list[str], members: int) -> None:
         await host.publish(topic, b"hello")  # so that the history has something to offer
 
 
-async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], share: float) -> list[Row]:
+async def measure_shapes(
+    line: list[str],
+    shapes: Sequence[tuple[int, int]],
+    share: float,
+    between: Callable[[], None] = lambda: None,
+) -> list[Row]:
     """Measure all shapes at once, which takes a third of the time."""
     async with AsyncExitStack() as stack:
         crowds, hosts = [], []
@@ -91,7 +97,9 @@ async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], sha
         for host in hosts:
             host.events.clear()
         began, before = time.monotonic(), [cpu_seconds(host.process.pid) for host in hosts]
-        await anyio.sleep(share * IDLE_S)
+        for _ in range(TURNS):
+            await anyio.sleep(share * IDLE_S / TURNS)
+            await anyio.to_thread.run_sync(between)
         took_s, after = time.monotonic() - began, [cpu_seconds(host.process.pid) for host in hosts]
         for host, shape in zip(hosts, shapes, strict=True):
             if changes := Counter(one["change"] for one in host.events if one["type"] == "topic.member"):
@@ -106,6 +114,6 @@ async def measure_shapes(line: list[str], shapes: Sequence[tuple[int, int]], sha
     return rows
 
 
-def measure(binary: Path, is_quick: bool) -> list[Row]:
+def measure(binary: Path, is_quick: bool, between: Callable[[], None]) -> list[Row]:
     """Return a row for each of ``SHAPES``."""
-    return anyio.run(measure_shapes, [str(binary)], SHAPES, 0.1 if is_quick else 1.0)
+    return anyio.run(measure_shapes, [str(binary)], SHAPES, 0.1 if is_quick else 1.0, between)

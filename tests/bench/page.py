@@ -48,7 +48,7 @@ def with_headlines(text: str, figures: Mapping[str, Mapping[str, float]]) -> str
             _amount(figures.get(one, {}).get(figure), unit) or "not measured"
             for one in (row, row.replace(SIGNED, RUST))
         )
-        beside = f"iroh-gossip in Rust: {rust}" if row.startswith(SIGNED) else ""
+        beside = f"iroh-gossip in Rust: {rust}" if row.startswith(SIGNED) and unit != "MB" else ""
         (line,) = (one for one in text.splitlines() if one.startswith(f"| {label} |"))
         text = text.replace(line, f"| {label} | {ours} | {beside} | `make bench-check` |")
     return text

@@ -13,7 +13,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import compare
-from budgets import load, reference_row
+from budgets import reference_row
 from footprint import folder_size, idle
 from host import PING, Program
 from rows import Row, median
@@ -25,10 +25,11 @@ _MODULES = "argparse, asyncio, dataclasses, http.client, json, logging, pathlib,
 REFERENCE = Program(
     [sys.executable, "-I", "-S", "-u", "-c", f"import {_MODULES}; print(input()); input()"], PING
 )
-REFERENCE_STARTS = 7  # before a part, and again after it
+REFERENCE_STARTS = 3  # after each turn of a part
+Between = Callable[[], None]
 
 
-def _start(binary: Path, is_quick: bool) -> Iterator[Row]:
+def _start(binary: Path, is_quick: bool, _between: Between) -> Iterator[Row]:
     sidecar = Program([str(binary)], PING)
     evict(binary.parent)  # the state of the page cache changes RSS by up to 4.5 MiB
     yield from resident(sidecar, {})
@@ -38,31 +39,32 @@ def _start(binary: Path, is_quick: bool) -> Iterator[Row]:
     yield from idle(sidecar)
 
 
-def _signed(binary: Path, is_quick: bool) -> Iterator[Row]:
+def _signed(binary: Path, is_quick: bool, between: Between) -> Iterator[Row]:
     import signed  # late, like the next ones, so that `missing` can report an incomplete environment
 
     variants = ("unsigned", "rust", "signed", "private", "history")
-    return signed.measure([str(binary)], variants, 1.0 if is_quick else signed.SECONDS)
+    seconds, turns = (1.0, 1) if is_quick else (signed.SECONDS, signed.TURNS)
+    return signed.measure([str(binary)], variants, seconds, turns, between)
 
 
-def _lookups(_binary: Path, is_quick: bool) -> list[Row]:
+def _lookups(_binary: Path, is_quick: bool, _between: Between) -> list[Row]:
     import anyio
     from lookups import look_ups
 
     return anyio.run(look_ups, 1 if is_quick else 5)
 
 
-def _idle(binary: Path, is_quick: bool) -> list[Row]:
+def _idle(binary: Path, is_quick: bool, between: Between) -> list[Row]:
     import open_rooms
 
-    return open_rooms.measure(binary, is_quick)
+    return open_rooms.measure(binary, is_quick, between)
 
 
-PARTS: dict[str, Callable[[Path, bool], Iterable[Row]]] = {
+PARTS: dict[str, Callable[[Path, bool, Between], Iterable[Row]]] = {
     "start": _start,
-    "size": lambda binary, _: [folder_size(binary.parent)],
-    "stream": lambda _, is_quick: compare.streams([compare.OURS], is_quick),
-    "hub": lambda _, is_quick: compare.hubs([compare.OURS], is_quick),
+    "size": lambda binary, *_: [folder_size(binary.parent)],
+    "stream": lambda _, is_quick, _between: compare.streams([compare.OURS], is_quick),
+    "hub": lambda _, is_quick, between: compare.hubs([compare.OURS], is_quick, between),
     "hosts": compare.hosts,
     "signed": _signed,
     "idle": _idle,
@@ -71,18 +73,17 @@ PARTS: dict[str, Callable[[Path, bool], Iterable[Row]]] = {
 
 
 def measure(part: str, binary: Path, is_quick: bool) -> Iterator[Row]:
-    """Yield the part's rows, and the reference's if one of its budgets is a time."""
-    is_timed = any(budget.clock for budget in load() if budget.part == part)
-    if part == "start" or not is_timed:  # starts take turns with the reference
-        yield from PARTS[part](binary, is_quick)
-        return
+    """Yield the part's rows, and the reference's if the part has had it timed between its turns."""
     wall_ms: list[float] = []
     cpu_ms: list[float] = []
-    for _ in range(REFERENCE_STARTS):
-        time_start(REFERENCE, wall_ms, cpu_ms)
-    yield from PARTS[part](binary, is_quick)
-    for _ in range(REFERENCE_STARTS):
-        time_start(REFERENCE, wall_ms, cpu_ms)
+
+    def time_reference() -> None:
+        for _ in range(REFERENCE_STARTS):
+            time_start(REFERENCE, wall_ms, cpu_ms)
+
+    yield from PARTS[part](binary, is_quick, time_reference)
+    if not wall_ms:
+        return
     p50, cpu = median(wall_ms), median(cpu_ms)
     yield Row(
         reference_row(part), f"p50 {p50:.0f} ms  (CPU {cpu:.0f})", figures={"p50_ms": p50, "cpu_ms": cpu}

@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -113,11 +113,16 @@ def _complete(variant: Variant, got: dict[str, float], expected: int) -> None:
 
 
 def in_turns(
-    variants: Sequence[Variant], repetitions: int, scenario: Any, **options: Any
+    variants: Sequence[Variant],
+    repetitions: int,
+    scenario: Any,
+    between: Callable[[], None] = lambda: None,
+    **options: Any,
 ) -> dict[str, list[dict[str, float]]]:
     """Run every variant once per round, so that load affects all of them."""
     runs: dict[str, list[dict[str, float]]] = {variant.name: [] for variant in variants}
     for _ in range(repetitions):
         for variant in variants:
             runs[variant.name].append(scenario(variant, **options))
+        between()
     return runs

@@ -2,10 +2,10 @@
 
     make bench-signed [ARGS="--seconds 10 --turns 3 --only unsigned signed"]
 
-Each variant is a new pair of processes on loopback that carries 1,000 messages of 256 B a second without a
-pause, so that caches fill as they do in use. `rust` is a pair of native iroh-gossip nodes that sign and
-verify the same envelope. `rate` searches for the highest signed rate. KUKURI_SIDECAR_BIN selects another
-program. Linux.
+Each variant is a pair of processes on loopback that carries 1,000 messages of 256 B a second. For times, the
+pairs take short turns. For memory, a new pair runs without a pause, so that caches fill as they do in use.
+`rust` is a pair of native iroh-gossip nodes that sign and verify the same envelope. `rate` searches for the
+highest signed rate. KUKURI_SIDECAR_BIN selects another program. Linux.
 """
 
 import argparse
@@ -18,7 +18,7 @@ from pathlib import Path
 
 from compare import ROOT, machine, rust_peer
 from rows import Row, median, stolen_s
-from talk import HERE, Run, RustPair, SidecarPair, exchange
+from talk import HERE, Run, RustPair, SidecarPair, alternate, exchange
 
 from peers.sidecar import command
 
@@ -26,6 +26,8 @@ PARTS = ("unsigned", "signed", "history", "private", "rust", "rate")
 RATE = 1_000
 MESSAGE_BYTES = 256
 SECONDS = 60.0
+TURNS = 11
+WITH_GOALS = ("signed", "history", "private")
 LATE_S = 25.0  # a missing message is repaired or reported by then
 PROFILES = ROOT / ".cache" / "bench"  # the system's temporary folder may be in memory
 
@@ -46,8 +48,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--seconds", type=float, default=SECONDS, help="of each variant in each turn")
-    parser.add_argument("--turns", type=int, default=1, help="more turns make the CPU ratios steadier")
+    parser.add_argument("--seconds", type=float, default=SECONDS, help="of each run without a pause")
+    parser.add_argument("--turns", type=int, default=TURNS, help="more turns make the CPU ratios steadier")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--source", action="store_true", help="run from source, not the frozen program")
     options = parser.parse_args()
@@ -63,7 +65,11 @@ def main() -> None:
 
 
 def measure(
-    program: Sequence[str], parts: Collection[str] = PARTS, seconds: float = SECONDS, turns: int = 1
+    program: Sequence[str],
+    parts: Collection[str] = PARTS,
+    seconds: float = SECONDS,
+    turns: int = TURNS,
+    between: Callable[[], None] = lambda: None,
 ) -> Iterator[Row]:
     """Run the chosen parts; yields one row per figure."""
     binary, arguments = Path(program[0]), program[1:]
@@ -80,16 +86,14 @@ def measure(
             pairs["rust"] = RustPair(rust, HERE, "--signed")
         elif "rust" in parts:
             yield Row("rust", "not measured: run tests/peers/build_rust_peers.sh --release")
-        # The two variants of each budgeted ratio are neighbours, as a machine's speed drifts within minutes.
+        # The two variants of each budgeted ratio are neighbours.
         order = ("rust", "private", "signed", "unsigned", "history")
-        runs: dict[str, list[Run]] = {name: [] for name in order if name in pairs and name in parts}
-        for _ in range(turns):
-            for name, own in runs.items():
-                own.append(
-                    exchange(pairs[name], rate=RATE, size=MESSAGE_BYTES, seconds=seconds, late_s=LATE_S)
-                )
-        for name in runs:
-            yield from _rows(name, runs)
+        chosen = {name: pairs[name] for name in order if name in pairs and name in parts}
+        load = {"rate": RATE, "size": MESSAGE_BYTES, "late_s": LATE_S}
+        runs = alternate(chosen, turns, **load, between=between)
+        for name, pair in chosen.items():
+            unbroken = exchange(pair, **load, seconds=seconds) if name in WITH_GOALS else None
+            yield from _rows(name, runs, unbroken)
     if "rate" in parts:
         pair = SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}, limits=NO_LIMITS)
         rate = highest_rate(lambda rate: _carries(pair, rate, min(seconds, STEP_S)))
@@ -119,29 +123,36 @@ def _carries(pair: SidecarPair, rate: int, seconds: float) -> bool:
     return False
 
 
-def _rows(name: str, runs: dict[str, list[Run]]) -> Iterator[Row]:
-    """Losses are summed over the turns, memory is their maximum, and the rest their median."""
+def _rows(name: str, runs: dict[str, list[Run]], unbroken: Run | None) -> Iterator[Row]:
+    """Losses are summed over all runs, memory is their maximum, and times are the median of the turns."""
     own = runs[name]
-    has_goals = name in ("signed", "history", "private")
+    every = [*own, unbroken] if unbroken else own
+    has_goals = name in WITH_GOALS
 
     def row(what: str, value: str, goal: str = "", is_reached: bool = True, **figures: float) -> Row:
         verdict = (goal, is_reached) if has_goals and goal else ("", None)
         return Row(f"{name}, {RATE:,}/s x {MESSAGE_BYTES} B: {what}", value, *verdict, dict(figures))
 
-    lost, count = sum(run.lost for run in own), sum(run.count for run in own)
+    lost, count = sum(run.lost for run in every), sum(run.count for run in every)
     yield row(
-        "delivery", f"lost {_losses(own)}", "none lost", not lost, heard_percent=100 * (count - lost) / count
+        "delivery",
+        f"lost {_losses(every)}",
+        "none lost",
+        not lost,
+        heard_percent=100 * (count - lost) / count,
     )
-    gaps, twice = sum(run.gaps for run in own), sum(run.twice for run in own)
+    gaps, twice = sum(run.gaps for run in every), sum(run.twice for run in every)
     yield row("gaps, duplicates", f"{gaps:,}, {twice:,}", "0, 0", not gaps and not twice)
     p50, p99 = median(run.p50_ms for run in own), median(run.p99_ms for run in own)
     note = " (of those heard)" if lost else ""
     yield row("p50, ms", f"{p50:.2f}{note}", p50_ms=p50)
     yield row("p99, ms", f"{p99:.2f}{note}", f"<= {MAX_P99_MS}", not lost and p99 <= MAX_P99_MS, p99_ms=p99)
-    sender, receiver = (max(run.peak_mb[side] for run in own) for side in (0, 1))
-    peak = max(sender, receiver)
-    value = f"sender {sender:.1f}, receiver {receiver:.1f}"
-    yield row("peak RSS, MB", value, f"< {MAX_RSS_MB}", peak < MAX_RSS_MB, rss_mb=peak)
+    if unbroken:
+        yield row("p99 without a pause, ms", f"{unbroken.p99_ms:.2f}", p99_ms=unbroken.p99_ms)
+        sender, receiver = (max(run.peak_mb[side] for run in every) for side in (0, 1))
+        peak = max(sender, receiver)
+        value = f"sender {sender:.1f}, receiver {receiver:.1f}"
+        yield row("peak RSS, MB", value, f"< {MAX_RSS_MB}", peak < MAX_RSS_MB, rss_mb=peak)
     sender, receiver = (median(run.cpu_us[side] for run in own) for side in (0, 1))
     hosts = median(run.hosts_cpu_us for run in own)
     value = f"{sender + receiver:.0f} = sender {sender:.0f} + receiver {receiver:.0f}; hosts {hosts:.0f}"

@@ -16,6 +16,8 @@ import tempfile
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
+from itertools import cycle
+from math import ceil
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -28,7 +30,7 @@ from compare import machine
 from distance import ROUND_TRIPS_MS, apart
 from host import Host, Program, cpu_seconds, peak_rss_mb, request
 from rows import Row, median, quantile
-from talk import LATE_S, MAX_UNANSWERED, answered, exchange
+from talk import HERE, LATE_S, MAX_UNANSWERED, TURN_S, SidecarPair, alternate, answered
 
 from peers.sidecar import command
 
@@ -46,6 +48,7 @@ class Members:
     ) -> None:
         self._rng = Random(count)
         self._keys = [f"item/{self._rng.randbytes(8).hex()}" for _ in range(count)]
+        self._next_keys = cycle(self._keys)  # A write that is replaced at once need not reach anybody.
         self._join = {"key_hex": self._rng.randbytes(32).hex(), "state": {}}
         sides = stack.enter_context(apart(round_trip_ms))
         hosts = [stack.enter_context(Host(Program([*side.prefix, *program], b""))) for side in sides]
@@ -101,8 +104,7 @@ class Members:
         return self.writer, self.newcomer
 
     def publish(self, payload_b64: str, serial: int) -> bytes:
-        # The keys take turns, as a write that is replaced at once need not reach anybody.
-        return self._set(self._keys[serial % len(self._keys)], payload_b64, serial)
+        return self._set(next(self._next_keys), payload_b64, serial)
 
     def _set(self, key: str, value_b64: str, serial: int) -> bytes:
         params = {"topic_id": self._topic_id, "key": key, "value_b64": value_b64}
@@ -118,7 +120,11 @@ def measure(program: Sequence[str], count: int, seconds: float, parts: Sequence[
             ours = members.catch_up()
             members.list_all()
             if "writes" in parts:
-                rows += _writes(members, seconds)
+                join = {"key_hex": os.urandom(32).hex(), "history": {}}
+                stored = SidecarPair(
+                    Path(program[0]), HERE, *program[1:], join=join, profiles=_scratch(outer)
+                )
+                rows += _writes(members, stored, seconds)
         if "newcomer" in parts:
             rows += _newcomer(ours, archive_hypercore.fetch(count, _scratch(outer), is_map=True))
         for ms in ROUND_TRIPS_MS if "far" in parts else ():
@@ -131,17 +137,21 @@ def measure(program: Sequence[str], count: int, seconds: float, parts: Sequence[
     return rows
 
 
-def _writes(members: Members, seconds: float) -> list[Row]:
+def _writes(members: Members, stored: SidecarPair, seconds: float) -> list[Row]:
     get_ms = members.get_ms()
-    run = exchange(members, rate=WRITES_PER_S, size=PAYLOAD_BYTES, seconds=seconds, late_s=LATE_S)
+    pairs, turns = {"state": members, "stored": stored}, ceil(seconds / TURN_S)
+    runs, others = alternate(pairs, turns, rate=WRITES_PER_S, size=PAYLOAD_BYTES, late_s=LATE_S).values()
+    ratio = median(ours.p99_ms / other.p99_ms for ours, other in zip(runs, others, strict=True))
+    cpu_us = (median(run.cpu_us[side] for run in runs) for side in (0, 1))
     return [
-        goal_row("1,000 writes a second: lost", run.lost, 0, "writes", 0),
-        _plain("1,000 writes a second: median", f"{run.p50_ms:.1f} ms"),
-        goal_row("1,000 writes a second: p99", run.p99_ms, 20, "ms", 1),
-        _plain("CPU time of writer + reader for each", "{:.0f} + {:.0f} µs".format(*run.cpu_us)),
+        goal_row("1,000 writes a second: lost", sum(run.lost for run in runs), 0, "writes", 0),
+        _plain("1,000 writes a second: median", f"{median(run.p50_ms for run in runs):.1f} ms"),
+        goal_row("1,000 writes a second: p99", median(run.p99_ms for run in runs), 20, "ms", 1),
+        goal_row("That p99 beside a stored message's", ratio, 1.5, "times", 1),
+        _plain("CPU time of writer + reader for each", "{:.0f} + {:.0f} µs".format(*cpu_us)),
         goal_row("`state.get`: median", median(get_ms), 1, "ms", 2),
         goal_row("`state.get`: p99", quantile(get_ms, 0.99), 1, "ms", 2),
-        goal_row("Peak memory of either member", max(run.peak_mb), 100, "MB", 0),
+        goal_row("Peak memory of either member", max(runs[-1].peak_mb), 100, "MB", 0),
     ]
 
 

@@ -13,7 +13,9 @@ import select
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -24,6 +26,7 @@ TOPIC = os.urandom(32).hex()  # a topic that no other process on this machine us
 READY_S = 20.0
 LOADED_S = 2.0  # lazy imports after the first response are done by then
 LATE_S = 5.0  # default time to wait after the last publish
+TURN_S = 2.0  # Files are flushed every second, so each turn has a flush.
 STAMP_BYTES = 8
 MAX_UNANSWERED = 200  # a sidecar refuses requests beyond 288 unanswered ones
 PAYLOAD = b'_b64":"'  # ends the name of a message's payload, and of a value of shared state
@@ -147,7 +150,11 @@ def talk(
     pair: SidecarPair | RustPair, *, rate: int, size: int, seconds: float, late_s: float = LATE_S
 ) -> dict[str, float]:
     """Publish at `rate`; return latency until the other host's event in ms, and CPU of both per message."""
-    run = exchange(pair, rate=rate, size=size, seconds=seconds, late_s=late_s)
+    return figures_of(exchange(pair, rate=rate, size=size, seconds=seconds, late_s=late_s))
+
+
+def figures_of(run: Run) -> dict[str, float]:
+    """Raises RuntimeError unless each message has arrived once."""
     if run.lost or run.twice:
         raise RuntimeError(f"{run.count - run.lost + run.twice} of {run.count} messages arrived")
     return {"p50_ms": run.p50_ms, "p99_ms": run.p99_ms, "cpu_us": sum(run.cpu_us)}
@@ -170,47 +177,90 @@ def exchange(
     first, second = pair.start()
     with first, second:
         time.sleep(LOADED_S)
-        padding = os.urandom(size - STAMP_BYTES)
-        count = int(rate * seconds)
-        sent = answered = refused = heard = gaps = 0
-        causes = Counter[str]()
-        late_ms: dict[int, float] = {}  # by stamp
-        before, own_before = (spent(first), spent(second)), time.process_time()
-        start = time.monotonic_ns()
+        return _carry(pair, first, second, rate, size, seconds, late_s, spent)
 
-        def seconds_in() -> float:
-            return (time.monotonic_ns() - start) / 1e9
 
-        while len(late_ms) + refused < count and seconds_in() < seconds + late_s:
-            requests = []
-            while sent < count and seconds_in() >= sent / rate and sent < answered + MAX_UNANSWERED:
-                due = start + int(sent / rate * 1e9)  # the wait for a busy program counts
-                stamp = due.to_bytes(STAMP_BYTES, "big")
-                requests.append(pair.publish(base64.b64encode(stamp + padding).decode(), sent))
-                sent += 1
-            first.write(b"".join(requests))
-            until = sent / rate - seconds_in() if sent < min(count, answered + MAX_UNANSWERED) else 0.1
-            readable, _, _ = select.select([first.stdout, second.stdout], [], [], max(0.0, until))
-            if first.stdout in readable:
-                for line in first.read_lines():
-                    answered += 1
-                    if b'"error"' in line:
-                        refused += 1
-                        causes[found[1].decode() if (found := KIND.search(line)) else "error"] += 1
-            if second.stdout in readable:
-                now = time.monotonic_ns()
-                for line in second.read_lines():
-                    if stamps := _stamps(line):
-                        heard += len(stamps)
-                        for due in stamps:
-                            late_ms.setdefault(due, (now - due) / 1e6)
-                    elif b'"topic.gap"' in line:
-                        gaps += 1
-                    elif found := MISSED.search(line):
-                        causes["lagged"] += int(found[1])
-        costs = (spent(first) - before[0], spent(second) - before[1])
-        own_spent = time.process_time() - own_before
-        peak_mb = (peak_rss_mb(first.pid), peak_rss_mb(second.pid))
+def alternate(
+    pairs: Mapping[str, Pair],
+    turns: int,
+    *,
+    rate: float,
+    size: int,
+    late_s: float,
+    between: Callable[[], None] = lambda: None,
+) -> dict[str, list[Run]]:
+    """Let running pairs take short turns, as the speed of a shared machine changes within seconds.
+
+    A turn's CPU time counts until that pair's next turn, so it includes the work that was put off.
+    """
+    runs: dict[str, list[Run]] = {name: [] for name in pairs}
+    spent: dict[str, list[list[float]]] = {name: [] for name in pairs}
+    with ExitStack() as stack:
+        hosts = {name: [*map(stack.enter_context, pair.start())] for name, pair in pairs.items()}
+        time.sleep(LOADED_S)
+        for _ in range(turns):
+            for name, (first, second) in hosts.items():
+                spent[name].append([_cpu_s(first), _cpu_s(second)])
+                runs[name].append(_carry(pairs[name], first, second, rate, size, TURN_S, late_s, _cpu_s))
+            between()
+        for name, own in runs.items():
+            for turn, ends in enumerate(pairwise([*spent[name], [*map(_cpu_s, hosts[name])]])):
+                cpu_us = ((now - was) / own[turn].count * 1e6 for was, now in zip(*ends, strict=True))
+                own[turn] = own[turn]._replace(cpu_us=tuple(cpu_us))
+    return runs
+
+
+def _carry(
+    pair: Pair,
+    first: Host,
+    second: Host,
+    rate: float,
+    size: int,
+    seconds: float,
+    late_s: float,
+    spent: Callable[[Host], float],
+) -> Run:
+    padding = os.urandom(size - STAMP_BYTES)
+    count = int(rate * seconds)
+    sent = answered = refused = heard = gaps = 0
+    causes = Counter[str]()
+    late_ms: dict[int, float] = {}  # by stamp
+    before, own_before = (spent(first), spent(second)), time.process_time()
+    start = time.monotonic_ns()
+
+    def seconds_in() -> float:
+        return (time.monotonic_ns() - start) / 1e9
+
+    while len(late_ms) + refused < count and seconds_in() < seconds + late_s:
+        requests = []
+        while sent < count and seconds_in() >= sent / rate and sent < answered + MAX_UNANSWERED:
+            due = start + int(sent / rate * 1e9)  # the wait for a busy program counts
+            stamp = due.to_bytes(STAMP_BYTES, "big")
+            requests.append(pair.publish(base64.b64encode(stamp + padding).decode(), sent))
+            sent += 1
+        first.write(b"".join(requests))
+        until = sent / rate - seconds_in() if sent < min(count, answered + MAX_UNANSWERED) else 0.1
+        readable, _, _ = select.select([first.stdout, second.stdout], [], [], max(0.0, until))
+        if first.stdout in readable:
+            for line in first.read_lines():
+                answered += 1
+                if b'"error"' in line:
+                    refused += 1
+                    causes[found[1].decode() if (found := KIND.search(line)) else "error"] += 1
+        if second.stdout in readable:
+            now = time.monotonic_ns()
+            for line in second.read_lines():
+                if stamps := _stamps(line):
+                    heard += len(stamps)
+                    for due in stamps:
+                        late_ms.setdefault(due, (now - due) / 1e6)
+                elif b'"topic.gap"' in line:
+                    gaps += 1
+                elif found := MISSED.search(line):
+                    causes["lagged"] += int(found[1])
+    costs = (spent(first) - before[0], spent(second) - before[1])
+    own_spent = time.process_time() - own_before
+    peak_mb = (peak_rss_mb(first.pid), peak_rss_mb(second.pid))
     if len(late_ms) + refused < count:
         causes += Counter({"not published": count - answered})
     latencies = list(late_ms.values()) or [math.inf]
