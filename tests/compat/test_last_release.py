@@ -1,4 +1,4 @@
-"""Version 0.4.0: all that it has stored opens, its members talk to ours, and it spares our new formats."""
+"""All that 0.4.0 and 0.5.0 have stored opens. Version 0.4.0 also talks to us, and spares our new formats."""
 
 import json
 import sqlite3
@@ -45,11 +45,12 @@ async def has_rows(profile, table):
 
 
 @pytest.mark.parametrize("source", ["profile", "backup", "backup with a password"])
-async def test_all_that_it_has_stored_opens(tmp_path, source):
+@pytest.mark.parametrize("commit", [released.SIXTH, released.SEVENTH], ids=["0.4.0", "0.5.0"])
+async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
     profile, backup = tmp_path / "profile", {"path": named(tmp_path / "backup")}
     backup |= {"password": "correct horse"} if "password" in source else {}
-    async with old_node() as ben:
-        async with old_node(data_dir=named(profile)) as old:
+    async with released.node(commit=commit) as ben:
+        async with released.node(commit=commit, data_dir=named(profile)) as old:
             topic = await create(old)
             await old.join(topic, index=["kind"], free_files=True)
             to_ben, to_us = (await bring(old, topic, ben))["person"], await person(old, topic)
