@@ -19,6 +19,7 @@ from kukuri_sidecar.node.blobs.records import Held
 from kukuri_sidecar.node.history import folding
 from kukuri_sidecar.node.history.content import Content, term_of
 from kukuri_sidecar.node.history.queries.index_keys import emoji_column
+from kukuri_sidecar.node.history.queries.packed_mark import PackedMark
 from kukuri_sidecar.node.history.queries.search import Search
 from kukuri_sidecar.node.history.timeline.position import Position
 from kukuri_sidecar.wire import account, account_secret, private_files
@@ -47,6 +48,8 @@ def _read_mark(*values: bytes) -> None:
     mark = _FULL_MARK.merged(decode_mark(*values, now_ms=NOW_MS)).trimmed(NOW_MS)
     assert _FULL_MARK.floor_ms <= mark.floor_ms < NOW_MS
     assert decode_mark(*encode_whole(mark), now_ms=NOW_MS) == mark
+    packed = PackedMark(mark)
+    assert not any(packed.is_unread(name, *read) for name, read in list(mark.sessions.items())[:8])
 
 
 def _read_mark_supplement(data: bytes) -> None:
@@ -61,6 +64,8 @@ def _message_edit(data: bytes) -> None:
         assert 0 <= attachment.number <= folding.LAST_NUMBER
         if attachment.emoji:
             emoji_column(_ACCESS, attachment.emoji)
+    merged = folding.merged((original, edit), (edit, original))  # as the edits of two devices
+    assert merged.keys() == folding.changes_of(original).keys() | folding.changes_of(edit).keys()
     if (payload := folding.edited(original, folding.changes_of(edit))) is not None:
         changes = {name: edit.field(name) for name in folding.changes_of(edit)}
         assert Content(payload).value == original.value | changes
@@ -173,7 +178,9 @@ def content_seeds() -> dict[str, list[bytes]]:
     ]
     attachments = [
         folding.encode_edit(_ID, 1, {"text": "new", "n": None}),
+        folding.encode_edit(_ID, 2, {"n": 1}, known={"text": "new"}),
         folding.encode_reaction(_ID, "🌹"),
+        folding.encode_reaction(_ID, "\u2764\ufe0f"),
         rb'{"kind":"edit","targ\u0065t":"%b","edit_number":9007199254740991,"text":"\ud83d"}'
         % _ID.hex().encode(),
     ]

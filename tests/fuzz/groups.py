@@ -15,12 +15,15 @@ from fuzz.script import Script, written
 from kits.group_kit import admitted, contents, founded, invited, level, signed
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.groups.log_file import NOTE, RECEIPT, SWEPT
+from kukuri_sidecar.node.groups.membership import _read
 from kukuri_sidecar.node.topics.invitation import PREFIX, decode_invitation
 from kukuri_sidecar.node.topics.inviting import accept
 from kukuri_sidecar.proto.group import private
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.exchange import MAX_KNOCKS, Exchange
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.receipts import Receipts
 from kukuri_sidecar.wire import group_log as wire
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
 from kukuri_sidecar.wire.private_message import Heir, decode_boxed, encode_boxed, encode_handover
@@ -122,6 +125,17 @@ def _frame(data: bytes) -> None:
         wire.decode_frame(wire.FRAME_PREFIX + data)
 
 
+def _saved_entries(data: bytes) -> None:
+    """The entries of a log file whose checksums fit: receipts, notes and marks of sweeps."""
+    owner, script = _cast()[0], Script(data)
+    entries = [script.piece() for _ in range(4)]
+    receipts = Receipts(owner)
+    # Saved records are trusted, and `group_log` covers them.
+    for one in _read(owner, None, [one for one in entries if one[:1] in (SWEPT, NOTE, RECEIPT)])[2]:
+        receipts.note(one[:32], owner.log.past_of([one[32:]]))
+    assert all(peer in owner.roster.active and receipts.is_heard(entry) for peer, entry in receipts.fresh)
+
+
 def _private_message(data: bytes) -> None:
     """Any member can put these bytes under the outer layer. No change may yield another text."""
     owner, member, *_ = _cast()
@@ -168,11 +182,14 @@ def group_seeds() -> dict[str, list[bytes]]:
     records = contents(owner) + [
         signed(owner, one, as_person=isinstance(one, wire.Appoint)) for one in bodies
     ]
+    ids = newcomer.device.endpoint_id, owner.device.endpoint_id
+    proofs = wire.record_proof(owner.log.entries[0].record.signature, *ids)
     frames = [
         wire.encode_frame(one).removeprefix(wire.FRAME_PREFIX)
         for one in (
             wire.Records((), True),
             wire.Hello(True, tuple(owner.log.heads), (owner.log.group_id,), (request,)),
+            wire.Hello(True, (bytes(32),), (), (), proofs),
             wire.Knock(request),
             wire.Refusal("used", request.key),
             wire.Records(tuple(records[:3]), False),
@@ -185,6 +202,7 @@ def group_seeds() -> dict[str, list[bytes]]:
         "invitation": [decode_base32(text.removeprefix(PREFIX))[:-4] for text in texts],
         "private_message": [private.seal_for(owner, grant.person.key, b"psst", b"", Random(1).getrandbits)],
         "private_handover": [encode_handover({bytes([at]) * 40: bytes(32) for at in range(3)})],
+        "saved_receipts": [written(RECEIPT + grant.key + owner.log.entries[-1].id, SWEPT, NOTE)],
         "group_record": records,
         "group_frame": frames,
         "group_log": [b"\1" + one for one in records],
@@ -195,6 +213,7 @@ def group_seeds() -> dict[str, list[bytes]]:
 GROUP_PARSERS: dict[str, Machine] = {
     "group_record": _record,
     "group_frame": _frame,
+    "saved_receipts": _saved_entries,
     "invitation": _invitation,
     "private_message": _private_message,
     "private_handover": _private_handover,

@@ -10,8 +10,10 @@ from typing import Any
 from aioquic import tls
 from aioquic.buffer import BufferWriter
 
+from fuzz.accounts import home_seeds
 from fuzz.contents import content_seeds
 from fuzz.groups import group_seeds
+from fuzz.local_input import local_seeds
 from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from fuzz.streams import STREAM_SEEDS
@@ -239,6 +241,8 @@ SEEDS = {
     ],
     "quic_parameters": [bytes([flags]) + _PARAMETERS for flags in range(4)],
     "stream_head": STREAM_SEEDS,
+    "account_home": home_seeds(),
+    **local_seeds(),
     **group_seeds(),
     **content_seeds(),
 }
