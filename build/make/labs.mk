@@ -54,9 +54,9 @@ adversary: $(CAN_TEST) $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks 
 	@tests/peers/build_rust_peers.sh --release
 	@KUKURI_RUST_PEER="$(CARGO_TARGET_DIR)/release/iroh-peer" PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
 
-fuzz: $(CAN_TEST) .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md
+fuzz: $(CAN_TEST) .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000] [BLIND=1]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md
 	@$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes -r tests/fuzz/requirements.lock
-	@PYTHONPATH=sidecar:tests $(PY) -m fuzz.report --keep --seconds $(or $(SECONDS),120) $(if $(CASES),--until $(CASES)) $(if $(ONLY),--only $(ONLY))
+	@PYTHONPATH=sidecar:tests $(PY) -m fuzz.report $(if $(BLIND),--blind,--keep) --seconds $(or $(SECONDS),120) $(if $(CASES),--until $(CASES)) $(if $(ONLY),--only $(ONLY))
 
 thin: $(CAN_TEST) ## more messages than a line carries, which becomes thin and wide again: what waits, what does not? (root)
 	$(PY) -m pytest -s -m slow tests/e2e/test_bandwidth.py

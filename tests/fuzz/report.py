@@ -1,6 +1,6 @@
 """`make fuzz`: run targets one after the other, print their figures, store useful inputs.
 
-    python -m fuzz.report [--only NAME...] [--seconds 120] [--until CASES] [--keep]
+    python -m fuzz.report [--only NAME...] [--seconds 120] [--until CASES] [--keep | --blind]
 
 `ledger` sums up all runs; `corpus/` has a small selection of inputs that reach all code. Inputs that cause a
 crash go to `crashes/` and make the command fail.
@@ -113,8 +113,10 @@ def keep(name: str) -> None:
         (HERE / "corpus" / f"{name}.txt").write_text("".join(line([data]) for data in kept))
 
 
-def attack(name: str, seconds: float, goal: float) -> bool:
-    """Run a target in both ways until its goal or the time limit; return whether it survived."""
+def attack(name: str, seconds: float, goal: float, *, is_blind: bool = False) -> bool:
+    """Run a target until its goal or the time limit; return whether it survived."""
+    if is_blind:
+        return _noted(name, blind(name, seconds, goal - taken(name)))
     has_held = _noted(name, guided(name, seconds * GUIDED))
     return _noted(name, blind(name, seconds * (1 - GUIDED), goal - taken(name))) and has_held
 
@@ -133,6 +135,7 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, default=120)
     parser.add_argument("--until", type=float, default=inf, help="again, until all runs have so many cases")
     parser.add_argument("--keep", action="store_true", help="rewrite the corpus that the repository keeps")
+    parser.add_argument("--blind", action="store_true", help="without atheris, which is slow to start")
     options = parser.parse_args()
     chosen = options.exactly or [
         name for name in TARGETS if not options.only or any(part in name for part in options.only)
@@ -142,7 +145,7 @@ def main() -> int:
     for name in chosen:
         held = True
         while held and taken(name) < options.until:
-            held = attack(name, options.seconds, options.until)
+            held = attack(name, options.seconds, options.until, is_blind=options.blind)
             if options.until == inf:
                 break
         broken += not held
