@@ -29,6 +29,7 @@ DIFFERENCES = {
     },
     "streams.py": {},
     "account.py": {},
+    "notifications.py": {},
     "state.py": {
         " Cancelling a read loses nothing.": "",
         "from another task": "from another thread",

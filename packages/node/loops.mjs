@@ -92,7 +92,16 @@ export class Loops {
     }
   }
 
-  open({ past, after, filter, fromNow, onEarly, onInvalid }) {
+  isRetracted(id) {
+    return this.#retracted.has(id);
+  }
+
+  /** Begins a filtered loop at the room's position, over the entries that it `accepts`. It does not count as the room's first. */
+  openAside(filter, accepts) {
+    return this.open({ after: this.#position, filter, accepts, fromNow: true });
+  }
+
+  open({ past, after, filter, accepts, fromNow, onEarly, onInvalid }) {
     const early = filter ? null : this.#early;
     if (!filter) this.#early = null;
     const kind = filter?.with_person ? "private" : "ordinary";
@@ -104,6 +113,7 @@ export class Loops {
     const present = filter && isFirst ? this.#joined : fromNow || kind === "private" ? null : this.#position;
     const loop = {
       filter,
+      accepts,
       past,
       opening: null,
       seen: this.#node.hasProfile && !this.#node.isOlder ? null : new Seen(),
@@ -177,7 +187,7 @@ export class Loops {
   #hearOwn(loop, entry) {
     loop.position = entry.position;
     if (entry.kind === "retraction") this.#retract(entry);
-    else if (entry.stored || loop.filter) this.#give(loop, this.#room.message(entry, entry.position), entry.stored);
+    else if (loop.accepts ? loop.accepts(entry) : entry.stored || loop.filter) this.#give(loop, this.#room.message(entry, entry.position), entry.stored);
     this.#meet(loop);
     if (!loop.isBehind || loop.reader.bytes <= MAX_UNREAD_BYTES) return;
     if (loop.filter && !entry.stored) return loop.reader.hasRoom(); // A later cursor could not make up for these.

@@ -661,6 +661,11 @@ export interface Account<Value = any> {
   setName(name: string | null): Promise<void>;
 }
 
+export interface NotificationOptions extends Pick<MessageFilters, "where" | "notFrom"> {
+  /** The name of the read mark. The default is `""`. */
+  mark?: string;
+}
+
 /** What a `Kukuri` can do in Node and in a page of Tauri alike. */
 export interface Rooms {
   /** This node's endpoint id. */
@@ -683,6 +688,8 @@ export interface Rooms {
   join<Data = any, Value = any, DataIn = any, ValueIn = any>(which: string | { invitation: string }, options?: JoinOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>>;
   /** Returns the groups, and the rooms that were joined with `remember`, in this run or an earlier one, ordered by id. */
   remembered<Data = any, Value = any, DataIn = any, ValueIn = any>(options?: RememberedOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>[]>;
+  /** The new, unread messages of others in all open rooms, also private ones and those of rooms that are opened later. It ends with the node. */
+  notifications<Data = any>(options?: NotificationOptions): AsyncIterableIterator<{ room: Room<Data>; message: RoomMessage<Data> }>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
   backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; damaged: boolean; kept_as: string | null }>;
   /** Ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */

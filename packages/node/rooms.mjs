@@ -4,6 +4,7 @@ import { Arrivals } from "./arrivals.mjs";
 import { clearFiles } from "./files.mjs";
 import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
+import { Notifications } from "./notifications.mjs";
 import { isUnknown } from "./older.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
@@ -35,7 +36,9 @@ export class Rooms {
   #account;
   #arrivals;
   #isOlder;
-  #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost, isOwn }
+  #joined = new Map(); // topic id → { room, joins, notes, inside, streams, rejoin, isLost, isOwn, hasHistory }
+  #notifications = new Set();
+  #ended = null;
   #progress = new Set();
   #turn = Promise.resolve();
   #isClosed = false;
@@ -109,6 +112,15 @@ export class Rooms {
     known?.inside.use(local);
     await known?.inside.names.refresh();
     return known?.room ?? (await this.#enter({ topic_id, ...params, access }, local, { isOwn: false }));
+  }
+
+  notifications(options = {}) {
+    const loop = new Notifications(options, () => this.#notifications.delete(loop));
+    this.#notifications.add(loop);
+    // A room that is still being joined follows when that is done.
+    for (const entry of this.#joined.values()) if ("hasHistory" in entry) loop.watch(entry);
+    if (this.#ended) loop.end(this.#ended.error);
+    return loop.iterator();
   }
 
   async setOffline(offline) {
@@ -308,6 +320,8 @@ export class Rooms {
     if (entry.room.access !== "keeper") await entry.inside.requests.restore(topic_id);
     const members = presence ? await this.#all("topic.members", { topic_id }, "members") : [];
     entry.inside.list({ me: presence?.state ?? {}, members });
+    entry.hasHistory = Boolean(history);
+    for (const loop of this.#notifications) loop.watch(entry);
   }
 
   #note({ room, notes }, note) {
@@ -488,6 +502,8 @@ export class Rooms {
   }
 
   #endAll(error) {
+    this.#ended ??= { error };
+    for (const loop of this.#notifications) loop.end(error);
     this.#account.state.end(error);
     for (const entry of this.#joined.values()) entry.error = error;
     for (const { inside } of this.#joined.values()) inside.loops.end(error);

@@ -19,6 +19,7 @@ from kukuri_client.kukuri import Kukuri, Messages, Room
 from kukuri_client.launch import GRACE_S as GRACE_S
 from kukuri_client.names import tidy_name
 from kukuri_client.network import TestNetwork
+from kukuri_client.notifications import Notifications
 from kukuri_client.restarts import FIRST_PAUSE_S as FIRST_PAUSE_S
 from kukuri_client.rooms.account import AccountDevice, AccountInfo, AccountRoom, DeviceRemoval
 from kukuri_client.rooms.checks import Invalid
@@ -70,6 +71,7 @@ __all__ = [
     "Member",
     "Message",
     "Messages",
+    "Notifications",
     "Page",
     "Person",
     "Progress",

@@ -11,9 +11,12 @@ from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
+from kukuri_client.notifications import Notifications
 from kukuri_client.room import Messages, Room
 from kukuri_client.rooms.node import LOG, NodeState
+from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
+from kukuri_client.rooms.queries import Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.session import Json
@@ -154,6 +157,14 @@ class Kukuri:
     def remembered(self, **options: Unpack[JoinOptions]) -> list[Room]:
         """Return the rooms joined with ``remember``; takes ``history``, ``state``, ``me`` and ``params``."""
         return [self._room(room) for room in self._run(self._state.remembered(options))]
+
+    def notifications(
+        self, *, mark: str = "", where: Where | None = None, not_from: Senders = ()
+    ) -> Notifications:
+        """Iterate over the new, unread messages of all open rooms, also private ones, each with its room."""
+        loop = NotificationsState(mark, where, not_from)
+        self._now(lambda: self._state.notify(loop))
+        return Notifications(loop, self)
 
     def close(self) -> None:
         """End all iterators, and stop the sidecar. Later calls of a room raise RuntimeError."""

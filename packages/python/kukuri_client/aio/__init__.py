@@ -45,6 +45,7 @@ from kukuri_client.aio.keep import AsyncKeptSidecar as KeptSidecar
 from kukuri_client.aio.kukuri import AsyncKukuri as Kukuri
 from kukuri_client.aio.kukuri import AsyncMessages as Messages
 from kukuri_client.aio.kukuri import AsyncRoom as Room
+from kukuri_client.aio.notifications import AsyncNotifications as Notifications
 from kukuri_client.aio.state import AsyncState as State
 from kukuri_client.aio.state import AsyncWatch as Watch
 from kukuri_client.aio.streams import AsyncExposed as Exposed
@@ -73,6 +74,7 @@ __all__ += [
     "Late",
     "Member",
     "Message",
+    "Notifications",
     "Page",
     "Person",
     "Progress",

@@ -12,13 +12,16 @@ import anyio
 from kukuri_client.aio.account import AsyncAccount
 from kukuri_client.aio.client import AsyncSidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar
+from kukuri_client.aio.notifications import AsyncNotifications
 from kukuri_client.aio.room import AsyncMessages, AsyncRoom
 from kukuri_client.aio.subscription import AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
 from kukuri_client.rooms.node import LOG, NodeState
+from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
+from kukuri_client.rooms.queries import Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 
@@ -156,6 +159,14 @@ class AsyncKukuri:
     async def remembered(self, **options: Unpack[JoinOptions]) -> list[AsyncRoom]:
         """Return the rooms joined with ``remember``; takes ``history``, ``state``, ``me`` and ``params``."""
         return [self._room(room) for room in await self._run(self._state.remembered(options))]
+
+    def notifications(
+        self, *, mark: str = "", where: Where | None = None, not_from: Senders = ()
+    ) -> AsyncNotifications:
+        """Iterate over the new, unread messages of all open rooms, also private ones, each with its room."""
+        loop = NotificationsState(mark, where, not_from)
+        self._now(lambda: self._state.notify(loop))
+        return AsyncNotifications(loop, self)
 
     def _room(self, state: RoomState) -> AsyncRoom:
         if state.id not in self._rooms or self._rooms[state.id]._state is not state:

@@ -46,6 +46,7 @@ class Loop:
     held: list[Message] | None  # messages that wait until the loop has a position
     filters: Json
     past: bool
+    accepts: Callable[[Json], bool] | None = None
     is_paused: bool = False
     cursor: Cursor | None = None
     last_sent: str | None = None  # the id of the last message that was sent during this loop
@@ -139,14 +140,21 @@ class Loops:
         if "author_seq" in published:
             self._sent[published["author_session"]] = published["author_seq"]
 
-    def open(self, past: bool, after: str | None, filters: Json) -> Reader:
+    def open_aside(self, filters: Json, accepts: Callable[[Json], bool]) -> Reader:
+        """Begin a filtered loop over the further entries that it ``accepts``. It is not the room's first."""
+        return self.open(False, self._position, filters, accepts)
+
+    def open(
+        self, past: bool, after: str | None, filters: Json, accepts: Callable[[Json], bool] | None = None
+    ) -> Reader:
         """Begin a loop."""
         early = None
         if not filters:
             early, self._early = self._early, None
         kind = "private" if "with_person" in filters else "ordinary"
         is_first, has_start = kind not in self._begun, past or after is not None
-        self._begun.add(kind)
+        if accepts is None:
+            self._begun.add(kind)
         is_behind = not self._is_keeper and (has_start or bool(filters))
         # The room's position does not move with private messages, so from there they would come again.
         present = self._joined if filters and is_first else None if kind == "private" else self._position
@@ -156,6 +164,7 @@ class Loops:
             position=after if has_start else present,
             filters=filters,
             past=bool(past),
+            accepts=accepts,
             is_behind=is_behind,
             seen=None if self._host.has_profile and not self._host.is_older else Seen(),
             sent={} if early is not None or is_first or has_start else dict(self._sent),
@@ -243,7 +252,7 @@ class Loops:
         loop.position = entry["position"]
         if entry["kind"] == "retraction":
             self._retract(entry)
-        elif entry["stored"] or loop.filters:
+        elif loop.accepts(entry) if loop.accepts else entry["stored"] or loop.filters:
             self._give(loop, message_of(entry, self._host.id, loop.position), entry["stored"])
         self._meet(loop)
         if loop.is_behind and loop.bytes > MAX_UNREAD_BYTES and (entry["stored"] or not loop.filters):

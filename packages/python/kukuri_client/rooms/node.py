@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
+from weakref import WeakSet
 
 from kukuri_client.errors import RpcError, SidecarExit, is_unknown
 from kukuri_client.names import tidy_name
@@ -16,6 +17,7 @@ from kukuri_client.rooms.arrivals import Arrivals
 from kukuri_client.rooms.group import GROUP_TYPES, create_group
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Cursor, Loop
+from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import (
     CreateOptions,
     JoinOptions,
@@ -70,6 +72,7 @@ class NodeState:
         self.account = AccountState(self)
         self._arrivals = Arrivals(self)
         self._rooms: dict[str, RoomState] = {}
+        self._notifications: WeakSet[NotificationsState] = WeakSet()
         self._turn = Turn()  # Events wait for a join, because they can come before the answer names the room.
         self._untold: deque[Tell] = deque()
         self._has_restarted, self._missed = False, 0
@@ -122,6 +125,8 @@ class NodeState:
         """End every room's loops."""
         self._is_closed = True
         self.account.shared.end(error)
+        for loop in self._notifications:
+            loop.end(error)
         while self._rooms:
             self._rooms.popitem()[1].end(CLOSED, error)
 
@@ -175,6 +180,14 @@ class NodeState:
             known.use(options)
             yield from known.names.refresh()
         return known or (yield from self._enter(params, options, is_own=False))
+
+    def notify(self, loop: NotificationsState) -> None:
+        """Give a loop the rooms that are open, and later each new one."""
+        self._notifications.add(loop)
+        for room in self._rooms.values():
+            loop.watch(room)
+        if self._is_closed:
+            loop.end()
 
     def is_own(self, topic_id: str) -> bool:
         """Return whether the app has this room from ``create`` or ``join``."""
@@ -263,6 +276,8 @@ class NodeState:
         room.use(options)
         room.is_own |= is_own
         yield from _update(room, used, joined)
+        for loop in self._notifications:
+            loop.watch(room)
         return room
 
     def current_run(self) -> Steps[int]:

@@ -23,7 +23,7 @@ class Reader:
     def __init__(self, retracted: Container[str]) -> None:
         self.bytes = 0
         self.has_ended = False
-        self._error: Exception | None = None
+        self.error: Exception | None = None
         self._queue: deque[Message] = deque()
         self._retracted = retracted
         self.passes: Callable[[Message], bool] = lambda _: True
@@ -37,24 +37,28 @@ class Reader:
     def end(self, error: Exception | None = None) -> None:
         """End the loop after what is queued, with ``error`` if there is one."""
         if not self.has_ended:
-            self.has_ended, self._error = True, error
+            self.has_ended, self.error = True, error
 
     def close(self) -> None:
         """End the loop at once."""
         self._queue.clear()
         self.end()
 
+    def pop(self) -> Message | None:
+        """Remove the first message, and return it if the loop still gets it."""
+        message = self._queue.popleft()
+        self.bytes -= cost_of(message)
+        return message if message.id not in self._retracted and self.passes(message) else None
+
     def take(self, timeout_s: float | None) -> Steps[Message | None]:
         """Return the next message, or None at the end."""
         began, left_s = time.monotonic(), timeout_s
         while (yield Until(lambda: self._queue or self.has_ended, left_s)):
             if not self._queue:
-                if self._error:
-                    raise self._error
+                if self.error:
+                    raise self.error
                 return None
-            message = self._queue.popleft()
-            self.bytes -= cost_of(message)
-            if message.id not in self._retracted and self.passes(message):
+            if message := self.pop():
                 return message
             if timeout_s is not None:
                 left_s = max(0.0, began + timeout_s - time.monotonic())

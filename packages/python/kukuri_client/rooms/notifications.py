@@ -1,0 +1,89 @@
+"""One loop over the new, unread messages of all open rooms. It merges filtered loops of each."""
+
+from __future__ import annotations
+
+import time
+from typing import NamedTuple
+
+from kukuri_client.rooms.queries import NOT_PRIVATE, Senders, Where, filters_of, mark_of
+from kukuri_client.rooms.reader import Reader
+from kukuri_client.rooms.room import RoomState
+from kukuri_client.rooms.steps import Steps, Until
+from kukuri_client.rooms.values import Message
+from kukuri_client.session import Json
+
+
+class _Source(NamedTuple):
+    room: RoomState
+    has_history: bool
+    reader: Reader
+
+
+class NotificationsState:
+    """The node holds it weakly, so that dropping the iterator ends the loops."""
+
+    def __init__(self, mark: str, where: Where | None, not_from: Senders) -> None:
+        # Even an empty `not_from` is a filter, which gives a loop a cursor of its own.
+        self._filters = filters_of(where, None, None, NOT_PRIVATE, not_from=not_from)
+        self._unread = filters_of(None, None, None, NOT_PRIVATE, folded=True, unread=mark_of(mark))
+        self._sources: list[_Source] = []
+        self._has_ended = False
+        self._error: Exception | None = None
+
+    def watch(self, room: RoomState) -> None:
+        """Take a room after each of its joins, as a later one may add a history."""
+        if self._has_ended or room.access == "keeper":
+            return
+        has_history = bool(room.settings and room.settings.history)
+        for known in [one for one in self._sources if one.room is room]:
+            if known.has_history == has_history:
+                return
+            known.reader.close()
+            self._sources.remove(known)
+        since_ms = int(time.time() * 1000)
+
+        def accepts(entry: Json) -> bool:
+            # `late` does not tell the backlog: an outage makes news late, and a queued message goes out live.
+            is_new = entry["author_time_ms"] is None or entry["author_time_ms"] >= since_ms
+            return bool(is_new and entry["keep"] and not entry["own"])
+
+        ordinary = {**self._filters, **(self._unread if has_history else {})}
+        private = [{**ordinary, "with_person": True}] if room.group.view.standing else []
+        for filters in (ordinary, *private):
+            reader = room.loops.open_aside(filters, accepts)
+            reader.passes = lambda message: not message.changed and room.checks.passes(message)
+            self._sources.append(_Source(room, has_history, reader))
+
+    def end(self, error: Exception | None = None) -> None:
+        """End the loop at once, with ``error`` if there is one."""
+        if not self._has_ended:
+            self._has_ended, self._error = True, error
+        while self._sources:
+            self._sources.pop().reader.close()
+
+    def take(self, timeout_s: float | None) -> Steps[tuple[RoomState, Message] | None]:
+        """Return the next message with its room, or None at the end."""
+        began, left_s = time.monotonic(), timeout_s
+        while (yield Until(lambda: self._has_ended or self._ready(), left_s)):
+            if self._error:
+                raise self._error
+            if self._has_ended:
+                return None
+            if (source := self._ready()) and (message := self._take_from(source)):
+                return source.room, message
+            if timeout_s is not None:
+                left_s = max(0.0, began + timeout_s - time.monotonic())
+        raise TimeoutError(f"no message within {timeout_s} s")
+
+    def _ready(self) -> _Source | None:
+        return next((one for one in self._sources if one.reader.bytes or one.reader.has_ended), None)
+
+    def _take_from(self, source: _Source) -> Message | None:
+        self._sources.remove(source)
+        if source.room.why_over or getattr(source.reader.error, "kind", None) == "unknown_topic":
+            return None  # The end of one room is not that of the others.
+        if source.reader.has_ended:
+            self.end(source.reader.error)
+            return None
+        self._sources.append(source)  # The rooms take turns, so a busy one cannot bury the others.
+        return source.reader.pop()
