@@ -3,7 +3,7 @@ import { choice, code, cut, el, note, put, size, state, table, time } from "./dr
 
 /** @import { Row } from "./filter.mjs" */
 /**
- * `stamp` changes when the room's messages may have changed.
+ * `stamp` changes with the room's events and counters.
  * @typedef {{ ask(name: string, query: Row, signal: AbortSignal): Promise<Row>, room(): Row, stamp(): string, names: Map<string, string>, nameOf(id: string): string }} Page
  * @typedef {(page: Page, signal: AbortSignal) => Node[]} Tab
  */
@@ -44,8 +44,15 @@ const bar = (/** @type {Node[]} */ ...children) => el("div", { className: "bar" 
 
 /** @type {Record<string, Tab>} */
 const TABS = {
-  Messages({ ask, room, stamp, nameOf }, signal) {
+  Messages({ ask, room, stamp: heard, nameOf }, signal) {
     if (!room().hasHistory) return [note("This room stores no messages. New ones show under Events.")];
+    // A message that is written while alone causes no event and moves no counter, so only the history tells of it.
+    let newest = "";
+    const stamp = () => `${heard()} ${newest}`;
+    async function look() {
+      newest = (await ask("messages", {}, signal)).rows.map((/** @type {Row} */ one) => one.message_id).join();
+    }
+    void poll(signal, look, () => {}); // The list shows the error.
     /** @type {string[]} the cursors of the pages that were turned */
     const turned = [];
     const [list, total, reading, counting] = [scroll(), el("span", { id: "count", className: "faint" }), renewing(signal), renewing(signal)];

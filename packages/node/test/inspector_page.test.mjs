@@ -89,6 +89,24 @@ test("a peer comes and goes, and a room shows its people, messages, state, files
   assert.equal(await tab.evaluate(() => window.hacked ?? document.querySelectorAll("body script, img").length), 0);
 });
 
+test("an open room shows what is written and retracted while alone", LIMIT, async () => {
+  const room = await (await api().node("ada")).create("Notes");
+  await click("Notes");
+  await shows("#count", /^0 stored/);
+  const sent = [];
+  for (const text of ["sow", "water", "weed"]) {
+    sent.push(await room.send(text));
+    await shows("#room tbody tr:first-child", text);
+    await shows("#count", `${sent.length} stored`);
+  }
+  await tab.getByLabel("Search messages").fill("water");
+  await shows("#count", /^1 found/);
+  await room.send("water again");
+  await shows("#count", /^2 found/);
+  await room.retract(sent[1].id);
+  await shows("#count", /^1 found/);
+});
+
 test("a room of 20,000 messages is counted, paged and searched", LIMIT, async () => {
   const room = await (await api().node("ada")).join("Diary", { history: "forever" });
   const write = (n) => room.send(`entry ${n}${n === 7 ? " about tulips" : ""}`);
