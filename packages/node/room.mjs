@@ -5,7 +5,7 @@ import { Group, personOf } from "./group.mjs";
 import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED } from "./inside.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
-import { addBlob, isBlob, urlOf } from "./page/files.mjs";
+import { addBlob, blobOf, isBlob, urlOf } from "./page/files.mjs";
 import { bytesOf, decode, encode, fromBase64, toBase64, warnOfLosses } from "./payload.mjs";
 import { countOptionsOf, explainOlder, filtersOf, isTable, markParamsOf, paramsOf, readCounts, readPages, requireWellFormed, SCAN_MS, unreadOptionsOf } from "./queries.mjs";
 import { Requests } from "./requests.mjs";
@@ -372,6 +372,7 @@ export class Room {
 
   async #add(node, source, options) {
     if (isBlob(source)) return await addBlob(node, source, options);
+    if (source === null) throw new TypeError("the file is null, as is the `path` that a page gets from `fetch`: pass the result of `room.blob(file)`");
     const { name, copy = true } = options;
     const bytes = bytesOf(source);
     const content = bytes ? { data_b64: toBase64(bytes) } : { path: node.absolute(source) };
@@ -405,8 +406,17 @@ export class Room {
     return { path: got.path, bytes: got.data_b64 === null ? null : fromBase64(got.data_b64) };
   }
 
-  url(file, options = {}) {
-    return urlOf(this.#node, file, options, (wanted) => this.#download(file, wanted));
+  blob(file, options = {}) {
+    return this.#blob("blob", file, options);
+  }
+
+  async url(file, options = {}) {
+    return urlOf(await this.#blob("url", file, options), options.signal);
+  }
+
+  #blob(what, file, options) {
+    checkOptions(what, options, ["onProgress", "signal", "wait"]);
+    return blobOf(this.#node, file, options, (wanted) => this.#download(file, wanted));
   }
 
   /** With a `name`, the sidecar makes a copy that has its extension. */

@@ -569,6 +569,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   kept(file: SharedFile, options?: { timeoutMs?: number }): Promise<"kept" | "wanted" | "dropped" | "unknown" | "no_keeper">;
   /** Downloads and verifies a file. `bytes` is null if it has a `path` or more than 750 KiB. */
   fetch(file: SharedFile, options?: FetchOptions): Promise<{ path: string; bytes: Uint8Array | null }>;
+  /** Downloads a file, and returns its content, which `share` takes. Only pictures, sound and video keep their MIME type. */
+  blob(file: SharedFile, options?: Pick<FetchOptions, "onProgress" | "signal" | "wait">): Promise<Blob>;
   /** Downloads a file, and returns a `blob:` URL for `<img>`, `<audio>` or `<video>`. Other files, also SVG, can only be saved from it. */
   url(file: SharedFile, options?: UrlOptions): Promise<string>;
   /** Returns a string for `join`. That of a private room is a secret. */

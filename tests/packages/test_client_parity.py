@@ -12,7 +12,7 @@ from kukuri_client import aio
 from kukuri_client.rooms import options
 
 NODE = Path(__file__).parents[2] / "packages/node"
-ONLY_IN_JAVASCRIPT = {"url"}  # A `blob:` URL is for pages.
+ONLY_IN_JAVASCRIPT = {"blob", "url"}  # A Blob and its URL are for pages.
 LIST = """
 import { Account } from "./account.mjs";
 import { Room } from "./room.mjs";

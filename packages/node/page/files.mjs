@@ -1,6 +1,5 @@
 /** Moves a `Blob` to and from the sidecar in pieces, so that a page needs no path. */
 import { fromBase64, toBase64 } from "../payload.mjs";
-import { checkOptions } from "../warnings.mjs";
 
 /**
  * @typedef {import("../rooms.d.cts").SharedFile} SharedFile
@@ -121,8 +120,7 @@ async function write({ call, inTopic }, blob, { onProgress, signal }) {
  * @param {import("../rooms.d.cts").UrlOptions} options
  * @param {(options: import("../rooms.d.cts").FetchOptions) => Promise<import("../schema.d.cts").BlobGetResult>} download
  */
-export async function urlOf(node, file, options, download) {
-  checkOptions("url", options, ["onProgress", "signal", "wait"]);
+export async function blobOf(node, file, options, download) {
   const { onProgress, signal, wait } = options;
   refuseFolder(file);
   // Only the result's hash is read: a member could set `file.hash` to that of a file in another room.
@@ -130,14 +128,20 @@ export async function urlOf(node, file, options, download) {
   refuseFolder(got);
   const pieces = got.data_b64 === null ? await read(node, got, signal) : [fromBase64(got.data_b64)];
   signal?.throwIfAborted();
-  const url = URL.createObjectURL(new Blob(pieces, { type: safeType(file) }));
+  return new Blob(pieces, { type: safeType(file) });
+}
+
+/** @param {Blob} blob @param {AbortSignal} [signal] */
+export function urlOf(blob, signal) {
+  signal?.throwIfAborted();
+  const url = URL.createObjectURL(blob);
   signal?.addEventListener("abort", () => URL.revokeObjectURL(url), { once: true });
   return url;
 }
 
 /** @param {{ files?: number | null }} [file] */
 function refuseFolder(file) {
-  if (typeof file?.files === "number") throw new TypeError("a folder has no URL: fetch it to a path");
+  if (typeof file?.files === "number") throw new TypeError("a folder has no URL or Blob: fetch it to a path");
 }
 
 /** @param {Node} node @param {{ hash: string, size: number }} file @param {AbortSignal} [signal] */

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { resolveObjectURL } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 
+import { serve } from "../bridge.mjs";
 import { Kukuri, TestNetwork } from "../client.mjs";
+import { connect } from "../page.mjs";
 import { PIECE_BYTES } from "../page/files.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
@@ -47,6 +49,36 @@ test("a URL shows the ticket's file, and no folder", LIMIT, async () => {
   await writeFile(join(folder, "notes", "a"), "a");
   await assert.rejects(ben.url({ ...(await ada.add(join(folder, "notes"))), files: undefined }), /a folder has no URL/);
   await assert.rejects(ben.url(undefined), /not a file/);
+});
+
+test("a page forwards a file with the guide's code, and gains no right by it", LIMIT, async (t) => {
+  const guide = await readFile(new URL("../../../docs/guides/files.md", import.meta.url), "utf8");
+  const { forward } = await import(`data:text/javascript,export ${encodeURIComponent(/^async function forward.*?^}/ms.exec(guide)[0])}`);
+  const second = await theirs.join("forwarded", { password: "leaf" });
+  async function roomsInPage(...permissions) {
+    const { port1, port2 } = new MessageChannel();
+    const served = serve(ours, port1, { permissions: ["default", "talk", ...permissions] });
+    t.after(() => served.close().then(() => port1.close()));
+    const page = await connect(port2);
+    return [await page.join(await ben.invite()), await page.join(await second.invite())];
+  }
+  const [[source, target], messages] = [await roomsInPage("files"), second.messages()];
+  for (const size of [0, PIECE_BYTES, PIECE_BYTES + 1]) {
+    const bytes = randomBytes(size);
+    const file = await ben.add(new File([bytes], "rose.png", { type: "image/png" }));
+    await forward(file, source, target);
+    const sent = (await messages.next()).value.data.file;
+    assert.deepEqual([sent.name, sent.type, sent.hash], ["rose.png", "image/png", file.hash]);
+    assert.ok(await isAt(await second.url(sent), bytes));
+  }
+  assert.ok((await ours.call("blob.list")).blobs.every((blob) => !blob.public));
+
+  const [file, secret] = [await ben.add(large()), await (await ours.create("secrets")).add(large())];
+  assert.equal((await forward({ ...file, hash: secret.hash }, source, target)).hash, file.hash);
+  await assert.rejects(forward(secret, source, target), { kind: "unknown_blob" });
+  await assert.rejects(forward(file, ...(await roomsInPage())), { kind: "not_allowed" });
+  await assert.rejects(target.share((await source.fetch(file)).path), /room\.blob/);
+  assert.equal((await source.blob({ ...file, type: "text/html" })).type, "application/octet-stream");
 });
 
 test("a signal ends running and waiting uploads, and revokes a URL", LIMIT, async () => {
