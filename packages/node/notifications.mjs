@@ -8,23 +8,30 @@ import { checkOptions } from "./warnings.mjs";
 /** @typedef {AsyncIterableIterator<RoomMessage>} Source */
 
 const FILTERS = ["where", "notFrom"];
+const SYNC_MS = 3000; // Read marks take a few round trips, but a whole history can take minutes.
+const SYNC_AGAIN_MS = 30_000;
 
 export class Notifications {
   /** @type {Map<Source, { joined: Joined, hasHistory: boolean }>} */
   #sources = new Map();
   #reader = new Reader((/** @type {{ joined: Joined, message: RoomMessage }} */ { joined, message }) => !joined.error && !joined.inside.loops.isRetracted(message.id));
+  /** @type {WeakMap<Room, number>} when we began to wait for each room that has not caught up */
+  #waits = new WeakMap();
+  #isOver = false;
+  #call;
   #filter;
   #mark;
   #onEnd;
 
-  /** @param {NotificationOptions} options @param {() => void} onEnd */
-  constructor(options, onEnd) {
+  /** @param {NotificationOptions} options @param {(method: string, params: object) => Promise<any>} call @param {() => void} onEnd */
+  constructor(options, call, onEnd) {
     checkOptions("notifications", options, ["mark", ...FILTERS]);
     const { mark = "" } = options;
     if (typeof mark !== "string") throw new TypeError(`mark must be the name of a read mark, such as "" or a channel's`);
     const filters = Object.fromEntries(Object.entries(options).filter(([name]) => FILTERS.includes(name)));
     this.#filter = paramsOf(filtersOf("notifications", filters, []));
     this.#mark = mark;
+    this.#call = call;
     this.#onEnd = onEnd;
     requireWellFormed({ ...this.#filter, mark });
   }
@@ -32,8 +39,14 @@ export class Notifications {
   /** Returns what the application holds. */
   iterator() {
     const next = async () => {
-      const { value, done } = await this.#reader.next();
-      return { value: value && { room: value.joined.room, message: value.message }, done };
+      for (;;) {
+        const { value, done } = await this.#reader.next();
+        if (done) return { value: undefined, done };
+        const { joined, message } = value;
+        // If the sidecar cannot tell just now, one notification too many is better than a lost one.
+        const isUnread = !joined.hasHistory || (await this.#isStillUnread(joined.room, message).catch(() => true));
+        if (isUnread && !this.#isOver) return { value: { room: joined.room, message }, done };
+      }
     };
     return iterate({ next }, () => {
       this.#reader.close();
@@ -63,9 +76,24 @@ export class Notifications {
 
   /** @param {unknown} [error] */
   end(error) {
+    this.#isOver = true;
     this.#reader.end(error);
     for (const source of this.#sources.keys()) void source.return?.();
     this.#onEnd();
+  }
+
+  /** After an outage, messages can overtake the marks of the person's other devices. @param {Room} room @param {RoomMessage} message */
+  async #isStillUnread(room, { id, toPerson }) {
+    if (this.#isOver) return false;
+    const [topic_id, now] = [room.id, performance.now()];
+    if (room.standing && !toPerson) {
+      let began = this.#waits.get(room) ?? -Infinity;
+      if (now - began > SYNC_AGAIN_MS) this.#waits.set(room, (began = now));
+      const { state } = await this.#call("topic.sync", { topic_id, timeout_ms: Math.max(0, Math.round(began + SYNC_MS - now)) });
+      if (state === "synced") this.#waits.delete(room);
+    }
+    const { messages } = await this.#call("topic.history", { topic_id, around: id, limit: 1, unread: this.#mark, ...(toPerson && { with_person: true }) });
+    return messages[0]?.message_id === id;
   }
 
   /** @param {Source} source @param {Joined} joined */

@@ -115,7 +115,7 @@ export class Rooms {
   }
 
   notifications(options = {}) {
-    const loop = new Notifications(options, () => this.#notifications.delete(loop));
+    const loop = new Notifications(options, this.call, () => this.#notifications.delete(loop));
     this.#notifications.add(loop);
     // A room that is still being joined follows when that is done.
     for (const entry of this.#joined.values()) if ("hasHistory" in entry) loop.watch(entry);

@@ -71,6 +71,9 @@ def test_only_the_news_of_others_come_also_from_later_rooms(nodes):
     until(lambda: room.count() == 6)
     bens.send_private(room.person, {"text": "private"})
     assert take(loop) == (room, "private")
+    bens.send({"text": "read while it waited"})
+    until(lambda: room.count() == 7)
+    room.mark_read()
     bens.send({"text": "last"})
     assert take(loop) == (room, "last")
 
@@ -121,6 +124,14 @@ async def test_a_room_counts_without_a_history_and_once_after_it_has_got_one(opt
         for text in ("one", "two"):
             await bens.react((await bens.send(text)).id, "👍")
             assert (await loop.get(DEADLINE_S))[1].data == text
+        await bens.send("kept")
+        for limit_s in (
+            0.0002 * step for step in range(1, 300)
+        ):  # Some reads are cancelled during the check.
+            with anyio.move_on_after(limit_s):
+                _, message = await loop.get()
+                break
+        assert message.data == "kept"
         loop.close()
         assert [one async for one in loop] == []
 

@@ -80,6 +80,9 @@ for (const place of ["Node", "a page"]) {
     const mistake = await bens.send({ text: "mistake" });
     await stores(room, 7);
     await Promise.all([new Promise((resolve) => room.on("retracted", resolve)), bens.retract(mistake.id)]);
+    await bens.send({ text: "read while it waited" });
+    await stores(room, 7);
+    await room.markRead();
     await bens.send({ text: "last" });
     await comes(room, "last");
 

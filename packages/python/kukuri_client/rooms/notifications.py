@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import time
-from typing import NamedTuple
+from dataclasses import dataclass
+from math import inf
 
+from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.rooms.queries import NOT_PRIVATE, Senders, Where, filters_of, mark_of
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.room import RoomState
-from kukuri_client.rooms.steps import Steps, Until
+from kukuri_client.rooms.steps import Call, Steps, Until
 from kukuri_client.rooms.values import Message
 from kukuri_client.session import Json
 
+SYNC_S = 3.0  # Read marks take a few round trips, but a whole history can take minutes.
+SYNC_AGAIN_S = 30.0
 
-class _Source(NamedTuple):
+
+@dataclass(eq=False)
+class _Source:
     room: RoomState
     has_history: bool
     reader: Reader
+    waits_since: float = -inf  # for the room to catch up
 
 
 class NotificationsState:
@@ -26,6 +33,7 @@ class NotificationsState:
         # Even an empty `not_from` is a filter, which gives a loop a cursor of its own.
         self._filters = filters_of(where, None, None, NOT_PRIVATE, not_from=not_from)
         self._unread = filters_of(None, None, None, NOT_PRIVATE, folded=True, unread=mark_of(mark))
+        self._mark = mark
         self._sources: list[_Source] = []
         self._has_ended = False
         self._error: Exception | None = None
@@ -70,10 +78,32 @@ class NotificationsState:
             if self._has_ended:
                 return None
             if (source := self._ready()) and (message := self._take_from(source)):
-                return source.room, message
+                try:
+                    is_unread = not source.has_history or (yield from self._is_still_unread(source, message))
+                except (RpcError, RuntimeError, SidecarExit, TimeoutError):
+                    is_unread = True  # One notification too many is better than a lost one.
+                except BaseException:
+                    source.reader.put_back(message)  # A cancelled read loses nothing.
+                    raise
+                if is_unread:
+                    return source.room, message
             if timeout_s is not None:
                 left_s = max(0.0, began + timeout_s - time.monotonic())
         raise TimeoutError(f"no message within {timeout_s} s")
+
+    def _is_still_unread(self, source: _Source, message: Message) -> Steps[bool]:
+        """After an outage, messages can overtake the marks of the person's other devices."""
+        params: Json = {"topic_id": source.room.id}
+        if message.to_person:
+            params["with_person"] = True
+        elif source.room.group.view.standing:
+            if (now := time.monotonic()) - source.waits_since > SYNC_AGAIN_S:
+                source.waits_since = now
+            timeout_ms = max(0, round((source.waits_since + SYNC_S - now) * 1000))
+            if (yield Call("topic.sync", {**params, "timeout_ms": timeout_ms}))["state"] == "synced":
+                source.waits_since = -inf
+        page = yield Call("topic.history", {**params, "around": message.id, "limit": 1, "unread": self._mark})
+        return any(one["message_id"] == message.id for one in page["messages"])
 
     def _ready(self) -> _Source | None:
         return next((one for one in self._sources if one.reader.bytes or one.reader.has_ended), None)

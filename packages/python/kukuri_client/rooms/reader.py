@@ -50,6 +50,11 @@ class Reader:
         self.bytes -= cost_of(message)
         return message if message.id not in self._retracted and self.passes(message) else None
 
+    def put_back(self, message: Message) -> None:
+        """Undo ``pop``."""
+        self._queue.appendleft(message)
+        self.bytes += cost_of(message)
+
     def take(self, timeout_s: float | None) -> Steps[Message | None]:
         """Return the next message, or None at the end."""
         began, left_s = time.monotonic(), timeout_s
