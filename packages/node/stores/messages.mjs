@@ -1,5 +1,6 @@
 /** The newest messages of a room, or those around one, as one list without holes, from pages of the history and a live loop. */
 import { FROM_NOW, ON_EARLY, ON_INVALID, UNASKED } from "../inside.mjs";
+import { CatchUp, MAX_TRICKLE } from "./catch_up.mjs";
 import { patiently, reuseItems } from "./core.mjs";
 
 /** @import { HistoryOptions, HistoryPage, MessageFilters, Room, RoomMessage } from "../rooms.d.cts" */
@@ -11,6 +12,7 @@ export const MAX_UNSTORED = 1000; // Signals and direct messages each have so ma
 const MAX_EARLY_MARKS = 10_000; // more messages than a loop can be behind
 // Ours. A page that renders a long list has no time to read a burst, so the list rests until the changes pause.
 const [REST_MS_PER_ROW, LONGEST_REST_MS, QUIET_MS] = [1, 500, 30];
+const FRESH_MS = 1000; // Ours: a live message seldom takes longer.
 const IDLE = { isLoadingOlder: false, isLoadingNewer: false };
 /** @type {Fields} */
 export const NO_MESSAGES = { data: Object.freeze([]), ...IDLE, hasOlder: false, hasNewer: false, loadOlder: async () => {}, loadNewer: async () => {} };
@@ -56,6 +58,8 @@ export class MessageWindow {
   #timer;
   #restUntil = 0;
   #changedAt = 0;
+  #catchUp = new CatchUp();
+  #appendedBefore = 0; // when the latest series of missed messages began
 
   /** @param {import("./core.mjs").Run<Fields>} run @param {Room} room @param {Options} options */
   constructor(run, room, { pageSize, around, ...filters }) {
@@ -112,8 +116,22 @@ export class MessageWindow {
       // A newcomer fetches the whole history, of which it wants to see one page. A jump must keep its target, though.
       const needsPlace = this.#around ? this.#loading.size > 0 || this.#isInside(message) : !message.late;
       if (isKept(message) && needsPlace && this.#appended < MAX_APPENDED) this.#appended++;
+      if (isKept(message) && this.#hasHistory && !this.#around) this.#pace(message);
       this.#showSoon();
     }
+  }
+
+  /** After a short absence, missed messages are not `late`, and a filtered loop tells no `hops`, so their age decides. @param {RoomMessage} message */
+  #pace(message) {
+    const isFresh = message.own || message.hops !== null || Date.now() - message.time < FRESH_MS;
+    if (isFresh && !message.late) return this.#catchUp.live();
+    if (!this.#isInside(message)) return;
+    const missed = this.#catchUp.missed(performance.now());
+    if (missed === 1) this.#appendedBefore = this.#appended;
+    if (missed <= MAX_TRICKLE || message.late) return;
+    // As with late ones, the list keeps its length, and nothing stays behind a hole.
+    this.#appended = Math.min(this.#appended, this.#appendedBefore);
+    this.#live.clear();
   }
 
   /** No cursor tells of a message that an edit has taken out of its search. */
@@ -235,8 +253,8 @@ export class MessageWindow {
   }
 
   #showIfDue() {
-    const waitMs = Math.min(this.#restUntil, this.#changedAt + QUIET_MS) - performance.now();
-    this.#timer = waitMs > 0 ? setTimeout(() => this.#showIfDue(), waitMs) : undefined;
+    const waitMs = Math.max(this.#catchUp.dueAt, Math.min(this.#restUntil, this.#changedAt + QUIET_MS)) - performance.now();
+    this.#timer = waitMs > 0 ? setTimeout(() => this.#showIfDue(), Math.min(waitMs, QUIET_MS)) : undefined;
     if (waitMs <= 0 && this.#loading.size === 0) this.#show();
   }
 
@@ -254,6 +272,7 @@ export class MessageWindow {
     const shown = all.filter((message, at) => (this.isLive(message.id) ? isKept(message) || fitting.has(message) : at >= first && fitting.has(message)));
     this.#messages = new Map(shown.map((message) => [message.id, message]));
     for (const id of this.#live.keys()) if (!this.#messages.has(id) || !this.isLive(id)) this.#live.delete(id);
+    this.#catchUp.shown(performance.now());
     this.#restUntil = performance.now() + Math.min(LONGEST_REST_MS, REST_MS_PER_ROW * shown.length);
     this.#run.set({ data: reuseItems(this.#run.get().data, shown, "id"), hasOlder: this.#edge !== null, hasNewer: this.#end !== null, ...IDLE });
   }

@@ -18,6 +18,7 @@ import { Kukuri, TestNetwork } from "../client.mjs";
 import { MAX_VALUES } from "../queries.mjs";
 import { useCount, useMessages, useName, useRooms, useUnread } from "../react.mjs";
 import { countStore, messagesStore, roomsStore, unreadStore } from "../stores.mjs";
+import { CatchUp, MAX_TRICKLE } from "../stores/catch_up.mjs";
 import { REPOSITORY } from "../testing/project.mjs";
 import { command, env, python } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
@@ -245,6 +246,37 @@ test("what was live before an absence leaves no hole in the list", LIMIT, async 
   await adaNode.setOffline(false);
   await eventually(() => ada.count(), 9);
   await eventually(() => isDeepStrictEqual(texts(list().data), range(9 - list().data.length, 9)));
+});
+
+test("few rows pass through a list that catches up, which then has no hole and grows again", LIMIT, async (t) => {
+  const [ada, ben] = await groupPair(t);
+  await benNode.setOffline(true);
+  await eventually(async () => (await adaNode.call("topic.list", { topic_ids: [ada.id] })).topics[0].state !== "joined");
+  await Promise.all(range(0, 2000).map((text) => ada.send({ text })));
+  await sleep(1000); // Younger messages count as live.
+  const [store, passed] = [messagesStore(ben, FOLDED), new Set()];
+  const shown = () => texts(store.getSnapshot().data);
+  t.after(store.subscribe(() => shown().forEach((text) => passed.add(text))));
+  await benNode.setOffline(false);
+  await eventually(async () => [await ben.count(), shown().slice(-50)], [2000, range(1950, 2000)]);
+  t.diagnostic(`${passed.size} rows`);
+  assert.ok(passed.size < 500);
+  await store.getSnapshot().loadOlder();
+  const [oldest] = shown();
+  await ben.send({ text: 2000 });
+  await eventually(shown, range(oldest, 2001));
+});
+
+test("a list waits only in a flood of missed messages, and never with a live one", () => {
+  for (const count of [MAX_TRICKLE - 1, MAX_TRICKLE, MAX_TRICKLE + 1]) {
+    const pace = new CatchUp();
+    for (const now of range(0, count)) pace.missed(now);
+    pace.shown(count);
+    assert.equal(pace.dueAt > count, count > MAX_TRICKLE);
+    pace.live();
+    assert.equal(pace.dueAt, 0);
+    for (const n of range(0, 100)) assert.equal(pace.missed(60_000 + 200 * n), 1); // a talk with a slow clock
+  }
 });
 
 test("several rooms are one list, in pages without holes", LIMIT, async (t) => {

@@ -1,0 +1,1 @@
+../../../../packages/node/stores/catch_up.mjs
