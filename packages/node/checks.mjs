@@ -1,5 +1,6 @@
 /** Checks a room's messages and state against the application's schemas (docs/guides/checked-values.md). */
 import { personOf } from "./group.mjs";
+import { hotUpdates, reloadIfUpdated } from "./page/hot_update.mjs";
 import { decode } from "./payload.mjs";
 import { warn } from "./warnings.mjs";
 
@@ -33,6 +34,7 @@ export function schemasOf(option) {
 export class Checks {
   /** @type {Schemas} */
   #schemas = {};
+  #updates = hotUpdates();
   #reported = new Set();
   #hasWarned = false;
   #room;
@@ -52,8 +54,10 @@ export class Checks {
    */
   use({ messages = this.#schemas.messages, state = this.#schemas.state }) {
     const [before, after] = [this.#schemas.state?.flat() ?? [], state?.flat() ?? []];
+    const isNewState = before.length !== after.length || before.some((one, at) => one !== after[at]);
+    if (isNewState || messages !== this.#schemas.messages) reloadIfUpdated(this.#updates); // The stores hold the old schema's output.
     this.#schemas = { messages, state };
-    return before.length !== after.length || before.some((one, at) => one !== after[at]);
+    return isNewState;
   }
 
   /**

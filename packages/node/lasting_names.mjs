@@ -26,8 +26,8 @@ export function nameIn({ value_b64 }) {
 /** @param {string | null} typed */
 export function checkedName(typed) {
   const name = typeof typed === "string" ? typed.trim().normalize() : typed;
-  if (name !== null && !isName(name)) throw new TypeError(`a name is text of 1 to ${MAX_NAME_BYTES} bytes, or null to remove it`);
-  return name;
+  if (name === null || isName(name)) return name;
+  throw Object.assign(new TypeError(`a name is text of 1 to ${MAX_NAME_BYTES} bytes, or null to remove it`), { details: { path: "name" } });
 }
 
 /** @param {string} key @param {string | null} name */

@@ -2,6 +2,8 @@
  * `kukuri-sidecar/react`: the stores as hooks, for React 18 and later. A hook whose room is null stays `loading`.
  * @module
  */
+import type { ComponentProps, ReactElement } from "react";
+
 import type { AccountInfo, CountOptions, FoldedMessage, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
 import type { AccountActions, FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
 
@@ -44,3 +46,11 @@ export declare function useName(room: MaybeRoom, person: string | null | undefin
 export declare function useSync(room: MaybeRoom): Snapshot<SyncInfo | undefined>;
 /** A URL for `<img>` or `<video>`, which is valid while the component is mounted. It waits for a member that has the file. */
 export declare function useFileUrl(room: MaybeRoom, file: SharedFile | null | undefined): Snapshot<string | undefined, FileProgress>;
+/** Moves a mark to the newest of `messages` that the user has seen. Returns the `ref` for their list, whose rows need `data-message-id`. */
+export declare function useMarkRead(room: MaybeRoom, messages: readonly RoomMessage[], mark?: string, filters?: UnreadFilters): (list: object | null) => void;
+/** `run` does what the user has asked for, and says whether that worked. If not, it logs the error, and `problem` is its `userMessage` until the next run. */
+export declare function useAction(): { run: (action: () => unknown) => Promise<boolean>; problem: string };
+/** A `<button>` that shows why its action has failed. With `ask`, it first puts that question in a `<dialog>`. */
+export declare function Button(props: { action: () => unknown; ask?: string } & Omit<ComponentProps<"button">, "onClick">): ReactElement;
+/** One line of text and a button. If saving fails, the text stays and the reason is shown. `ask` is as in `Button`. */
+export declare function Form(props: { label: string; button: string; initial?: string; ask?: string; onSave: (text: string) => unknown }): ReactElement;

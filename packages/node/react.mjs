@@ -1,7 +1,9 @@
 /** The stores as React hooks. Types are in react.d.mts. */
-import { useSyncExternalStore } from "react";
+import { useEffect, useState, useSyncExternalStore } from "react";
 
 import * as stores from "./stores.mjs";
+
+export { Button, Form, useAction } from "./react_actions.mjs";
 
 /** @import * as Api from "./react.d.mts" */
 
@@ -38,3 +40,14 @@ export const useName = (room, person) => useStore(stores.nameStore(room, person)
 export const useSync = (room) => useStore(stores.syncStore(room));
 /** @type {typeof Api.useFileUrl} */
 export const useFileUrl = (room, file) => useStore(stores.fileUrlStore(room, file));
+
+/** @type {typeof Api.useMarkRead} */
+export function useMarkRead(room, messages, mark, filters) {
+  const [list, setList] = useState(/** @type {object | null} */ (null));
+  const unread = useUnread(room, mark, filters).data;
+  const filtersText = JSON.stringify(filters ?? {}); // They may be written inline.
+  useEffect(() => {
+    if (list && room && unread > 0) return stores.markSeen(list, room, messages, mark, JSON.parse(filtersText));
+  }, [list, room, messages, mark, filtersText, unread]);
+  return setList;
+}

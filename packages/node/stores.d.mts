@@ -96,3 +96,5 @@ export declare function nameStore(room: MaybeRoom, person: string | null | undef
 export declare function syncStore(room: MaybeRoom): Store<Snapshot<SyncInfo | undefined>>;
 /** A URL for `<img>` or `<video>`, which is valid while the store has subscribers. It waits for a member that has the file. */
 export declare function fileUrlStore(room: MaybeRoom, file: SharedFile | null | undefined): Store<Snapshot<string | undefined, FileProgress>>;
+/** Moves a mark to the newest of `messages` that the user sees in the element `list`, whose rows need `data-message-id`. Returns a function that stops it. */
+export declare function markSeen(list: object, room: Room, messages: readonly RoomMessage[], mark?: string, filters?: UnreadFilters): () => void;

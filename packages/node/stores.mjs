@@ -1,13 +1,15 @@
 /** What a room holds, as values that any UI framework can subscribe to. Types are in stores.d.mts. */
 import { NAMED, onInside } from "./inside.mjs";
-import { countOptionsOf, filtersOf, isTable, unreadOptionsOf } from "./queries.mjs";
+import { countOptionsOf, filtersOf, unreadOptionsOf } from "./queries.mjs";
 import { warnIfPublic } from "./room_options.mjs";
 import { createStore, patiently, pause, requireRoom, reuse, reuseItems, shared, storeOf } from "./stores/core.mjs";
 import { Counts } from "./stores/count.mjs";
+import { FirstOptions } from "./stores/first_options.mjs";
 import { Keys } from "./stores/keys.mjs";
 import { MessageWindow, NO_MESSAGES } from "./stores/messages.mjs";
 import { Timeline } from "./stores/timeline.mjs";
-import { warnOnce } from "./warnings.mjs";
+
+export { markSeen } from "./stores/mark_seen.mjs";
 
 /** @import { AccountInfo, JoinOptions, Room, RoomEntry } from "./rooms.d.cts" */
 /** @import * as Api from "./stores.d.mts" */
@@ -16,22 +18,18 @@ const SYNC_POLL_MS = 1000; // No event says that a room has stopped being in syn
 /** @type {{ data: readonly any[] }} */
 const NO_ITEMS = { data: Object.freeze([]) };
 const ACCOUNT_ACTIONS = ["create", "unlock", "lock", "link", "join", "remove", "addRoom", "release", "leave", "setName"];
-const OTHER_OPTIONS = "useRooms and roomsStore keep the options of their first call for a node, and ignore these: pass the same everywhere";
-/** The options of each node's store of rooms, as text. @type {WeakMap<object, string>} */
+/** By node, and by each promise of it. @type {WeakMap<object, FirstOptions>} */
 const roomOptions = new WeakMap();
 /** Tells the objects apart, as two nodes, or two stays in a room, have the same `id`. @type {WeakMap<Room, number>} */
 const roomNumbers = new WeakMap();
 let lastNumber = 0;
 
-/** Schemas count as equal, since a component may make them anew in each render. @param {object} options */
-const textOf = (options) =>
-  JSON.stringify(options, (_, value) => (value?.["~standard"] ? "a schema" : isTable(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value));
-
 /** @type {typeof Api.roomsStore} */
 export function roomsStore(node, { invitationOnly, ...options } = {}) {
-  const text = textOf({ invitationOnly, ...options });
+  const given = new FirstOptions({ invitationOnly, ...options });
+  const isReloading = roomOptions.get(node)?.reloadFor(given);
   const store = shared(node, "rooms", () => {
-    roomOptions.set(node, text);
+    roomOptions.set(node, given);
     let add = (/** @type {Room} */ room) => room;
     /** @type {Api.RoomsActions} */
     const actions = {
@@ -57,12 +55,15 @@ export function roomsStore(node, { invitationOnly, ...options } = {}) {
         return room;
       };
       const opened = await node;
+      // A module that calls `connect` has a new promise of the same node after a hot update.
+      if (!roomOptions.has(opened)) roomOptions.set(opened, given);
+      roomOptions.get(opened)?.reloadFor(given);
       for (const room of await patiently(signal, () => opened.remembered(options))) add(room);
       show();
       defer(opened.on("room", add, options));
     });
   });
-  if (roomOptions.get(node) !== text) warnOnce(OTHER_OPTIONS);
+  if (!isReloading) roomOptions.get(node)?.warnOf(given);
   return store;
 }
 

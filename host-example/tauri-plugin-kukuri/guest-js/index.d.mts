@@ -100,3 +100,6 @@ export declare function start(): Promise<void>;
 
 /** Trims a typed topic name and converts it to NFC, as `chat` does. `changes` has a phrase for each change. */
 export declare function tidyName(typed: string): { name: string; changes: string[] };
+
+/** An English sentence about any error, to show to users. A plain `Error` keeps its text. Log the error itself for its details. */
+export declare function userMessage(error: unknown): string;

@@ -13,6 +13,7 @@ import { checkOptions } from "./warnings.mjs";
 
 export { tidyName } from "./names.mjs";
 export { KukuriError } from "./page/client.mjs";
+export { userMessage } from "./page/user_message.mjs";
 
 let socket; // In a plain browser, the Vite plugin stands in for Tauri.
 const client = pageClient(() => (socket ??= socketLink()) ?? tauriLink(invoke));

@@ -35,10 +35,15 @@ function viteLink(opened, portLink, profile) {
 
 const EXPOSE = `
 globalThis.__KUKURI_VITE__ = (${viteLink}).bind(null, new Promise((resolve) => createHotContext("/@kukuri").on("vite:ws:connect", ({ webSocket }) => resolve(webSocket))));
+globalThis.__KUKURI_UPDATES__ = 0;
+createHotContext("/@kukuri/updates").on("vite:beforeUpdate", ({ updates }) => {
+  if (updates.some(({ type, path }) => type === "js-update" && !path.endsWith("css"))) globalThis.__KUKURI_UPDATES__++;
+});
 `;
 
 /**
  * Makes Vite's client keep its socket for the page, whose own modules may load after the event that names it.
+ * It also counts the hot updates, for page/hot_update.mjs.
  * @type {import("../vite.d.mts").KukuriPlugin["transform"]}
  */
 export const exposeSocket = (code, id) => {

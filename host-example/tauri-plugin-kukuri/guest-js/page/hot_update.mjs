@@ -1,0 +1,1 @@
+../../../../packages/node/page/hot_update.mjs

@@ -1,0 +1,1 @@
+../../../../packages/node/page/user_message.mjs

@@ -1,0 +1,1 @@
+../../../../packages/node/stores/first_options.mjs

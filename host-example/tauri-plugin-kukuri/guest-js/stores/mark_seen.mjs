@@ -1,0 +1,1 @@
+../../../../packages/node/stores/mark_seen.mjs

@@ -1,0 +1,56 @@
+/** Errors in words for an app's users. An error's own `message` names methods and fields, which helps only a developer. */
+
+const UNEXPECTED = "Something went wrong. Please try again.";
+const STOPPED = "The app has stopped working. Please start it again.";
+const SLOW = "That took too long. Please try again.";
+const ALONE = "Nobody else can be reached just now.";
+/** @type {Record<string, string>} */
+const BY_KIND = {
+  blob_corrupt: "The file arrived damaged.",
+  blob_too_large: "This file is too large.",
+  closed: "This is no longer open.",
+  disk_full: "The disk is full. Free some space, and try again.",
+  file_error: "The file cannot be read or saved.",
+  in_doubt: "An admin has to confirm this device first.",
+  invitation_expired: "This invitation has expired. Ask for a new one.",
+  invitation_used: "This invitation has been used. Ask for a new one.",
+  invitation_withdrawn: "This invitation was withdrawn. Ask for a new one.",
+  limit_reached: "The app has reached a limit. Try again later.",
+  member_absent: "This member cannot be reached just now.",
+  message_too_large: "This message is too long.",
+  no_neighbors: ALONE,
+  not_admitted: "You have not been let in yet. A member has to be online.",
+  not_allowed: "This app is not allowed to do that.",
+  not_permitted: "You are not allowed to do that.",
+  offline: "You are offline.",
+  profile_in_use: "The app is already running.",
+  rate_limited: "That was too fast. Wait a moment, and try again.",
+  removed: "You are no longer in this group.",
+  request_timeout: SLOW,
+  shutting_down: STOPPED,
+  sidecar_ended: STOPPED,
+  sidecar_missing: "A part of the app is missing. Please install it again.",
+  source_changed: "The file has changed, and has to be shared again.",
+  storage_error: "Your data cannot be read or saved. Check that the disk has space.",
+  timeout: SLOW,
+  transfer_stalled: SLOW,
+  unknown_blob: "Nobody who has this file is online.",
+  unknown_message: "This message no longer exists.",
+  wrong_password: "The password is wrong.",
+};
+/** The params that users type or paste. @type {Record<string, string>} */
+const BY_PATH = {
+  invitation: "This is not an invitation that the app can use. Copy all of it, or ask for a new one.",
+  name: "This name cannot be used. Choose a short one.",
+  recovery: "This is not your secret. Check that it is complete and has no typing mistake.",
+  secret: "This link or secret cannot be used. Check that it is complete and has no typing mistake.",
+};
+
+/** @type {typeof import("../page.d.mts").userMessage} */
+export function userMessage(error) {
+  const { name, message, kind, details, issues } = Object(error);
+  if (issues) return "This cannot be saved in its present form.";
+  if (kind === "not_permitted" && details?.needs === "recovery") return "This needs the secret of your account.";
+  // A plain Error is most likely the app's own, which is worded for its users.
+  return BY_KIND[kind] ?? BY_PATH[details?.path] ?? ((!kind && name === "Error" && message) || UNEXPECTED);
+}
