@@ -78,9 +78,10 @@ def test_no_file_leads_out_of_the_project(projects: Projects, template: str) -> 
 def test_the_chat_installs_again_builds_and_passes_its_test(projects: Projects) -> None:
     projects.run("react", "npm ci && npm run build")
     assert re.search(r"\bpass 1\n", projects.run("react", "npm test"))
-    shutil.copy(Path(__file__).with_name("devices_page.mjs"), projects.folder("react"))
     browser = ROOT / "packages/node/testing/chromium.mjs"
-    projects.run("react", f"node devices_page.mjs {quote(browser.as_uri())}")
+    for script in ("devices_page.mjs", "chat_page.mjs"):
+        shutil.copy(Path(__file__).with_name(script), projects.folder("react"))
+        print(projects.run("react", f"node {script} {quote(browser.as_uri())}"))
 
 
 def test_the_printed_command_serves_the_chat(projects: Projects) -> None:

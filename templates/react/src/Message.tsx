@@ -1,28 +1,36 @@
-import type { FoldedMessage } from "kukuri-sidecar/page";
-import { useFileUrl, useName } from "kukuri-sidecar/react";
-import { useState } from "react";
+import { type FoldedMessage, userMessage } from "kukuri-sidecar/page";
+import { Button, Form, useFileUrl, useName } from "kukuri-sidecar/react";
+import { memo, useState } from "react";
 
-import { Form } from "./Form";
 import type { Group, Post } from "./model";
 
-export function Message({ room, message, attempt }: { room: Group; message: FoldedMessage<Post>; attempt: (action: Promise<unknown>) => void }) {
-  const { id, data, person, time, edited, reactions } = message;
+type Props = { room: Group; message: FoldedMessage<Post>; lastTime?: number };
+const dayOf = new Intl.DateTimeFormat([], { dateStyle: "full" }).format;
+const hourOf = new Intl.DateTimeFormat([], { timeStyle: "short" }).format;
+
+// An unchanged message stays the same object, so with `memo` a new one renders only its own row.
+export const Message = memo(function Message({ room, message, lastTime }: Props) {
+  const { id, data: { text, file }, person, time, edited, reactions } = message;
   const author = useName(room, person).data ?? "Somebody";
-  const picture = useFileUrl(room, data.file);
+  const { data: url, error } = useFileUrl(room, file);
   const [isEditing, setEditing] = useState(false);
   const isMine = person === room.person;
-  return (
-    <article className={isMine ? "mine" : undefined}>
-      <small><b>{author}</b> {new Date(time).toLocaleTimeString([], { timeStyle: "short" })}{edited && " · edited"}</small>
-      {data.file && (picture.data ? <img src={picture.data} alt={data.file.name} /> : <p>{picture.error?.message ?? "Fetching a picture…"}</p>)}
-      {isEditing ? <Form label="New text" button="Save" initial={data.text} onSave={(text) => room.edit(id, { text }).then(() => setEditing(false))} /> : data.text && <p>{data.text}</p>}
+  const save = (text: string) => room.edit(id, { text }).then(() => setEditing(false));
+  return <>
+    {(!lastTime || dayOf(lastTime) !== dayOf(time)) && <time>{dayOf(time)}</time>}
+    <article className={isMine ? "mine" : undefined} data-message-id={id}>
+      <small><b>{author}</b> {hourOf(time)}{edited && " · edited"}</small>
+      {file && (url ? <img src={url} alt={file.name} /> : <p>{error ? userMessage(error) : "Fetching a picture…"}</p>)}
+      {isEditing ? <Form label="New text" button="Save" initial={text} onSave={save} /> : text && <p>{text}</p>}
       <div>
         {["👍", "❤️", "🎉"].map((emoji) => {
-          const { count, own } = reactions.find((one) => one.emoji === emoji) ?? { count: 0, own: false };
-          return <button key={emoji} className={count ? undefined : "quiet"} aria-pressed={own} onClick={() => attempt(room.react(id, emoji, !own))}>{emoji} {count || ""}</button>;
+          const { count, own = false } = reactions.find((one) => one.emoji === emoji) ?? {};
+          const toggle = () => room.react(id, emoji, !own);
+          return <Button key={emoji} data-count={count} aria-pressed={own} action={toggle}>{emoji} {count}</Button>;
         })}
-        {isMine && <button className="quiet" onClick={() => setEditing(!isEditing)}>{isEditing ? "Cancel" : "Edit"}</button>}
+        {isMine && <button onClick={() => setEditing(!isEditing)}>{isEditing ? "Cancel" : "Edit"}</button>}
+        {isMine && <Button ask="Delete this message for everybody?" action={() => room.retract(id)}>Delete</Button>}
       </div>
     </article>
-  );
-}
+  </>;
+});

@@ -4,7 +4,8 @@ import { z } from "zod";
 export const MAX_PICTURE_MB = 20;
 
 // Another member's app can send anything. Messages that do not fit this schema are left out.
-const file = z.looseObject({ name: z.string(), size: z.int().max(MAX_PICTURE_MB * 1e6), hash: z.string(), ticket: z.string() });
+const size = z.int().max(MAX_PICTURE_MB * 1e6);
+const file = z.looseObject({ name: z.string(), size, hash: z.string(), ticket: z.string() });
 const post = z.object({ text: z.string().optional(), file: file.optional() });
 
 export const OPTIONS = { names: true, freeFiles: true, invitationOnly: true, schema: { messages: post } };

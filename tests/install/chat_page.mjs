@@ -1,0 +1,142 @@
+/** Runs in a project of the React template: Ada uses the page and edits its code, and Ben is a program. Its picture goes into the project. */
+import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { createServer } from "vite";
+
+const { startBrowser } = await import(process.argv[2]);
+const browser = await startBrowser();
+const PROBE = "(globalThis.rendered ??= []).push(message); globalThis.room = room;";
+const probe = { name: "probe", enforce: "pre", transform: (code, id) => (id.endsWith("Message.tsx") ? code.replace("const author =", `${PROBE} $&`) : null) };
+const server = await createServer({ mode: "test", logLevel: "warn", plugins: [probe], server: { host: "127.0.0.1", port: 0, forwardConsole: false } });
+const page = await browser.newPage();
+const field = (label) => page.getByLabel(label, { exact: true });
+const type = (label, text) => field(label).fill(text).then(() => field(label).press("Enter"));
+const click = (name) => page.getByRole("button", { name }).last().click();
+const row = (text) => page.locator("article").filter({ has: page.getByText(text, { exact: true }) });
+const says = (text) => page.getByRole("alert").getByText(text).waitFor();
+const hasTitle = (title) => page.waitForFunction((wanted) => document.title === wanted, title);
+const takeRendered = () => page.evaluate(() => globalThis.rendered.splice(0).map(({ id }) => id));
+const setHidden = (value) => page.evaluate((value) => Object.defineProperty(document, "hidden", { value, configurable: true }).dispatchEvent(new Event("visibilitychange")), value);
+const originals = new Map();
+
+async function edit(file, from, to) {
+  const code = await readFile(file, "utf8");
+  if (!originals.has(file)) originals.set(file, code);
+  await writeFile(file, code.replace(from, to));
+}
+
+async function staysUnread(count) {
+  await hasTitle(`(${count}) Garden`);
+  await sleep(500); // A wrong mark needs time to show.
+  assert.equal(await page.title(), `(${count}) Garden`);
+}
+
+try {
+  page.setDefaultTimeout(60_000);
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  await page.goto(`${(await server.listen()).resolvedUrls.local[0]}?profile=ada`);
+  const [adaNode, benNode] = await Promise.all(["ada", "ben"].map(server.config.plugins.find(({ name }) => name === "kukuri").api.node));
+
+  // Mistakes are explained in plain words, and the invitation can be copied.
+  await type("Paste an invitation", "Garden");
+  await says(/^This is not an invitation/);
+  for (const [label, name] of [["Name of a new group", "Garden"], ["Your name", "Ada"]]) {
+    await type(label, "x".repeat(257));
+    await says(/^This name cannot be used/);
+    await type(label, name);
+  }
+  await type("Message", "x".repeat(300_000));
+  await says("This message is too long.");
+  await field("Message").clear();
+  await click("Invite");
+  await click("Copy");
+  await page.getByText("Copied").waitFor();
+  const ben = await benNode.join(await page.evaluate(() => navigator.clipboard.readText()), { names: true });
+  await ben.setName("Ben");
+  const post = (text) => ben.send({ text, mood: "glad" }).then(() => row(text).waitFor());
+
+  // A message renders only its own row, twice in StrictMode.
+  for (let n = 0; n < 53; n++) await ben.send({ text: `Seed ${n}` });
+  await post("All sown");
+  await page.locator("article b", { hasText: "Ben" }).first().waitFor();
+  await hasTitle("Garden");
+  await takeRendered();
+  await post("One more");
+  await hasTitle("Garden");
+  const renders = (await takeRendered()).length;
+  console.log(`Renders of rows for one message: ${renders}`);
+  assert.equal(renders, 2);
+  assert.match(await page.locator("time").first().textContent(), /day, .* \d{4}/);
+  assert.ok((await page.locator("time").count()) <= 2); // Midnight may pass.
+
+  // Only what is seen is read, and an own message comes into view.
+  await row("Seed 10").scrollIntoViewIfNeeded();
+  for (const text of ["Rain?", "Sun?"]) await post(text);
+  await staysUnread(2);
+  await row("Rain?").evaluate((element) => element.scrollIntoView(false));
+  await staysUnread(1);
+  await row("Seed 10").scrollIntoViewIfNeeded();
+  await type("Message", "Snow");
+  await hasTitle("Garden");
+  const [own, view] = [await row("Snow").boundingBox(), await page.locator("section").boundingBox()];
+  assert.ok(own.y > view.y && own.y + own.height <= view.y + view.height + 1);
+  await setHidden(true);
+  await post("Still there?");
+  await ben.send({ text: 7 }); // It has no row, and must not stay unread.
+  await staysUnread(2);
+  await setHidden(false);
+  await hasTitle("Garden");
+
+  await click("Delete");
+  await page.screenshot({ path: "chat.png" });
+  await click("Yes");
+  await row("Snow").waitFor({ state: "detached" });
+
+  // A reload stays in the older group. Leaving needs a yes.
+  await click("Create or join");
+  await type("Name of a new group", "Choir");
+  await hasTitle("Choir");
+  await click("Leave");
+  await click("Cancel");
+  await click("Garden");
+  await row("Sun?").waitFor();
+  await page.reload();
+  await hasTitle("Garden");
+  for (const name of ["Choir", "Leave", "Yes"]) await click(name);
+  await page.getByRole("button", { name: "Choir" }).waitFor({ state: "detached" });
+
+  // A hot update keeps the draft, unless it changes an option or a schema.
+  await field("Message").fill("A draft");
+  await edit("src/App.tsx", "+ Create or join", "+ New");
+  await page.getByText("+ New").waitFor();
+  await post("Hot");
+  assert.equal(await field("Message").inputValue(), "A draft");
+  const joinWithSchema = () => page.evaluate(() => void globalThis.node.then((node) => node.remembered({ schema: { state: { "~standard": { validate: (value) => ({ value }) } } } })));
+  await edit("src/App.tsx", "const [chosen", "globalThis.node = node; $&");
+  await page.waitForFunction(() => globalThis.node);
+  await Promise.all([page.waitForEvent("load"), joinWithSchema()]);
+  await row("Hot").waitFor();
+  await edit("src/model.ts", "z.object({", "$& mood: z.string().optional(),");
+  await page.waitForFunction(() => globalThis.rendered?.some(({ data }) => data.mood === "glad"));
+  await edit("src/App.tsx", "node, OPTIONS", "node, { ...OPTIONS, me: { away: true } }");
+  await page.waitForFunction(() => globalThis.room?.me.away);
+
+  // Catching up shows few of the posts that pass by.
+  await adaNode.setOffline(true);
+  while ((await benNode.call("topic.list", { topic_ids: [ben.id] })).topics[0].state === "joined") await sleep(50);
+  for (let n = 1; n <= 2000; n++) await ben.send({ text: `Post ${n}` });
+  await sleep(1000); // Younger messages count as live.
+  await takeRendered();
+  const began = Date.now();
+  await adaNode.setOffline(false);
+  await row("Post 2000").waitFor();
+  const rows = new Set(await takeRendered()).size;
+  console.log(`Rows while catching up on 2,000 posts: ${rows}, in ${Date.now() - began} ms`);
+  assert.ok(rows < 500);
+  assert.deepEqual(browser.errors, []);
+} finally {
+  await Promise.all([browser.close(), server.close()]);
+  for (const [file, code] of originals) await writeFile(file, code);
+}
