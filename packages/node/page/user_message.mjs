@@ -46,7 +46,7 @@ const BY_PATH = {
   secret: "This link or secret cannot be used. Check that it is complete and has no typing mistake.",
 };
 
-/** @type {typeof import("../page.d.mts").userMessage} */
+/** @param {unknown} error @returns {string} */
 export function userMessage(error) {
   const { name, message, kind, details, issues } = Object(error);
   if (issues) return "This cannot be saved in its present form.";
