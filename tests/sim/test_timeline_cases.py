@@ -55,7 +55,8 @@ async def test_nobody_edits_anothers_message_or_has_its_edits_retracted(town):
     await sleep(5)
     assert len(ada.laptop.sidecar.node.history.of(bytes.fromhex(ada.topic_id)).store) == 3
     assert [data_of(one) for one in await listed(ada, folded=True)] == [{"text": "b"}]
-    await send(eve, folding.encode_edit(bytes.fromhex(post), 9, {"text": "forged"}))
+    later = parse_envelope(row.content).ts_ms + 1_000  # Edits are numbered by their time.
+    await send(eve, folding.encode_edit(bytes.fromhex(post), later, {"text": "forged"}))
     await sleep(1)
     assert len(ada.laptop.sidecar.node.history.of(bytes.fromhex(ada.topic_id)).store) == 4
     assert [data_of(one)["text"] for one in await listed(ada)] == ["b", "a"]  # She has hidden only her own.
