@@ -108,7 +108,11 @@ class ExchangeMachine:
             self.now += TICKS_S[(command >> 6) * 2]
             exchange.advance(self.now)
             saved = len(group.log.entries)
-            for _, frame in exchange.poll(self.now, saved, lambda _: True):
+            closed = [one for one in exchange.sessions if not exchange.is_open(one)]
+            frames = list(exchange.poll(self.now, saved, lambda _: True))
+            if any(map(exchange.is_open, closed)):  # Only the next poll asks such a peer for receipts.
+                frames += exchange.poll(self.now, saved, lambda _: True)
+            for _, frame in frames:
                 assert wire.decode_frame(wire.encode_frame(frame)) == frame
             assert not exchange.is_blocked(saved)
             assert self.now < exchange.deadline() <= inf
