@@ -26,7 +26,8 @@ PARTS = ("unsigned", "signed", "history", "private", "rust", "rate")
 RATE = 1_000
 MESSAGE_BYTES = 256
 SECONDS = 60.0
-TURNS = 11
+TURNS = 21
+TURNS_PER_START = 7  # New processes then take over, so that no single one decides a median.
 WITH_GOALS = ("signed", "history", "private")
 LATE_S = 25.0  # a missing message is repaired or reported by then
 PROFILES = ROOT / ".cache" / "bench"  # the system's temporary folder may be in memory
@@ -90,7 +91,14 @@ def measure(
         order = ("rust", "private", "signed", "unsigned", "history")
         chosen = {name: pairs[name] for name in order if name in pairs and name in parts}
         load = {"rate": RATE, "size": MESSAGE_BYTES, "late_s": LATE_S}
-        runs = alternate(chosen, turns, **load, between=between)
+        runs: dict[str, list[Run]] = {name: [] for name in chosen}
+        for done in range(0, turns, TURNS_PER_START):
+            # No budget depends on the Rust nodes here, so one start of theirs is enough.
+            taking = {name: pair for name, pair in chosen.items() if name != "rust" or not done}
+            for name, own in alternate(
+                taking, min(TURNS_PER_START, turns - done), **load, between=between
+            ).items():
+                runs[name] += own
         for name, pair in chosen.items():
             unbroken = exchange(pair, **load, seconds=seconds) if name in WITH_GOALS else None
             yield from _rows(name, runs, unbroken)
@@ -167,7 +175,7 @@ def _rows(name: str, runs: dict[str, list[Run]], unbroken: Run | None) -> Iterat
         if lost or any(run.lost for run in runs[other]):  # a lost message costs less than a delivered one
             yield row(f"CPU / {other}", "not comparable: messages were lost", goal, False)
             continue
-        ratios = sorted(sum(a.cpu_us) / sum(b.cpu_us) for a, b in zip(own, runs[other], strict=True))
+        ratios = sorted(sum(a.cpu_us) / sum(b.cpu_us) for a, b in zip(own, runs[other], strict=False))
         ratio = median(ratios)
         spread = f" ({ratios[0]:.2f}-{ratios[-1]:.2f}, n={len(ratios)})" if len(ratios) > 1 else ""
         yield row(f"CPU / {other}", f"{ratio:.2f}{spread}", goal, ratio <= most, ratio=ratio)

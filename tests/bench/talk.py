@@ -15,7 +15,6 @@ import time
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -26,7 +25,7 @@ TOPIC = os.urandom(32).hex()  # a topic that no other process on this machine us
 READY_S = 20.0
 LOADED_S = 2.0  # lazy imports after the first response are done by then
 LATE_S = 5.0  # default time to wait after the last publish
-TURN_S = 2.0  # Files are flushed every second, so each turn has a flush.
+TURN_S = 2.1  # Files are flushed every second, so a turn has two flushes.
 STAMP_BYTES = 8
 MAX_UNANSWERED = 200  # a sidecar refuses requests beyond 288 unanswered ones
 PAYLOAD = b'_b64":"'  # ends the name of a message's payload, and of a value of shared state
@@ -191,22 +190,16 @@ def alternate(
 ) -> dict[str, list[Run]]:
     """Let running pairs take short turns, as the speed of a shared machine changes within seconds.
 
-    A turn's CPU time counts until that pair's next turn, so it includes the work that was put off.
+    Every second round goes backwards, so that no pair always follows the same one.
     """
     runs: dict[str, list[Run]] = {name: [] for name in pairs}
-    spent: dict[str, list[list[float]]] = {name: [] for name in pairs}
     with ExitStack() as stack:
         hosts = {name: [*map(stack.enter_context, pair.start())] for name, pair in pairs.items()}
         time.sleep(LOADED_S)
-        for _ in range(turns):
-            for name, (first, second) in hosts.items():
-                spent[name].append([_cpu_s(first), _cpu_s(second)])
-                runs[name].append(_carry(pairs[name], first, second, rate, size, TURN_S, late_s, _cpu_s))
+        for turn in range(turns):
+            for name in list(pairs)[:: (1, -1)[turn % 2]]:
+                runs[name].append(_carry(pairs[name], *hosts[name], rate, size, TURN_S, late_s, _cpu_s))
             between()
-        for name, own in runs.items():
-            for turn, ends in enumerate(pairwise([*spent[name], [*map(_cpu_s, hosts[name])]])):
-                cpu_us = ((now - was) / own[turn].count * 1e6 for was, now in zip(*ends, strict=True))
-                own[turn] = own[turn]._replace(cpu_us=tuple(cpu_us))
     return runs
 
 
