@@ -4,20 +4,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-from kukuri_client.room import Room
+from kukuri_client.room import Room, _Node
 from kukuri_client.rooms.notifications import NotificationsState
+from kukuri_client.rooms.room import RoomState
 from kukuri_client.rooms.values import Message
 
-if TYPE_CHECKING:
-    from kukuri_client.kukuri import Kukuri
+
+class _NodeWithRooms(_Node, Protocol):
+    def _room(self, state: RoomState) -> Room: ...
 
 
 class Notifications(Iterator[tuple[Room, Message]]):
     """An iterator over pairs of a room and a message. It ends with the node."""
 
-    def __init__(self, state: NotificationsState, node: Kukuri) -> None:
+    def __init__(self, state: NotificationsState, node: _NodeWithRooms) -> None:
         self._state, self._node = state, node
 
     def __next__(self) -> tuple[Room, Message]:

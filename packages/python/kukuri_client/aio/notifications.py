@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-from kukuri_client.aio.room import AsyncRoom
+from kukuri_client.aio.room import AsyncRoom, _Node
 from kukuri_client.rooms.notifications import NotificationsState
+from kukuri_client.rooms.room import RoomState
 from kukuri_client.rooms.values import Message
 
-if TYPE_CHECKING:
-    from kukuri_client.aio.kukuri import AsyncKukuri
+
+class _NodeWithRooms(_Node, Protocol):
+    def _room(self, state: RoomState) -> AsyncRoom: ...
 
 
 class AsyncNotifications(AsyncIterator[tuple[AsyncRoom, Message]]):
     """An iterator over pairs of a room and a message. It ends with the node."""
 
-    def __init__(self, state: NotificationsState, node: AsyncKukuri) -> None:
+    def __init__(self, state: NotificationsState, node: _NodeWithRooms) -> None:
         self._state, self._node = state, node
 
     async def __anext__(self) -> tuple[AsyncRoom, Message]:
