@@ -5,8 +5,9 @@ from asyncio import sleep
 import pytest
 
 from kukuri_sidecar.node.peers.leases import IDLE_S
+from kukuri_sidecar.proto.quic.connection import PROBE_S
 from sim.town.stories import WAYS
-from sim.town.streams import FLOWS_S, OUTAGE_S, Stream
+from sim.town.streams import FLOWS_S, OUTAGE_S, Stream, seconds_until
 from sim.town.town import in_town
 
 
@@ -43,6 +44,18 @@ async def test_a_stream_outlasts_outages_and_changes_of_address(town, side, rout
         end.send(b"")
     await sleep(1)
     assert [end.ending for end in stream.ends] == ["end", "end"]
+
+
+@in_town
+async def test_both_directions_resume_together(town):
+    stream, _ = await opened(town, WAYS["no DHT"])
+    router = stream.laptops[0].router
+    for outage_s in (6, 7.3, 11.6, 13):
+        router.is_up = False
+        stream.write(100)
+        await sleep(outage_s)
+        router.is_up = True
+        assert await seconds_until(town, stream.has_delivered) <= PROBE_S + 0.6, outage_s
 
 
 @pytest.mark.parametrize(

@@ -175,6 +175,10 @@ class ConnectionCore:
             paths.follow(address, now)
         if quic.full.proven:
             paths.take_proven()
+        if self._stalled_at > -inf and not self.is_stalled:
+            # Only an ACK shows what the outage has lost, and the next probe timeout may be seconds away.
+            self._stalled_at = -inf
+            quic.send_trial()
 
     def collect(self, now: float) -> None:
         """Convert aioquic's events into our own event types and queue them for the application."""
