@@ -97,16 +97,21 @@ def test_any_arrivals_and_changes_of_limits_keep_the_summaries_right(limits, ste
     assert not any(restarted.is_new(Kind.MESSAGE, position(*number)) for number in seen)
 
 
-def test_sums_of_any_ranges_follow_inserts_and_deletions(rng, monkeypatch):
+@pytest.mark.parametrize("step_ms", [0, 100, 200], ids=["shuffled", "nearly in order", "in order"])
+def test_sums_of_any_ranges_follow_inserts_and_deletions(rng, monkeypatch, step_ms):
     monkeypatch.setattr("kukuri_sidecar.node.replication.sums.BLOCK_ROWS", 8)
     store = new_store(HistoryLimits(1, 300, 1 << 20))
     for seq in range(1, 700):
-        store.add(Kind.MESSAGE, position(rng.randrange(5), seq, NOW_MS - rng.randrange(200)), b"x", 0)
-        if rng.random() < 0.1:
+        time_ms = NOW_MS - (700 - seq) * step_ms - rng.randrange(200)
+        store.add(Kind.MESSAGE, position(rng.randrange(5), seq, time_ms), b"x", 0)
+        if rng.random() < 0.2:
             settle(store)
     settle(store)
     check_summaries(store)
     every = positions(store)
+    blocks = store.database.query("SELECT start, count FROM blocks ORDER BY start")
+    for (low, count), (high, _) in pairwise([*blocks, (END, 0)]):
+        assert count == sum(low <= one < high for one in every)
     for _ in range(30):
         bounds = sorted({one[: rng.choice((6, 46))] for one in rng.sample(every, 5)})
         parts = [[one for one in every if low <= one < high] for low, high in pairwise(bounds)]

@@ -24,6 +24,7 @@ _JOINED = (
 _BLOCK_AT = "SELECT start, count, sum FROM blocks WHERE kind = ? AND start <= ? ORDER BY start DESC LIMIT 1"
 _BLOCKS_IN = "SELECT start, count, sum FROM blocks WHERE kind = ? AND start > ? AND start < ? ORDER BY start"
 _NEXT_START = "SELECT min(start) FROM blocks WHERE kind = ? AND start > ?"
+_NTH_LAST = "SELECT position FROM entries WHERE kind = ? ORDER BY position DESC LIMIT 1 OFFSET ?"
 
 
 def update_blocks(sql: Connection, changes: list[tuple[int, bytes, int]]) -> None:
@@ -36,6 +37,8 @@ def update_blocks(sql: Connection, changes: list[tuple[int, bytes, int]]) -> Non
         end, total = sql.execute(_NEXT_START, (kind, start)).fetchone()[0] or END, int.from_bytes(raw)
         own = changes[index : bisect_left(changes, (kind, end), index + 1)]
         index += len(own)
+        if end == END and count >= BLOCK_ROWS // 2 and (bound := _bound_before_appended(sql, own)):
+            start, count, total = bound, 0, 0  # A new block spares the split, which hashes each row again.
         count += sum([sign for _, _, sign in own])
         if count > BLOCK_ROWS:
             joined = sql.execute(_JOINED, (kind, start, end)).fetchone()[0] or ""
@@ -78,6 +81,15 @@ def split(query: Query, kind: int, low: bytes, high: bytes, unsaved: list[bytes]
     positions = sorted({*unsaved, *(row[0] for row in query(_POSITIONS, (kind, low, high)))})
     cuts = dict.fromkeys(part * len(positions) // MAX_PARTS for part in range(1, MAX_PARTS))
     return [bound_between(positions[cut - 1], positions[cut]) for cut in cuts if cut]
+
+
+def _bound_before_appended(sql: Connection, changes: list[tuple[int, bytes, int]]) -> bytes | None:
+    """Return where a new block can start, if the changes only add rows after all others."""
+    if any(sign < 0 for _, _, sign in changes):
+        return None
+    kind, first, _ = changes[0]
+    row = sql.execute(_NTH_LAST, (kind, len(changes))).fetchone()
+    return bound_between(row[0], first) if row and row[0] < first else None
 
 
 def _halves(start: bytes, positions: list[bytes]) -> list[tuple[bytes, int, int]]:
