@@ -38,7 +38,7 @@ MAX_WAIT_S = 90.0
 RELEASED_PER_S, RELEASED_BURST = 50.0, 100.0
 # Small signed messages that follow each other this closely leave in batches at this interval. That saves
 # both sides a wake-up per message, which costs more than the signature.
-BATCH_S, BATCHED_BYTES = 0.0015, 4_096
+BATCH_S, BATCHED_BYTES = 0.0025, 4_096
 MAX_SENT_AT_ONCE = 128  # A long queue leaves in portions, so that it does not block the event loop.
 
 
