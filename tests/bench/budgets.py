@@ -29,6 +29,7 @@ class Budget:
     least: float | None = None
     beside: str | None = None
     clock: Literal["work", "cpu", "delay"] | None = None
+    step: float = 0.0
 
     @property
     def is_ratio(self) -> bool:
@@ -94,5 +95,6 @@ def judge(budget: Budget, figures: Figures, accepted: Figures) -> Verdict:
         scaled = value / (max(1.0, slowdown) if budget.clock == "delay" else slowdown)
     was = budget.value(accepted) if budget.is_ratio else None
     fill = budget.fill(value if scaled is None else scaled)
-    is_worse = was is not None and fill > budget.fill(was) * SLACK
+    own = float(figures[budget.row][budget.figure] or math.inf)
+    is_worse = was is not None and fill * (1 - budget.step / own) > budget.fill(was) * SLACK
     return Verdict(budget, value, scaled, was, "OVER" if fill > 1 else "WORSE" if is_worse else "")

@@ -62,6 +62,13 @@ def test_only_ratios_may_not_get_worse_within_their_budget(budget, failure):
     assert not judge(budget, figures(2 * SLACK - 0.1), figures(2)).failure
 
 
+def test_a_figure_that_moves_in_steps_may_take_one_more_but_keeps_its_budget():
+    budget = replace(RATIO, step=1)
+    assert not judge(budget, figures(3), figures(2)).failure
+    assert judge(budget, figures(4), figures(2)).failure == "WORSE"
+    assert judge(replace(budget, most=budget.value(figures(2.5))), figures(3), figures(2)).failure == "OVER"
+
+
 def test_every_line_has_one_bound_and_every_time_a_clock():
     for budget in load():
         assert (budget.most is None) != (budget.least is None)
