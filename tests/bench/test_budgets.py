@@ -63,10 +63,10 @@ def test_only_ratios_may_not_get_worse_within_their_budget(budget, failure):
 
 
 def test_a_figure_that_moves_in_steps_may_take_one_more_but_keeps_its_budget():
-    budget = replace(RATIO, step=1)
+    budget = replace(RATIO, step=1, most=5)
     assert not judge(budget, figures(3), figures(2)).failure
     assert judge(budget, figures(4), figures(2)).failure == "WORSE"
-    assert judge(replace(budget, most=budget.value(figures(2.5))), figures(3), figures(2)).failure == "OVER"
+    assert judge(replace(budget, most=2.5), figures(3), figures(2)).failure == "OVER"
 
 
 def test_every_line_has_one_bound_and_every_time_a_clock():
