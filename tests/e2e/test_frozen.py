@@ -3,8 +3,10 @@
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -240,8 +242,16 @@ def test_two_of_them_talk_and_a_hostile_environment_changes_nothing(binary: Path
     assert not keys.exists()
 
 
+@pytest.fixture
+def public_binary(binary):
+    """A copy that other users can start, even if the clone is in a private folder."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        Path(folder).chmod(0o755)
+        yield shutil.copytree(binary.parent, Path(folder, "program"), symlinks=True) / binary.name
+
+
 @pytest.mark.needs("root", "proc")
-def test_nobody_else_can_look_into_it_once_it_has_a_key(binary: Path) -> None:
+def test_nobody_else_can_look_into_it_once_it_has_a_key(public_binary: Path) -> None:
     """Files of a process that may not be dumped belong to root, and there is no core to find."""
     start = json.dumps(
         {
@@ -252,7 +262,7 @@ def test_nobody_else_can_look_into_it_once_it_has_a_key(binary: Path) -> None:
         }
     )
     with subprocess.Popen(
-        [binary], stdin=subprocess.PIPE, stdout=subprocess.PIPE, user=65534, cwd=binary.anchor, env={}
+        [public_binary], stdin=subprocess.PIPE, stdout=subprocess.PIPE, user=65534, cwd="/", env={}
     ) as process:
         assert process.stdin
         assert process.stdout
