@@ -119,6 +119,18 @@ def test_sums_of_any_ranges_follow_inserts_and_deletions(rng, monkeypatch, step_
         assert found == [(len(part), sum(map(term_of, part)) % SUM_MODULUS) for part in parts]
 
 
+def test_sums_follow_the_removal_of_the_newest_row(monkeypatch):
+    monkeypatch.setattr("kukuri_sidecar.node.replication.sums.BLOCK_ROWS", 8)
+    store = new_store(HistoryLimits(1, 300, 1 << 20))
+    for seq in range(1, 7):
+        store.add(Kind.MESSAGE, position(1, seq), b"x", 0)
+    settle(store)
+    store.remove(position(1, 6))
+    settle(store)
+    assert len(store) == 5
+    check_summaries(store)
+
+
 @EITHER_LIMIT
 def test_a_chatty_author_evicts_its_own_messages_whatever_its_sessions(limits):
     store = at(new_store(limits), NOW_MS + 99)
