@@ -21,6 +21,9 @@ dumbpipe: $(CAN_TEST) $(DUMBPIPE) ## streams to and from the real dumbpipe, in n
 loss: $(CAN_TEST) ## [ARGS="--seeds 3"]: delivery times over lossy paths and shares of a full queue, beside Reno and Cubic
 	PYTHONPATH=sidecar:tests $(PY) -m sim.loss_report $(ARGS)
 
+sweep: $(CAN_TEST) ## [ARGS="--first 0 --lines 60 -v"]: a transfer beside a chat on random lines, beside 0.5.0, 0.6.0 and Cubic
+	PYTHONPATH=sidecar:tests $(PY) -m sim.sweep $(ARGS)
+
 MEET := 500 or merge or only_who_knows_the_secret or another_secret
 meet: $(CAN_TEST) $(BINARY) ## strangers of the frozen binary, and of the Rust crate, meet by a topic's name among 500 DHT nodes
 	@build/need.sh cargo

@@ -32,6 +32,7 @@ FOURTH = "fc595bdc05d6f378a73bd7bc10df9fd19283688a"  # 0.2.0, the first with sta
 FIFTH = "62985e8cfc97a4f099d948ac18b57572c7121528"  # 0.3.0, the first with backups
 SIXTH = "95503a679722ad9cd952bb1a39664591c9e0c693"  # 0.4.0, the first with private messages
 SEVENTH = "796073f7a2d74dd8ff69a449ca45f167f0cbf8ee"  # 0.5.0, the first with edits and streams
+EIGHTH = "10967c14841adbdec55c7babf7c8f14fc3a15118"  # 0.6.0, the first with accounts
 COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
 WITH_GROUPS = (FOURTH, FIFTH)
 WITHOUT_GROUPS = (FIRST, SECOND, THIRD)  # and without shared state
@@ -113,5 +114,5 @@ def _unpack(commit: str, folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    for one in (*COMMITS, SIXTH, SEVENTH):
+    for one in (*COMMITS, SIXTH, SEVENTH, EIGHTH):
         print(shlex.join(command("--frozen" in sys.argv, one)))
