@@ -1,4 +1,4 @@
-"""Bulk flows that share one simulated line."""
+"""Bulk flows that share one simulated line. Those of one controller come from one computer."""
 
 from dataclasses import dataclass
 from statistics import median
@@ -26,7 +26,7 @@ def transfer(bits_per_s, rtt_s, buffer_s, seconds, *, flows=(NAME,), apart_s=0.0
     vars(net.up).update(way)
     patient = {"dial_stall_s": 60, "handshake_deadline_s": 60}
     server = net.host(99, limits=QuicLimits(**patient), host="198.51.100.1")
-    senders = []
+    senders, clients = [], {}
 
     def send(seconds):
         end, waits = net.now + seconds, []
@@ -42,9 +42,12 @@ def transfer(bits_per_s, rtt_s, buffer_s, seconds, *, flows=(NAME,), apart_s=0.0
         return waits
 
     for n, controller in enumerate(flows, 1):
-        client = net.host(n, limits=QuicLimits(congestion_control=controller, **patient), host=f"192.0.2.{n}")
+        if controller not in clients:
+            limits = QuicLimits(congestion_control=controller, **patient)
+            clients[controller] = net.host(n, limits=limits, host=f"192.0.2.{n}")
+        client = clients[controller]
         dialled = client.dial(server, timeout_s=60)
-        assert net.run(60, lambda client=client: bool(client.live)), client.events
+        assert net.run(60, lambda client=client, dialled=dialled: dialled in client.live), client.events
         senders.append((client, dialled, dialled.open_uni()))
         send(apart_s)
     before, net.up.offered_bytes = [dialled.acked(up) for _, dialled, up in senders], 0

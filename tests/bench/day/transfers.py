@@ -5,13 +5,14 @@ import os
 import socket
 import struct
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack, nullcontext
+from contextlib import AsyncExitStack, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from math import inf
 from pathlib import Path
 
 import anyio
+from anyio.abc import TaskGroup
 
 from bench.day.cases import AtLeast, Case, Trial
 from bench.day.chat import Chat, open_room
@@ -36,6 +37,7 @@ class Transfer:
     friends: int = 1
     is_relayed: bool = False
     needs_core: bool = False
+    housemate: dict[str, float] | None = None  # The way of our ACKs, which a flow of Cubic then fills.
 
     @property
     def size(self) -> int:
@@ -62,6 +64,15 @@ TRANSFERS = {
         15,
         {USED: None, SENT: None},
         needs_core=True,
+    ),
+    **{
+        f"4 Mbit/s, jitter of 30 ms, {loss} % loss": Transfer(
+            {"bits_per_s": 4e6, "jitter_s": 0.03, "loss": loss / 100}, 30, {USED: AtLeast(used)}
+        )
+        for loss, used in ((8, 80), (12, 60))
+    },
+    "5 Mbit/s, a housemate delays the ACKs": Transfer(
+        {"bits_per_s": 5e6}, 40, {USED: AtLeast(45)}, housemate={"bits_per_s": 1e6, "buffer_s": 0.6}
     ),
 }
 
@@ -108,7 +119,7 @@ async def by_sidecar(transfer: Transfer, town: Town, case: Case) -> Trial:
             await chat.gathered()
         await anyio.sleep(DIRECT_S)
         async with town.turn if transfer.needs_core else nullcontext(), anyio.create_task_group() as tasks:
-            town.net.line(host, up=transfer.up)
+            await narrow(transfer, town, host, stack, tasks)
             links = relay_links(town, host)
             for index, friend in enumerate(friends):
                 await friend.send("blob.get", ticket=ticket, path=f"{path}{index}")
@@ -133,34 +144,49 @@ def relay_links(town: Town, host: Host) -> set[str]:
     return {row[1] for row in rows if row[2:4] == [remote, "01"]}
 
 
+async def tcp_ends(inner: Host, outer: Host, controller: str, stack: AsyncExitStack) -> list[socket.socket]:
+    """Connect from behind a router to a public host, and return both ends."""
+    loop, ends = asyncio.get_running_loop(), []
+    for host in (inner, outer):
+        with inside(host.name):
+            ends.append(stack.enter_context(socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)))
+        ends[-1].setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, controller.encode())
+    caller, listener = ends
+    listener.bind((outer.address, 0))
+    listener.listen()
+    await loop.sock_connect(caller, listener.getsockname())
+    return [caller, stack.enter_context((await loop.sock_accept(listener))[0])]
+
+
+def pour(tasks: TaskGroup, sender: socket.socket, receiver: socket.socket, size: int) -> list[int]:
+    """Start sending, and return a list that gains the size of each piece that arrives."""
+    loop, sizes = asyncio.get_running_loop(), []
+
+    async def receive() -> None:
+        while data := await loop.sock_recv(receiver, 1 << 20):
+            sizes.append(len(data))
+
+    tasks.start_soon(receive)
+    tasks.start_soon(loop.sock_sendall, sender, bytes(size))
+    return sizes
+
+
+async def narrow(transfer: Transfer, town: Town, host: Host, stack: AsyncExitStack, tasks: TaskGroup) -> None:
+    if transfer.housemate:
+        inner, outer = await tcp_ends(host, town.net.host(), "cubic", stack)
+        pour(tasks, outer, inner, transfer.size)
+    town.net.line(host, up=transfer.up, **(transfer.housemate or {}))
+
+
 async def by_tcp(transfer: Transfer, controller: str, town: Town, case: Case) -> Trial:
     """Send directly, with one flow for each friend."""
-    loop, count = asyncio.get_running_loop(), 0
-
-    def new_socket(host: Host) -> socket.socket:
-        with inside(host.name):
-            return sockets.enter_context(socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
-
-    async def receive(end: socket.socket) -> None:
-        nonlocal count
-        while data := await loop.sock_recv(end, 1 << 20):
-            count += len(data)
-
     async with town.turn:
         here, there = town.net.host(nat="metered"), town.net.host()
-        town.net.line(here, up=transfer.up)
-    with ExitStack() as sockets:
-        listener = new_socket(there)
-        listener.bind((there.address, 0))
-        listener.listen()
-        async with town.turn if transfer.needs_core else nullcontext(), anyio.create_task_group() as tasks:
-            senders = [new_socket(here) for _ in range(transfer.friends)]
-            for sender in senders:
-                sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, controller.encode())
-                await loop.sock_connect(sender, listener.getsockname())
-                tasks.start_soon(receive, sockets.enter_context((await loop.sock_accept(listener))[0]))
-            for sender in senders:
-                tasks.start_soon(loop.sock_sendall, sender, bytes(transfer.size))
-            figures = await watch(transfer, town, here, lambda: count)
-            tasks.cancel_scope.cancel()
+    turn = town.turn if transfer.needs_core else nullcontext()
+    async with AsyncExitStack() as stack, turn, anyio.create_task_group() as tasks:
+        await narrow(transfer, town, here, stack, tasks)
+        pairs = [await tcp_ends(here, there, controller, stack) for _ in range(transfer.friends)]
+        flows = [pour(tasks, *ends, transfer.size) for ends in pairs]
+        figures = await watch(transfer, town, here, lambda: sum(map(sum, flows)))
+        tasks.cancel_scope.cancel()
     return Trial(figures)

@@ -150,7 +150,8 @@ def test_cubic_keeps_its_share_of_an_ordinary_queue() -> None:
 def test_after_persistent_congestion_the_old_window_does_not_return():
     def ack(size, now):
         model.bytes_in_flight = model.congestion_window
-        model.on_bytes_acked(size, now)
+        model.on_bytes_acked(size)
+        model.on_rtt_measurement(now=now, rtt=0.05)
 
     model = BandwidthModel(max_datagram_size=1_200)
     model.on_rtt_measurement(now=0.0, rtt=0.05)

@@ -10,7 +10,13 @@ from kukuri_sidecar.proto.quic.congestion import FLOOR_PACKETS, NAME, BandwidthM
 THREE = (NAME,) * 3
 
 
-# A latecomer takes the queue for distance, until two or three drains have corrected that.
+@pytest.mark.repeated
+@pytest.mark.parametrize(("bits_per_s", "most_s"), [(256e3, 0.4), (128e3, 0.7), (64e3, 1.3)])
+def test_our_own_flows_do_not_take_each_other_for_rivals(bits_per_s, most_s):
+    assert transfer(bits_per_s, 0.1, 4, 60, flows=THREE, apart_s=4).queue_s < most_s
+
+
+# A latecomer takes the queue for distance, until a drain has corrected that.
 @pytest.mark.parametrize("seconds", [40, pytest.param(240, marks=pytest.mark.long)])
 def test_three_downloads_keep_a_deep_buffer_short(seconds):
     got = transfer(1e6, 0.04, 4, seconds, flows=THREE, apart_s=4)
@@ -67,6 +73,6 @@ def test_delay_that_is_not_our_queue_leaves_the_window_alone(cause):
         if cause == "new path" and n == 100:
             model.path_changed()
         model.bytes_in_flight = 1_200 if cause == "queue of others" else model.congestion_window
-        model.on_bytes_acked(1_200, now)
+        model.on_bytes_acked(1_200)
         model.on_rtt_measurement(now=now, rtt=rtt_s)
         assert n < 10 or model.congestion_window >= FLOOR_PACKETS * 1_200

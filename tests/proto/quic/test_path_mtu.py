@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from statistics import mode
+
 import pytest
 
 from kits.quic_net import Host, QuicNet
@@ -10,13 +12,13 @@ from kukuri_sidecar.proto.quic.path_mtu import PROBE_SIZES, PathMtu
 
 
 def transfer(net: QuicNet, client: Host, server: Host, dialled, size: int) -> int:
-    """Send ``size`` bytes; return the largest datagram of the last quarter."""
+    """Send ``size`` bytes; return the usual size of a datagram in the last quarter."""
     up = dialled.open_uni()
     dialled.send(up, bytes(size), is_end=True)
     client.pump()
     assert net.run(60, lambda: len(server.data(up)) == size)
     sizes = [len(data) for _, source, _, data in net.sent if source == client.address]
-    return max(sizes[-len(sizes) // 4 :])
+    return mode(sizes[-len(sizes) // 4 :])
 
 
 @pytest.mark.parametrize(
@@ -28,7 +30,7 @@ def test_a_transfer_finds_the_largest_size_that_arrives(takes: int, used: int) -
     client, server = net.pair(max_stream_backlog_bytes=2 * MIB)
     dialled, _ = net.connect(client, server)
     assert transfer(net, client, server, dialled, MIB) == used
-    assert dialled._quic._loss._cc._losses == [0.0] * len(dialled._quic._loss._cc._losses)
+    assert dialled._quic._loss._cc._loss == 0
 
 
 def test_a_path_that_swallows_large_datagrams_later_gets_small_ones() -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hmac
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -25,6 +26,7 @@ from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.events import Closed, DialFailed, LossKind, QuicEvent
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
 from kukuri_sidecar.proto.quic.limits import QuicLimits
+from kukuri_sidecar.proto.quic.min_rtt import Drains
 from kukuri_sidecar.proto.quic.multipath import MultipathConnection
 from kukuri_sidecar.proto.quic.paths import VIRTUAL, Address, Datagram, DialPaths
 from kukuri_sidecar.proto.quic.table import ClosedConnection, Table, too_many_connections
@@ -67,7 +69,9 @@ class EndpointCore:
         self._secret = secret
         self._alpns = list(alpns)
         self._limits = limits
-        self._connection_class = FastConnection if limits.has_fast_paths else MultipathConnection
+        self._connection_class: Callable[..., MultipathConnection] = (
+            partial(FastConnection, drains=Drains()) if limits.has_fast_paths else MultipathConnection
+        )
         self._reset_key = hmac.digest(secret.seed, RESET_KEY_LABEL, "sha256")
         self._farewells: dict[int, ClosedConnection] = {}
         self._farewell_serial = 0

@@ -20,6 +20,7 @@ from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 from kukuri_sidecar.proto.quic.fast_acks import FastRecovery, Piece, SentPacket
 from kukuri_sidecar.proto.quic.fast_receive import CONNECTED, MASK_BYTES, FastReceive, header_masks
 from kukuri_sidecar.proto.quic.full_packets import SMALL_BYTES
+from kukuri_sidecar.proto.quic.min_rtt import Drains
 from kukuri_sidecar.proto.quic.pacing import Pacer
 from kukuri_sidecar.proto.quic.path_mtu import PathMtu
 
@@ -58,7 +59,7 @@ class FastConnection(FastReceive):
     # True if a NEW_CONNECTION_ID frame may be pending. The flag saves scanning all ids on every send.
     _has_new_cids = True
 
-    def __init__(self, **arguments: Any) -> None:
+    def __init__(self, *, drains: Drains | None = None, **arguments: Any) -> None:
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self._loss = recovery = FastRecovery(
@@ -69,6 +70,8 @@ class FastConnection(FastReceive):
             send_probe=self._send_probe,
         )
         recovery.full = self.full
+        if drains and isinstance(recovery._cc, BandwidthModel):
+            recovery._cc.share(drains)
         self._pacer = Pacer(self._loss._cc, max_datagram_size=self._max_datagram_size)
         # The cast is needed because our Pacer replaces aioquic's pacer without subclassing it.
         self._loss._pacer = cast("Any", self._pacer)
@@ -254,7 +257,7 @@ class FastConnection(FastReceive):
         prefix = self._header_start(pair)
         overhead = len(prefix) + NUMBER_BYTES + TAG_BYTES
         capacity = self._max_datagram_size - overhead
-        window = control.congestion_window - control.bytes_in_flight
+        window = free = control.congestion_window - control.bytes_in_flight
         packets = pacer.packets_now(now)
         # The packets to send. Each is (encoded frames, stream byte ranges, Largest Acknowledged). The last
         # field is -1 if the packet carries no ACK frame.
@@ -314,7 +317,7 @@ class FastConnection(FastReceive):
                 self._pacing_at = pacer.next_send_time(now)
             return []
         if paced:
-            pacer.spend(paced)
+            pacer.spend((free - window) / self._max_datagram_size)
             space.ack_eliciting_in_flight += paced
             self._loss._time_of_last_sent_ack_eliciting_packet = now
         if serve and window >= capacity + overhead:

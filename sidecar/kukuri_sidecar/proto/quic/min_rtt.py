@@ -9,53 +9,68 @@ from __future__ import annotations
 
 from math import inf
 
-# Renewals fall on multiples of this period on the clock. So all our connections drain together, and none
-# takes the queue of the others for distance.
+# Renewals fall on multiples of this period on the clock, so one drain serves all connections.
 PERIOD_S = 10.0
 PERIOD_RTTS = 12  # A drain takes up to three round trips, so the period doubles until it holds this many.
+DRAINED_S = 0.2  # as in BBR
 RTT_FLOOR_S = 0.001  # aioquic's timer granularity
 # A queue is standing if every sample for STANDING_S was QUEUE_S above the lowest. A busy CPU causes less.
 QUEUE_S, STANDING_S = 0.05, 1.0
 
 
+class Drains:
+    """Lets an endpoint's connections drain together, so that none takes the others for strangers."""
+
+    began_at = -inf
+
+
 class MinRtt:
-    """The minimum RTT of one path. The sender keeps its window small while ``is_draining``."""
+    """The minimum RTT of one path. ``value_s`` includes the queues of others, and ``lowest_s`` does not."""
 
-    __slots__ = ("_drained_at", "_lowest_s", "_no_queue_at", "_renew_at", "is_draining", "value_s")
-
-    def __init__(self) -> None:
+    def __init__(self, drains: Drains) -> None:
+        self.drains = drains
         self.value_s: float | None = None
-        self.is_draining = False
-        self._lowest_s = self._drained_at = inf
+        self.is_measuring = False  # From the start of a drain until its result is known.
+        self.lowest_s = self._renewed_s = inf
+        self._drain_ends_at = -inf
         self._renew_at = self._no_queue_at = -inf
 
-    def sample(self, rtt_s: float, now: float, *, is_window_full: bool) -> None:
-        """Take one measurement, which may start or end a drain."""
+    @property
+    def others_s(self) -> float:
+        """The queue that the last renewal has found."""
+        return self._renewed_s - self.lowest_s
+
+    def sample(self, rtt_s: float, now: float, *, packet_s: float | None, is_doubtful: bool) -> None:
+        """Take one measurement. ``is_doubtful`` starts a drain before its time.
+
+        ``packet_s`` is the time between our packets, or None if we send too little to cause a queue.
+        """
         if self.value_s is None or rtt_s < self.value_s:
             self.value_s = max(rtt_s, RTT_FLOOR_S)
-            self._lowest_s = min(self._lowest_s, rtt_s)
-        if rtt_s < self._lowest_s + QUEUE_S:
-            self._no_queue_at, self.is_draining = now, False
+            self.lowest_s = min(self.lowest_s, rtt_s)
+        if self.is_measuring:
+            self._renew(self.value_s, now)
+        if rtt_s < self.lowest_s + QUEUE_S:
+            self._no_queue_at, self.is_measuring = now, False
             if now >= self._renew_at:
                 self._renew(rtt_s, now)
-        elif self.is_draining:
-            # The drain ends with the ACK of a packet that was sent after it took effect.
-            self.is_draining = now - rtt_s <= self._drained_at
-            self._schedule(now)
-        elif is_window_full and now >= max(self._renew_at, self._no_queue_at + STANDING_S):
-            self.is_draining, self._drained_at = True, inf
-            self._renew(rtt_s, now)
+        elif self.is_measuring:
+            self.is_measuring = self.is_draining(now - rtt_s)
+        elif packet_s is not None and now >= self._no_queue_at + STANDING_S:
+            joins = self.drains.began_at > max(self._drain_ends_at, now - rtt_s)
+            if joins or is_doubtful or now >= self._renew_at:
+                self.drains.began_at = self.drains.began_at if joins else now
+                # The queue leaves within a round trip, and the other connections join at their next ACK.
+                self.is_measuring, self._drain_ends_at = True, now + rtt_s + max(DRAINED_S, packet_s)
+                self._renew(rtt_s, now)
 
-    def drained(self, now: float) -> None:
-        """Note that the bytes in flight fit the small window."""
-        self._drained_at = min(self._drained_at, now)
+    def is_draining(self, at: float) -> bool:
+        """Return whether the window has to be small at that time."""
+        return self.is_measuring and at < self._drain_ends_at
 
     def _renew(self, rtt_s: float, now: float) -> None:
-        self.value_s = max(rtt_s, RTT_FLOOR_S)
-        self._schedule(now)
-
-    def _schedule(self, now: float) -> None:
+        self.value_s = self._renewed_s = max(rtt_s, RTT_FLOOR_S)
         period_s = PERIOD_S
-        while period_s < PERIOD_RTTS * self._lowest_s:
+        while period_s < PERIOD_RTTS * max(self.lowest_s, rtt_s / 2):
             period_s *= 2
         self._renew_at = (now // period_s + 1) * period_s

@@ -19,6 +19,7 @@ RATE_GAIN = 1.25
 # A burst may contain this many seconds' worth of packets. Under load we send packets in batches, 5 ms apart,
 # so this value covers two batches.
 BURST_S = 0.010
+TIMER_S = 0.001  # The event loop's timers are no finer.
 UNPACED = 1 << 20  # A packet allowance so large that only the congestion window limits sending.
 MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # Bounds on the interval between packets, the same as in aioquic.
 
@@ -41,6 +42,8 @@ class Pacer:
         if self._model is not None:
             smoothed_rtt = min(smoothed_rtt, self._model.rtt_s)
         rate = RATE_GAIN * congestion_window / max(smoothed_rtt, MIN_PACKET_S)
+        if self._model is not None:
+            rate = min(rate, self._model.pace_bytes_per_s)
         size = self.max_datagram_size
         self.packet_time = min(max(size / rate, MIN_PACKET_S), MAX_PACKET_S)
         # This is aioquic's formula for the burst size.
@@ -55,18 +58,19 @@ class Pacer:
         if now > self._filled_at:
             self.bucket_time = min(self.bucket_max, self.bucket_time + (now - self._filled_at))
             self._filled_at = now
-        return ceil(self.bucket_time / self.packet_time)
+        return max(0, ceil(self.bucket_time / self.packet_time))
 
-    def spend(self, packets: int) -> None:
-        """Account for packets that were sent."""
+    def spend(self, packets: float) -> None:
+        """Account for what was sent, in full packets. The last of them may leave a debt."""
         if self.packet_time is not None:
-            self.bucket_time = max(0.0, self.bucket_time - packets * self.packet_time)
+            self.bucket_time -= packets * self.packet_time
 
     def next_send_time(self, now: float) -> float | None:
         """Return when the next packet may be sent; None means at once."""
-        return None if self.packet_time is None or self.packets_now(now) else now + self.packet_time
+        return None if self.packets_now(now) else now - self.bucket_time + TIMER_S
 
     def update_after_send(self, now: float) -> None:
-        """Account for one packet that aioquic sent."""
+        """Account for one packet that aioquic sent. It leaves no debt, as most of those are small."""
         if self.packets_now(now):
             self.spend(1)
+            self.bucket_time = max(0.0, self.bucket_time)
