@@ -25,6 +25,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 LATENCY_S = 0.02
+INITIAL_WINDOW_BYTES = 12_000
 IDLE_S = 15.0
 RETRANSMIT_S = 0.25
 
@@ -103,6 +104,9 @@ class SimConnection:
     @property
     def congestion_window_bytes(self) -> float:
         return self.owner.bytes_per_s * self.rtt_s
+
+    def sendable_bytes(self) -> float:
+        return min(self.congestion_window_bytes, INITIAL_WINDOW_BYTES) - self.backlog()
 
     def widen(self, stream_id: int, extra_bytes: int) -> None:
         """Do nothing: there is no flow control here."""

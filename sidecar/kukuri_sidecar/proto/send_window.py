@@ -4,9 +4,8 @@ We sample the RTT by measuring how long written data takes to be acknowledged. T
 above the minimum RTT indicate a standing queue (as in CoDel), locally or in a router. The limit then drops to
 slightly more than the bandwidth-delay product.
 
-If other senders fill the queue, sending less does not lower the RTT, and our limit would keep shrinking. To
-prevent that, we measure the minimum RTT afresh once our estimate is old. Like BBR's ProbeRTT, we first drain
-our data in flight.
+A write is also late if it needs a repair, or if other senders fill the queue. Sending less helps with
+neither, so the caller lets through whatever QUIC's congestion control could send at once.
 """
 
 from __future__ import annotations
@@ -29,8 +28,6 @@ PAUSE_S = 0.03
 # RTT samples are clamped to this minimum, because subtracting the peer's reported ACK delay can make them
 # negative.
 LEAST_S = 0.001
-# Our estimate of the minimum RTT becomes stale after this long without an equal or lower sample.
-MIN_RTT_LIFETIME_S = 5.0
 
 
 class SendWindow:
@@ -47,8 +44,6 @@ class SendWindow:
     __slots__ = (
         "_at",
         "_before_s",
-        "_is_alone",
-        "_min_rtt_at",
         "_min_rtt_s",
         "_rate",
         "_saved_limit",
@@ -66,19 +61,17 @@ class SendWindow:
         # None at all other times.
         self._saved_limit: float | None = None
         self._min_rtt_s = inf  # The smallest RTT sample, including the time that data waits in local buffers.
-        self._min_rtt_at = -inf
         self._before_s = 0.0  # The previous round-trip sample, from a write to its acknowledgement.
         self._rate = 0.0  # Delivery rate in bytes/s, measured when the path was last congested.
         self._at = 0.0
         self._size = 0
-        self._is_alone = False
 
     def wrote(self, size: int, before: int, now: float) -> None:
         """Start measuring the round-trip time of a write of ``size`` bytes.
 
         ``before`` is the number of bytes that were already unacknowledged.
         """
-        self._at, self._size, self._is_alone = now, size + before, not before
+        self._at, self._size = now, size + before
         self.late_at = now + self._min_rtt_s + LATE_S
         self.watch_at = inf
 
@@ -105,18 +98,12 @@ class SendWindow:
         if self._saved_limit is not None:
             self._rate = self._size / took_s
             self.limit, self._saved_limit = min(self._saved_limit, self._fitting()), None
-        is_proof = self._is_alone and self.limit == 0
-        if took_s <= self._min_rtt_s or is_proof:
-            self._min_rtt_s, self._min_rtt_at = took_s, now
+        self._min_rtt_s = min(self._min_rtt_s, took_s)
         least_s, self._before_s = min(took_s, self._before_s), took_s
         if least_s > self._min_rtt_s + STANDING_S:
             self._rate = self._size / took_s
-            # If our estimate of the minimum RTT is stale, pause writing (limit 0) until all our data is
-            # acknowledged. The next RTT sample then excludes any queueing delay that we caused.
-            self.limit = 0 if now >= self._min_rtt_at + MIN_RTT_LIFETIME_S else self._fitting()
-        elif is_proof:
             self.limit = self._fitting()
-        elif self.limit:
+        else:
             self.limit *= GROWTH
             if self.limit > CEILING_BYTES:
                 self.limit = inf

@@ -22,7 +22,6 @@ from kukuri_sidecar.node.peers.bandwidth import Bandwidth
 from kukuri_sidecar.node.peers.held_payloads import HeldPayload, HeldPayloads, Receipt
 from kukuri_sidecar.node.peers.receive_rate_limit import CREDIT_INTERVAL_S, ReceiveRateLimit
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.proto.send_window import SendWindow
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import (
@@ -36,8 +35,6 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 # Per-connection limit on queued and unacknowledged bytes. Above it, we drop new payloads for that peer.
 MAX_BACKLOG_BYTES = 512 * 1024
-# Ours: an eighth of the narrowest line that we cater for. So little makes no queue, and passes a shut window.
-TRICKLE_BYTES_PER_S = 1_000
 # We buffer up to this many frames from a throttled peer. The peer keeps sending until its flow control credit
 # runs out, and the buffer must hold those frames.
 MAX_EARLY_FRAMES = 16_384
@@ -257,8 +254,7 @@ class Link:
             if written and now >= window.watch_at:
                 outgoing, size = written
                 self._watched = (outgoing.stream_id, outgoing.written)
-                is_drained = not window.limit and self._backlog_bytes <= self._trickle_bytes()
-                window.wrote(size, 0 if is_drained else self._backlog_bytes, now)
+                window.wrote(size, self._backlog_bytes, now)
         if not batches and not self.held.size:
             return
         if self._room_bytes >= 0:  # The backlog stayed within its limit, so the peer is keeping up.
@@ -300,15 +296,12 @@ class Link:
             anyio.current_time(), self.connection.rtt_s
         )
 
-    def _trickle_bytes(self) -> float:
-        """On a long round trip some report is always in flight, so the backlog never drains fully."""
-        return TRICKLE_BYTES_PER_S * patience_s(0, self.connection.rtt_s, 1)
-
     def _measure_backlog(self) -> None:
         self._backlog_bytes = backlog = self.connection.backlog()
         self._room_bytes = self._max_backlog_bytes - backlog - self.held.size
-        limit = self._window.limit or self._trickle_bytes()
-        self._window_bytes = (limit if self._bandwidth.is_adaptive else inf) - backlog
+        self._window_bytes = inf
+        if self._window.limit < inf and self._bandwidth.is_adaptive:
+            self._window_bytes = max(self._window.limit - backlog, self.connection.sendable_bytes())
         if self._bandwidth.is_up_capped and self._bandwidth.up_wait_s(anyio.current_time()):
             self._window_bytes = -inf
 

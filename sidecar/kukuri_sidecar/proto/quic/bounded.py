@@ -535,6 +535,12 @@ class BoundedConnection(QuicConnection):
         stream = self._streams.get(stream_id)
         return 0 if stream is None else _backlog(stream)
 
+    def sendable_bytes(self) -> int:
+        """Return how many more bytes would fit the congestion window; below 0 if data waits for it."""
+        senders = (stream.sender for stream in self._streams.values() if _backlog(stream))
+        unsent = sum(sender._buffer_stop - sender.highest_offset for sender in senders)
+        return self._loss.congestion_window - self._loss.bytes_in_flight - unsent
+
     def acked(self, stream_id: int) -> int:
         """Return how many bytes from the stream's start are acknowledged without a gap.
 

@@ -440,6 +440,10 @@ class ConnectionCore:
         """How much the path is believed to carry in one round trip."""
         return self._quic.congestion_window_bytes
 
+    def sendable_bytes(self) -> int:
+        """Return how many more bytes would fit the congestion window; below 0 if data waits for it."""
+        return self._quic.sendable_bytes()
+
     @property
     def rtt_s(self) -> float | None:
         """Smoothed round-trip time, None before the first sample."""
