@@ -34,3 +34,8 @@ def test_whoever_waits_as_told_reaches_the_rate_and_no_more() -> None:
             allowance.promise(1_000, now)
             total += 1_080  # with headers
     assert total == pytest.approx(10 * RATE, rel=0.05)
+
+
+@pytest.mark.parametrize(("worth_s", "wait_s"), [(60, 0), (3_610, 10 - BURST_S)])
+def test_the_traffic_of_an_idle_hour_is_paid_by_that_hour(worth_s: int, wait_s: float) -> None:
+    assert Allowance(RATE, total=0).wait_s(int(worth_s * RATE), now=3_600.0) == pytest.approx(wait_s)

@@ -7,6 +7,7 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 # The token bucket's capacity, in seconds of traffic at the rate limit. In any 10 s, we thus allow at most
 # 10.1 seconds' worth of traffic.
 BURST_S = 0.1
+IDLE_S = 2.0  # Ours: a transfer asks more often than this.
 
 
 class Allowance:
@@ -15,13 +16,14 @@ class Allowance:
     The caller passes in a cumulative byte count instead of reporting each packet.
     """
 
-    __slots__ = ("_bucket", "_promised", "_total")
+    __slots__ = ("_asked_at", "_bucket", "_promised", "_total")
 
-    def __init__(self, bytes_per_s: float, total: int) -> None:
+    def __init__(self, bytes_per_s: float, total: int, now: float = 0.0) -> None:
         """``total`` is the current value of the caller's byte counter; earlier bytes are not charged."""
         self._bucket = TokenBucket(bytes_per_s, BURST_S * bytes_per_s)
         self._total = total
         self._promised = 0
+        self._asked_at = now
 
     def promise(self, size: int, now: float) -> None:
         """Count ``size`` bytes against the rate limit in advance. Their later transfer is then free."""
@@ -36,4 +38,8 @@ class Allowance:
         passed, self._total = total - self._total, total
         promised = min(passed, self._promised)
         self._promised -= promised
+        since, self._asked_at = self._asked_at, now
+        if now > since + IDLE_S:  # What has trickled since then must not hold up the next transfer.
+            self._bucket.charge(since, passed - promised)
+            return self._bucket.charge(now, 0)
         return self._bucket.charge(now, passed - promised)

@@ -12,6 +12,7 @@ class LocalSocket:
         self._loop, self._context = RUNNING.get().laptop.town.loop, contextvars.copy_context()
         self._unread, self._is_shut, self._reader = bytearray(), False, None
         self.sent, self.got = bytearray(), bytearray()
+        self._is_aborted = False
         self.ending = None  # "end" or "reset"
 
     def send(self, data):
@@ -20,6 +21,10 @@ class LocalSocket:
         self._unread += data
         self._is_shut |= not data
         self._wake()
+
+    def abort(self):
+        self._is_aborted = True
+        self.send(b"")
 
     @classmethod
     async def connect(cls, place, *_, **__):
@@ -37,6 +42,8 @@ class LocalSocket:
         """Do nothing, as the program takes everything at once."""
 
     def read(self, most):
+        if self._is_aborted:
+            raise ConnectionResetError
         data, self._unread = bytes(self._unread[:most]), self._unread[most:]
         return data if data or self._is_shut else None
 

@@ -81,10 +81,12 @@ class Socket:
     def arrive(self, data, source):
         if self._take and self._process.is_online:
             self._counters.received += 1
+            self._counters.bytes_received += len(data)
             self._context.run(self._take, [(data, source)])
 
     def send_run(self, run, to):
         self._counters.sent += len(run)
+        self._counters.bytes_sent += sum(map(len, run))
         for data in run if self._process.is_online else ():
             self.laptop.router.send(self, bytes(data), tuple(to))
         return 0

@@ -84,9 +84,8 @@ class Download:
         with anyio.move_on_after(INTERVAL_S):
             try:
                 while size < WRITE_BYTES:
-                    if wait_s := bandwidth.down_wait_s(anyio.current_time()):
-                        await anyio.sleep(wait_s)
-                    if not (piece := await stream.receive()):
+                    await stream.await_turn(bandwidth)
+                    if not (piece := await stream.receive(bandwidth)):
                         broken = StreamBroken(0)
                         break
                     pieces.append(piece)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import anyio
 
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
+from kukuri_sidecar.node.peers.bandwidth import SLICE_S, Bandwidth
 from kukuri_sidecar.wire.blob_request import FORBIDDEN
 
 _UNIDIRECTIONAL = 2  # RFC 9000 section 2.1: this bit of a stream id
@@ -29,14 +30,36 @@ class Stream:
         self.is_ended = False  # True once the peer's last byte has arrived.
         self._channel = channel
         self._unread: list[bytes] = []
+        self._turn_at: float | None = None
         self._broken: StreamBroken | None = None
         self._changed = anyio.Event()
 
-    async def receive(self) -> bytes:
-        """Return what has arrived, or nothing at the end. Raises StreamBroken."""
+    @property
+    def is_read(self) -> bool:
+        """Whether ``receive`` has returned the peer's last byte."""
+        return self.is_ended and not self._unread
+
+    async def await_turn(self, bandwidth: Bandwidth) -> None:
+        """Wait until the download cap allows the next ``receive``. A cancelled wait keeps its place."""
+        if bandwidth.is_down_capped:
+            if self._turn_at is None:
+                self._turn_at = (now := anyio.current_time()) + bandwidth.read_wait_s(now)
+            await anyio.sleep_until(self._turn_at)
+
+    async def receive(self, bandwidth: Bandwidth | None = None) -> bytes:
+        """Return what has arrived, or nothing at the end. Raises StreamBroken.
+
+        If ``bandwidth`` has a download cap, return only one turn's bytes; call ``await_turn`` first.
+        """
         while not (self._unread or self.is_ended):
             await self._wait()
         data, self._unread = b"".join(self._unread), []
+        if bandwidth and bandwidth.is_down_capped:
+            most, now = int(SLICE_S * bandwidth.down_bytes_per_s), anyio.current_time()
+            if len(data) > most:
+                data, self._unread = data[:most], [data[most:]]
+            bandwidth.note_read(len(data), 0 if self.is_ended else len(data), now)
+            self._turn_at = now + bandwidth.read_wait_s(now)
         self.connection.consume(self.id, len(data))
         return data
 

@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
+
+import anyio
 
 from kukuri_sidecar.node.config.fields import BandwidthConfig
 from kukuri_sidecar.node.peers.held_payloads import HeldCounters
-from kukuri_sidecar.proto.allowance import Allowance
+from kukuri_sidecar.proto.allowance import BURST_S, Allowance
+
+SLICE_S = 0.05  # A turn of a stream or a download moves what the cap allows in this time.
+# Ours: a whole window can arrive at once, so streams and files keep this share of the download cap while the
+# rest pays off the burst.
+LEAST_READ_SHARE = 0.6
 
 
 class Bandwidth:
@@ -21,6 +29,7 @@ class Bandwidth:
         self.counters = HeldCounters()
         self._carried = carried
         self._caps = (0, 0)
+        self._read_at = -inf
         self._up: Allowance | None = None
         self._down: Allowance | None = None
         self.configure(config)
@@ -30,9 +39,9 @@ class Bandwidth:
         self.is_adaptive = config.adaptive
         caps = (config.up_bytes_per_s, config.down_bytes_per_s)
         if caps != self._caps:
-            self._caps = caps
+            self._caps, self._read_at = caps, -inf
             self._up, self._down = (
-                Allowance(cap, total) if cap else None
+                Allowance(cap, total, anyio.current_time()) if cap else None
                 for cap, total in zip(caps, self._carried(), strict=True)
             )
             self.is_up_capped, self.is_down_capped = self._up is not None, self._down is not None
@@ -46,10 +55,17 @@ class Bandwidth:
         """Return the seconds until the download cap allows receiving more data."""
         return 0.0 if self._down is None else self._down.wait_s(self._carried()[1], now)
 
-    def expect(self, size: int, now: float) -> None:
-        """Charge ``size`` bytes to the download cap now, as we allow a peer to send them."""
+    def read_wait_s(self, now: float) -> float:
+        """Return the seconds until a stream or a file may take more of what has arrived."""
+        return max(0.0, self._read_at - now)
+
+    def note_read(self, size: int, credit: int, now: float) -> None:
+        """Count ``size`` bytes that a stream or a file has taken, for which its peer may send ``credit``."""
         if self._down is not None:
-            self._down.promise(size, now)
+            self.down_wait_s(now)  # What has arrived already must not use up the new promise.
+            self._down.promise(credit, now)
+            slowest_s = size / (LEAST_READ_SHARE * self.down_bytes_per_s)
+            self._read_at = min(max(self._read_at, now - BURST_S) + slowest_s, now + self.down_wait_s(now))
 
     def promise(self, size: int, now: float) -> None:
         """Charge ``size`` bytes to the upload cap now, before QUIC actually sends them."""

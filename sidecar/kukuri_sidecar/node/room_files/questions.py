@@ -60,10 +60,11 @@ class Answer:
         unread, left_s = self._unread, STALL_S + grace_s
         with suppress(StreamBroken, TimeoutError):
             while len(unread) < size:
-                await anyio.sleep(self._bandwidth.down_wait_s(anyio.current_time()))
+                await anyio.lowlevel.checkpoint()
+                await self._stream.await_turn(self._bandwidth)
                 since = anyio.current_time()
                 with anyio.fail_after(left_s):
-                    if not (more := await self._stream.receive()):
+                    if not (more := await self._stream.receive(self._bandwidth)):
                         break
                 unread += more
                 waited_s = anyio.current_time() - since

@@ -31,7 +31,7 @@ class Budget:
         self.bandwidth = bandwidth
         self.wide_in, self.wide_out = Pool(WIDE_IN_BYTES), Pool(WIDE_OUT_BYTES)
         self.up = Turns(lambda: bandwidth.up_bytes_per_s, bandwidth.up_wait_s, timer_queue)
-        self.down = Turns(lambda: bandwidth.down_bytes_per_s, bandwidth.down_wait_s, timer_queue)
+        self.down = Turns(lambda: bandwidth.down_bytes_per_s, bandwidth.read_wait_s, timer_queue)
 
 
 class Carrier(Protocol):
@@ -138,7 +138,7 @@ class Pipe:
             self.progressed()
 
     def _give_credit(self, connection: Connection, taken: int) -> None:
-        window, bandwidth = self._in, self._budget.bandwidth
+        window, bandwidth, credit = self._in, self._budget.bandwidth, 0
         if self._has_end:
             window.hold(min(window.held_bytes, len(self._unread)))
         else:
@@ -148,8 +148,9 @@ class Pipe:
             if change := max(share - window.held_bytes, -taken):
                 window.hold(window.held_bytes + change)
                 connection.widen(self.stream_id, window.held_bytes)
-            if bandwidth.is_down_capped:
-                bandwidth.expect(taken + change, anyio.current_time())
+            credit = taken + change
+        if bandwidth.is_down_capped:
+            bandwidth.note_read(taken, credit, anyio.current_time())
         connection.consume(self.stream_id, taken)
 
     # --- to the peer ---------------------------------------------------------------------------------------

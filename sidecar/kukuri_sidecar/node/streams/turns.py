@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import anyio
 
+from kukuri_sidecar.node.peers.bandwidth import SLICE_S
 from kukuri_sidecar.node.timer_queue import TimerQueue
 
-SLICE_S = 0.05  # A turn moves what the cap allows in this time.
 # Messages and files wait for the same moment. We come this much later, and then take one turn even if they
 # have used the room, so that neither starves.
 GRACE_S = 0.02
@@ -16,7 +16,7 @@ LONGEST_WAIT_S = 1.0  # Streams trickle on while a burst is paid off, and notice
 
 
 class Turns:
-    """``cap`` returns bytes per second or 0, and ``wait_s`` how long the node is over that."""
+    """``cap`` returns bytes per second or 0, and ``wait_s`` the time until the next turn."""
 
     def __init__(
         self, cap: Callable[[], int], wait_s: Callable[[float], float], timer_queue: TimerQueue

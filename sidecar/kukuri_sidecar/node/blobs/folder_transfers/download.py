@@ -71,7 +71,7 @@ class FolderDownload(Download):
                 bare = files * SIZE_BYTES
                 while len(self._unread) <= bare and not self._broken:
                     await self._gather(bare + 1)
-                is_bare = len(self._unread) == bare and self._stream.is_ended
+                is_bare = len(self._unread) == bare and self._stream.is_read
                 sizes = []
                 for _ in range(files):
                     sizes.append(size := int.from_bytes(await self._next(SIZE_BYTES), "little"))
@@ -238,9 +238,8 @@ class FolderDownload(Download):
         with anyio.move_on_after(INTERVAL_S):
             try:
                 while len(self._unread) < size:
-                    if wait_s := bandwidth.down_wait_s(anyio.current_time()):
-                        await anyio.sleep(wait_s)
-                    if not (piece := await stream.receive()):
+                    await stream.await_turn(bandwidth)
+                    if not (piece := await stream.receive(bandwidth)):
                         raise StreamBroken(0)
                     self._unread += piece
             except StreamBroken as exc:
