@@ -36,7 +36,7 @@ BREAKS = {
     "epoch-after-ends": (Roster, "_usable_epochs", " and all(map(epoch.sees, ends))", ""),
     "epoch-counts": (Roster, "_usable_epochs", "epoch in self.counted and ", ""),
     "epoch-bound-to-past": (keyring, "commitment", ' + b"".join(parents)', ""),
-    "epochs-cease": (Group, "_usable_epoch", "if not usable:", "if len(self.roster.usable) < 99:"),
+    "epochs-cease": (Group, "_usable_epoch", "if usable else", "if len(self.roster.usable) > 98 else"),
     "no-box-for-keepers": (Group, "_readers", ' if grant.kind == "device"', ""),
     "missing-boxes": (Group, "do_chores", "self._share(self._missing_boxes())", "pass"),
     "bad-boxes": (Exchange, "_answer", "if fresh and", "if False and"),

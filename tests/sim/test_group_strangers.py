@@ -7,6 +7,7 @@ import pytest
 from peers import released
 from sim import family
 from sim.timeline import Device
+from sim.town.quiet import meet
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
@@ -73,6 +74,39 @@ async def test_members_meet_who_have_not_heard_of_each_other(town, case):
     await cem.laptop.start()
     await sleep(15)
     assert ben.laptop.neighbors(ben.topic_id) == {cem.laptop.id}
+
+
+@pytest.mark.parametrize("case", ["both hear", "one hears", "keeper leaves", "keeper is removed", "0.5.0"])
+@pytest.mark.repeated
+@in_town
+async def test_members_meet_who_were_admitted_apart_after_a_departure(town, case):
+    ada = await founder(town)
+    dan = await guest(town, ada, program=released_program(released.SEVENTH) if case == "0.5.0" else OURS)
+    await ada.call("group.set_role", endpoint_id=dan.laptop.id, role="admin")
+    eve = await guest(town, ada, "keeper" if "keeper" in case else "member")
+    if case == "one hears":
+        await dan.laptop.quit()
+    if case == "keeper is removed":
+        await ada.call("group.remove", endpoint_id=eve.laptop.id)
+    else:
+        await eve.call("topic.leave")
+    await sleep(1)
+    if case == "one hears":
+        await dan.laptop.start()
+        await meet(town, ada.topic_id, ada.laptop, dan.laptop)
+    for one in (eve, dan, ada):
+        await one.laptop.quit()
+    newcomers = []
+    for admin in (ada, dan):
+        await admin.laptop.start()
+        await sleep(2)
+        newcomers.append((await guest(town, admin)).laptop)
+        await admin.laptop.quit()
+        await newcomers[-1].quit()
+    town.skip_days(9)
+    for laptop in newcomers:
+        await laptop.start()
+    assert await town.talk([(ada.topic_id, newcomers)], 30) <= 30
 
 
 @pytest.mark.parametrize("other", ["member", "keeper", "0.5.0"])

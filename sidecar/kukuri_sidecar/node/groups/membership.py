@@ -503,6 +503,8 @@ class Membership:
                 if self.has_caught_up:
                     self.group.withdraw_outdated_links()
                 self._pump(now)
+            else:  # The next meeting may be too short for a chore.
+                self.group.mark_departures()
             self._book_chores(RETRY_S)
 
         if not self._has_chores and (self.group.has_chores() or self.group.outdated_links()):

@@ -424,10 +424,21 @@ class Group:
                 self._share({name: [device] for name in epochs if name in self.keyring.secrets})
         self.wrote()
 
+    def mark_departures(self) -> None:
+        """Make an epoch if nothing follows the departures, as later newcomers know each other only by it."""
+        if self.can_write and not self.roster.inner_landmarks:
+            with suppress(LimitReached):
+                self._new_epoch()
+                self.wrote()
+
     def has_chores(self) -> bool:
         """Return whether ``do_chores`` has something to do."""
         return self.can_write and bool(
-            self._missing_boxes() or self._unconfirmed() or self._unlinked() or self._unwanted()
+            self._missing_boxes()
+            or self._unconfirmed()
+            or self._unlinked()
+            or self._unwanted()
+            or not self.roster.inner_landmarks
         )
 
     def do_chores(self) -> None:
@@ -444,6 +455,7 @@ class Group:
                 self._as_admin(Confirm(tuple(admissions)), "confirm")
             for device in self._unlinked():
                 self._send_ticket("device", [device])
+        self.mark_departures()
         self.wrote()
 
     # --- private methods -----------------------------------------------------------------------------------
@@ -466,10 +478,11 @@ class Group:
 
     def _usable_epoch(self) -> bytes:
         usable = [one.id for one in self.roster.usable if one.id in self.keyring.secrets]
-        if not usable:
-            self._merge(own := self._require_own(), self.roster.office_of(own.person))
-            return self._as_device(self.keyring.new_epoch(self._readers(), self.rng)).id
-        return min(usable)
+        return min(usable) if usable else self._new_epoch()
+
+    def _new_epoch(self) -> bytes:
+        self._merge(own := self._require_own(), self.roster.office_of(own.person))
+        return self._as_device(self.keyring.new_epoch(self._readers(), self.rng)).id
 
     def _missing_boxes(self, among: Sequence[bytes] | None = None) -> dict[bytes, list[bytes]]:
         readers, keyring = [one for one in self._readers() if among is None or one in among], self.keyring

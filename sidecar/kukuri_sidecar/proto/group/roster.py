@@ -5,10 +5,12 @@ The package's docstring explains the words: grant, End, cut, count, decision and
 
 from __future__ import annotations
 
+from functools import cached_property
+
 from kukuri_sidecar.common_types import GroupRole
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, terms_of
 from kukuri_sidecar.proto.group.returns import missed_removals, overrules
-from kukuri_sidecar.wire.group_log import Admit, Confirm, Epoch
+from kukuri_sidecar.wire.group_log import Admit, Confirm, Create, End, Epoch
 
 
 class Roster:
@@ -155,6 +157,28 @@ class Roster:
                 if not self.counts(needed):
                     todo += needed.made
         return list(cuts)
+
+    # --- what members who have never met can show each other -----------------------------------------------
+
+    @cached_property
+    def landmarks(self) -> list[Entry]:
+        """The records that proofs are about. An Admit is none, as any stranger may get a restore's."""
+        ends = {one.id for one in self.log.entries if isinstance(one.record.body, End)}
+        return [
+            one
+            for one in self.log.entries
+            if isinstance(one.record.body, Create | Epoch)
+            or not (isinstance(one.record.body, Admit) or ends.isdisjoint(one.record.parents))
+        ]
+
+    @cached_property
+    def inner_landmarks(self) -> list[Entry]:
+        """The landmarks that are kept from every device which is out."""
+        exits = {end for one in self.log.devices if one.key not in self.active for end in self.exits_of(one)}
+        newest = max((end.index for end in exits), default=-1)
+        # A removed device can sign records itself, but those do not count.
+        later = (one for one in self.landmarks if one.index > newest and one in self.counted)
+        return [one for one in later if all(map(one.sees, exits))]
 
     # --- which epochs are safe -----------------------------------------------------------------------------
 

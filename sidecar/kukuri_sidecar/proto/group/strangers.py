@@ -12,9 +12,6 @@ from kukuri_sidecar.wire.group_log import (
     PROOFS,
     Admit,
     Confirm,
-    Create,
-    End,
-    Epoch,
     Invite,
     Request,
     Share,
@@ -41,7 +38,7 @@ def proofs_for(group: Group, peer: bytes) -> bytes:
     """Return what shows a stranger that we hold the log. Fillers hide how many removals that has."""
     if group.own is None or peer in group.log.by_key:
         return b""
-    first, *later = (one.record.signature for one in _landmarks(group.log))
+    first, *later = (one.record.signature for one in group.roster.landmarks)
     secrets = [first, *later[1 - PROOFS :]]
     secrets += [group.device.seed + first + bytes([at]) for at in range(len(secrets), PROOFS)]
     return b"".join(sorted(record_proof(one, group.device.endpoint_id, peer) for one in secrets))
@@ -80,26 +77,11 @@ def examine_referred(group: Group, device: bytes, contents: Sequence[bytes]) -> 
         _note_doubt(group, device, Doubts(_trial(group, device, contents)), is_referred=True)
 
 
-def _landmarks(log: Log) -> list[Entry]:
-    """Return the records that proofs are about. An Admit is none, as any stranger may get a restore's."""
-    ends = {one.id for one in log.entries if isinstance(one.record.body, End)}
-    return [
-        one
-        for one in log.entries
-        if isinstance(one.record.body, Create | Epoch)
-        or not (isinstance(one.record.body, Admit) or ends.isdisjoint(one.record.parents))
-    ]
-
-
 def _is_insider(group: Group, peer: bytes, proofs: bytes) -> bool:
     """Return whether the peer holds a record that was kept from every device which we know to be out."""
-    log, roster = group.log, group.roster
-    exits = {end for one in log.devices if one.key not in roster.active for end in roster.exits_of(one)}
+    own_id = group.device.endpoint_id
     return any(
-        # A removed device can sign records itself, but those do not count.
-        one in roster.counted and one not in exits and all(map(one.sees, exits))
-        for one in _landmarks(log)
-        if record_proof(one.record.signature, peer, group.device.endpoint_id) in proofs
+        record_proof(one.record.signature, peer, own_id) in proofs for one in group.roster.inner_landmarks
     )
 
 
