@@ -24,6 +24,7 @@ from kukuri_sidecar.node.insight.insight import Insight
 from kukuri_sidecar.node.live_config import LiveConfig
 from kukuri_sidecar.node.peers.bootstrap import BootstrapDialer
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.peers.third_party_addresses import server_may_dial
 from kukuri_sidecar.node.persistence.persistence import Autosave, Restorer
 from kukuri_sidecar.node.persistence.startup_state import StartupState
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
@@ -89,6 +90,10 @@ class Node:
         self.local = local = add(LocalEndpoint(context, endpoint, dht, self.home))
         peers.absences.home_relay = lambda: self.home.url
         transport.relays.may_reach = peers.may_reach_relay
+        if state.is_server:
+            peers.book.may_dial = lambda ip, place: server_may_dial(
+                ip, place, local.addresses, context.config
+            )
         peers.on_punching.connect(add(AddressDiscovery(context, endpoint, self.home, local)).refresh)
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))

@@ -46,6 +46,7 @@ class NodeOptions:
     config: Layer = field(default_factory=dict)
     bundle: ConfigFile | None = None
     defaults: Layer = field(default_factory=dict)
+    is_server: bool = False  # True for a ``serve`` command.
 
 
 def open_profile(options: NodeOptions) -> Profile | None:
@@ -127,6 +128,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         saved_topics=saved_topics,
         traces=traces,
         kept=tuple(dict.fromkeys(kept)),
+        is_server=options.is_server,
     )
 
 

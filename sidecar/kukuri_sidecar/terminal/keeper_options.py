@@ -47,7 +47,11 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.max_topics is not None:
         config["limits"] = {"topics": arguments.max_topics}
     options = NodeOptions(
-        Path(profile_path(arguments.data_dir)), config=config, bundle=bundle, defaults=DEFAULTS
+        Path(profile_path(arguments.data_dir)),
+        config=config,
+        bundle=bundle,
+        defaults=DEFAULTS,
+        is_server=True,
     )
     return run_keeper(arguments, options, given, overrides, make_runner)
 

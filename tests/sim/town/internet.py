@@ -44,7 +44,7 @@ class Router:
     """The router of one laptop. It forgets flows when Linux would, and counts the bytes on its line.
 
     A ``cone`` keeps ports, a ``symmetric`` one takes a new port for each destination, an ``open`` one lets
-    everybody in, and ``no UDP`` passes only TCP.
+    everybody in, and ``no UDP`` passes only TCP. With ``none``, the laptop itself has the public address.
     """
 
     def __init__(self, internet, kind, line=UNLIMITED):
@@ -52,6 +52,7 @@ class Router:
         self.is_up = True
         self.ip = None
         self.bytes = Counter()  # by cause
+        self.private_targets = set()  # The private IP addresses to which the laptop has sent.
         self.restart()
         self.lan = f"192.168.{internet.count % 256}"
         self.up, self.down = Way(internet.rng), Way(internet.rng)
@@ -82,7 +83,9 @@ class Router:
                 port = self._ports.setdefault((port, to), 1024 + len(self._ports))
             self._sockets[port] = socket
             self._passes(port, to, is_out=True)
-            if not to[0].startswith("192.168."):
+            if to[0].startswith("192.168."):
+                self.private_targets.add(to[0])
+            else:
                 self._cross(self.up, self.internet.carry, data, self, (self.ip, port), to)
 
     def receive(self, data, source, port, cause):
@@ -106,7 +109,7 @@ class Router:
         now, flow = self.internet.loop.now, self._flows.get((port, other))
         if flow is None or now >= flow.until:
             if not is_out:
-                return self.kind == "open"
+                return self.kind in ("open", "none")
             flow = self._flows[port, other] = Flow(now)
         flow.is_answered |= not is_out
         is_stream = flow.is_answered and now > flow.began + STREAM_AFTER_S

@@ -54,6 +54,7 @@ class Laptop:
         self.town, self.program, self.config, self.ahead_s = town, program, config, ahead_s
         self.router = Router(town.internet, router)
         self.sidecar = None
+        self.options = {}  # Further fields of ``NodeOptions``.
         self.events = []
         self.resolved = []  # The host names that it has looked up.
         self._seed = town.rng.randbytes(32)
@@ -64,7 +65,7 @@ class Laptop:
 
     @property
     def ip(self):
-        return f"{self.router.lan}.2"
+        return self.router.ip if self.router.kind == "none" else f"{self.router.lan}.2"
 
     @property
     def unix_s(self):
@@ -83,7 +84,7 @@ class Laptop:
     async def start(self):
         self.sidecar = sidecar = Sidecar(self)
         options = self.program.module("node.startup").NodeOptions(
-            data_dir=self._profile, secret_key_seed=self._seed, config=self.config
+            data_dir=self._profile, secret_key_seed=self._seed, config=self.config, **self.options
         )
         with self._running():
             sidecar.node = await self.program.module("node.node").Node.open(options, self.events.append)

@@ -24,7 +24,7 @@ from kukuri_sidecar.node.peers.dial_backoff import DialBackoff
 from kukuri_sidecar.node.peers.nudges import MAX_NUDGED, Nudges, Place
 from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
 from kukuri_sidecar.node.service import Fill, NodeContext, Signal
-from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -125,6 +125,9 @@ class Absences:
         if proof := self._book.proof(endpoint_id):
             places = {host: named_for_s for host in named if not (may_call and is_ip_literal(host))}
             places[proof[0]] = NUDGE_FOR_S - max(0, self._context.wall_ms() - proof[1]) / 1000
+        places = {
+            one: for_s for one, for_s in places.items() if self._book.may_dial(one.host, HostPort(*one))
+        }
         # Up to 0.3.0, a sidecar may wake believing that it is still connected, and then never calls.
         relay_for_s = ASLEEP_FOR_S - (now - peer.vanished_at)
         urls = self._book.relays(endpoint_id)

@@ -6,7 +6,7 @@ Addresses are only hints. The handshake authenticates the peer, so a wrong addre
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from msgspec import Struct, field
 
@@ -66,6 +66,8 @@ class AddressBook:
         self._untrusted: dict[EndpointId, None] = {}
         # Counts the peers that discovery found; a peer that is evicted and found again counts twice.
         self.discovered = 0
+        # Gets a host, and the address or relay URL that has led to it.
+        self.may_dial: Callable[[str, HostPort | str], bool] = lambda _host, _place: True
 
     def learn(
         self,
@@ -126,14 +128,14 @@ class AddressBook:
         return (entry.proven, entry.proven_ms) if entry and entry.proven else None
 
     def hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
-        """Return the peer's addresses without duplicates, starting with the one that worked most recently."""
+        """Return the peer's addresses that we may dial, starting with the one that worked most recently."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return ()
         places = dict.fromkeys([entry.proven] if entry.proven else [])
         for hosts in entry.by_origin.values():
             places |= dict.fromkeys(hosts)
-        return tuple(places)
+        return tuple(place for place in places if self.may_dial(place.host, place))
 
     def relays(self, endpoint_id: EndpointId) -> tuple[str, ...]:
         """Return the relays through which the peer may be reachable, without duplicates."""

@@ -52,3 +52,4 @@ class StartupState(Struct, frozen=True, kw_only=True):
     transient_topics: frozenset[str] = frozenset()
     wanted: tuple[EndpointId, ...] = ()  # peers that the application asked to connect to in this run
     kept: tuple[EndpointId, ...] = ()  # peers that the application asked us to dial after every restart
+    is_server: bool = False
