@@ -1,6 +1,7 @@
 """How long a node waits for a sealed file."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import anyio
 import pytest
@@ -12,12 +13,12 @@ pytestmark = pytest.mark.anyio
 
 
 def sending(bytes_per_s):
-    async def receive():
+    async def receive(_bandwidth):
         await anyio.sleep(10)
         return bytes(10 * bytes_per_s)
 
-    peers = SimpleNamespace(links=SimpleNamespace(bandwidth=SimpleNamespace(down_wait_s=lambda _: 0)))
-    return Answer(peers, SimpleNamespace(connection=None, receive=receive))
+    peers = SimpleNamespace(links=SimpleNamespace(bandwidth=None))
+    return Answer(peers, SimpleNamespace(connection=None, receive=receive, await_turn=AsyncMock()))
 
 
 async def test_a_slow_peer_is_waited_for_and_a_trickling_one_is_not():
