@@ -52,8 +52,10 @@ def test_after_any_departures_newcomers_meet_and_those_who_went_learn_nothing(st
         for admin in rng.sample(admins, rng.randrange(3)):
             admin.do_chores()
     talk(ada, dan)
-    for admin in rng.sample(admins, rng.randint(1, 2)):
+    for admin in rng.sample(admins, 2):
         admin.do_chores()
+        if rng.random() < 0.5:
+            talk(ada, dan)
     talk(ada, dan)
     assert not ada.has_chores()
     assert not dan.has_chores()
