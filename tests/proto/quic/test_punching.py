@@ -60,6 +60,15 @@ def test_answers_that_nobody_asked_for_ping_nobody() -> None:
     assert ours.answered(1, HERE, 0.0) == []
 
 
+def test_an_answer_that_has_waited_behind_a_transfer_counts() -> None:
+    ours = Punching()
+    for _ in range(MAX_UNANSWERED):
+        ours.begin(0.0)
+    play(ours, 0.0)
+    assert ours.answered(MAX_UNANSWERED, THERE, 4.0) == [PunchPing(THERE)]
+    assert ours.begin(5.0)
+
+
 def test_who_is_nowhere_is_expected_from_anywhere() -> None:
     """Its router uses a separate port per destination, which is unknown until its ping arrives."""
     ours = Punching()

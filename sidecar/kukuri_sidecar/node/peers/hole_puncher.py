@@ -49,15 +49,21 @@ class HolePuncher:
         self._queried: dict[Connection, None] = {}
         # Key: a peer. Value: our public address as that peer sees it.
         self._seen: dict[EndpointId, SocketAddr] = {}
+        self.is_on = False
         self.configure(config)
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration."""
+        was_on = self.is_on
         self.is_on = config.relay.mode == "fallback" and config.gossip.announce_capabilities
         if not self.is_on:
             for connection in list(self._punchings):
                 connection.stop_probing()
                 self.end(connection)
+        elif not was_on:  # Those who dialled us may have given up asking.
+            callers = {one.peer: one for one in self.connections() if one.inbound and one.path == "relay"}
+            self._punchings = {one: Punching() for one in callers.values() if not one.is_iroh}
+            self._restart()
 
     def begin(self, connection: Connection) -> None:
         """Look for a direct path to a peer that we dialled through a relay."""
@@ -122,6 +128,7 @@ class HolePuncher:
                     connection, punching.asked(message.number, self._allowed(message.addresses, now), now)
                 )
             else:
+                punching.invited()
                 self.begin(connection)
 
     def _punching(self, connection: Connection) -> Punching:
@@ -144,7 +151,9 @@ class HolePuncher:
                 case SendAddresses():
                     self._say(connection, step)
                 case PunchPing(addresses):
-                    connection.try_addresses(addresses, is_mutual=True)
+                    # These pings replace the running trials, which must not lose an address that works.
+                    in_use = (one.address for one in self.connections() if one.peer == connection.peer)
+                    connection.try_addresses([*filter(None, in_use), *addresses], is_mutual=True)
         if punching := self._punchings.get(connection):
             self._timer_queue.set(
                 (self, connection),

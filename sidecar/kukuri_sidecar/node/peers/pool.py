@@ -187,8 +187,7 @@ class PeerPool(Service):
 
         def established(connection: Connection) -> ConnectionUser:
             self.leases.watch(endpoint_id, alpn)
-            if connection.path == "relay" and self._config.relay.mode == "fallback":
-                self._upgrades.leave_relay(connection)
+            self._upgrades.established(connection)
             return handler(connection)
 
         self._require_dialable(endpoint_id)
@@ -202,10 +201,6 @@ class PeerPool(Service):
     def outlast_outages(self, is_meant: Callable[[str], bool]) -> None:
         """Choose the ALPNs whose new connections wait out an outage, as their streams cannot be resumed."""
         self._endpoint.choose_lasting(is_meant)
-
-    async def tend_path(self, connection: Connection) -> None:
-        """Keep a long-lived connection of ``open`` on the best path, until it closes."""
-        await self._upgrades.tend(connection)
 
     def has_open(self, endpoint_id: EndpointId, alpn: str) -> bool:
         """Return whether ``open`` needs no dial."""
@@ -416,8 +411,8 @@ class PeerPool(Service):
                 for host in fresh if self._config.relay.mode != "only" else ():
                     dial.add(host, is_trusted=self.book.is_vouched_for(hint.endpoint_id, host))
                 dial.add_relays(fresh_relays)
-            if peer.connections:
-                self._upgrades.look(hint.endpoint_id, peer, at_once=True)
+            if peer.connections or peer.leases:
+                self._upgrades.upgrade(hint.endpoint_id)
         if peer and peer.connections and origin in ("ticket", "bootstrap"):
             self._doubt(peer, hint.hosts)
         return bool(fresh or fresh_relays)
@@ -773,6 +768,8 @@ class PeerPool(Service):
         peer = self._peers.get(connection.peer)
         if connection.address:
             self._punches.end(connection)
+            if not connection.inbound:  # The peer's other connections can follow now.
+                self._upgrades.upgrade(connection.peer, at_once=False)
         if peer is None or connection not in peer.connections:
             return
         if address := connection.address:

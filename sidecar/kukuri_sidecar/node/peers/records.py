@@ -45,8 +45,8 @@ class PeerRecord(Struct):
     connected_ms: int | None = None
     # The path that we last reported to the application: "direct" or "relay". It is None while disconnected.
     path: str | None = None
-    looks: int = 0  # Counts the attempts to find a better path. The backoff grows with this count.
-    look_at: float = -inf  # Earliest monotonic time of the next attempt to find a better path.
+    looks: int = 0  # Counts the direct dials to replace a relayed connection, for their backoff.
+    look_at: float = -inf  # Earliest monotonic time of the next such dial.
     # True if the host application asked for this peer, False if only gossip needs it.
     is_for_host: bool = False
     is_kept: bool = False  # If True, the peer is dialled again after a restart.

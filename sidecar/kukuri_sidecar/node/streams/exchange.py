@@ -216,7 +216,6 @@ class Exchange:
 
     async def _dial(self, pipe: Pipe, forward: Forward) -> None:
         def established(connection: Connection) -> Hub:
-            self._tasks.start_soon(self._peers.tend_path, connection)
             return self._hub(connection, None)
 
         if pipe.is_over:

@@ -49,7 +49,7 @@ class FullPackets:
         self._trial_at = -inf
 
     def tried(self, number: int, address: Address | None, now: float, answer_s: float) -> None:
-        """Await the ACK of a padded packet. ``address`` is None for the path in use."""
+        """Await the ACK of a trial. ``address`` is None for the path in use."""
         self._awaited[number], self.is_watching = (address, now + QUICK_TRIALS * answer_s + 1), True
         if len(self._awaited) > MAX_AWAITED:
             del self._awaited[next(iter(self._awaited))]

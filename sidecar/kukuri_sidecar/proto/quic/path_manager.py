@@ -88,7 +88,7 @@ class PathManager:
             self.dial.answered(address, now)
 
     def take_proven(self) -> None:
-        """Migrate to the address whose padded trial has arrived."""
+        """Migrate to the address whose trial has arrived."""
         address, self._quic.full.proven = self._quic.full.proven, None
         if self.dial is not None and address and self.dial.is_sought(address):
             self._move(self.dial, address)
@@ -123,6 +123,9 @@ class PathManager:
                 datagrams.append((self._padded(address, now), address))
             else:
                 frames = KNOCK if dial and not self._needs_no_trial(address) else PING
+                if dial and frames == PING:
+                    # A busy direct path overtakes a ping through the relay, and then carries its ACK.
+                    quic.full.tried(quic.packets_sent, address, now, quic.recent_rtt_s)
                 datagrams.append((quic.untracked_packet(frames, is_padded=False), address))
         return datagrams
 

@@ -113,12 +113,17 @@ class Punching:
 
     def answered(self, number: int, addresses: Sequence[SocketAddr], now: float) -> list[Step]:
         """Handle the reply to our hole punching request by starting to ping the peer's ``addresses``."""
-        if number != self._number or self._ask_at == inf:
+        # Behind a transfer the answer may come long after the last request, and still counts.
+        if number != self._number or not self._asks:
             return []
         self.is_mutual = True
-        self._unanswered = 0
+        self._unanswered = self._asks = 0
         self._ask_at = inf
         return self._begin_pings(addresses, now)
+
+    def invited(self) -> None:
+        """Note that the peer wants an attempt, although it may have ignored earlier ones."""
+        self._unanswered = 0
 
     def deadline(self) -> float:
         """Return when ``on_deadline`` must run."""
