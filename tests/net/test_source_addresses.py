@@ -62,6 +62,60 @@ def test_answers_come_from_the_dialled_address_while_it_exists(is_v6):
             assert server._can_segment == could_segment
 
 
+@pytest.mark.net
+@needs_lab
+@pytest.mark.parametrize(
+    ("cable", "vpn"),
+    [
+        ("10.201.1.2/16", "10.201.1.3/32"),
+        ("10.201.1.2/22", "10.201.1.3/24"),
+        ("fd00:201::1:2/128 nodad", "fd00:201:0:1::1:3/64 nodad"),
+    ],
+    ids=["the same network", "the peer's network", "IPv6"],
+)
+def test_the_source_stays_when_a_cable_is_plugged_in_but_follows_a_vpn(monkeypatch, cable, vpn):
+    monkeypatch.setattr(source_addresses, "monotonic", lambda: now)
+    now, is_v6 = 0, ":" in cable
+    with lab() as net:
+        host, other = net.host(), net.host()
+        wifi = host.address_v6 if is_v6 else host.address
+        with (
+            other.udp(is_v6=is_v6) as client,
+            inside(host.name),
+            closing(UdpSocket(SocketAddr("::", 0) if is_v6 else ANY, UdpCounters())) as server,
+        ):
+
+            def route_from(entry):
+                new, peer = entry.partition("/")[0], client.getsockname()[0]
+                host.ip(f"addr add {entry} dev eth0", f"route replace {peer} dev eth0 src {new}")
+                return new
+
+            dial(client, server, wifi)
+            route_from(cable)
+            for count in (1, 3):
+                assert sources(server, client, count) == {wifi}
+                now += 1
+            tunnel = route_from(vpn)
+            for count in (1, 3):
+                dial(client, server, wifi)
+                assert sources(server, client, count) == {tunnel}
+                now += 1
+
+
+def test_a_flood_asks_the_routes_once_a_second(monkeypatch):
+    asked, routed_source = [], source_addresses._routed_source
+    monkeypatch.setattr(source_addresses, "monotonic", lambda: now)
+    monkeypatch.setattr(
+        source_addresses, "_routed_source", lambda *to: asked.append(now) or routed_source(*to)
+    )
+    with closing(UdpSocket(ANY, UdpCounters())) as server, new_client() as client:
+        for step in range(150):
+            now = step / 50
+            dial(client, server, FIRST)
+            assert sources(server, client) == {FIRST}
+    assert asked == [0, 1, 2]
+
+
 @pytest.mark.parametrize(("most", "source"), [(1, FIRST), (2, SECOND), (3, SECOND)])
 def test_a_full_table_forgets_a_peer_until_it_sends_again(monkeypatch, most, source):
     monkeypatch.setattr(source_addresses, "MAX_PEERS", most)

@@ -256,7 +256,7 @@ class UdpSocket:
         if is_segmented and sys.platform == "linux":
             segment = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_BYTES.pack(len(run[0])))]
             try:
-                self._send_from_dialled(run, segment, address)
+                self._send_from(self._sources.pinned(address), run, segment, address)
             except OSError as exc:
                 if exc.errno not in _CANNOT_SEGMENT:
                     return self._dropped(len(run), exc, address)
@@ -271,11 +271,12 @@ class UdpSocket:
             self._can_segment = False  # Only GSO was refused, so send datagrams singly from now on.
         return failure
 
-    def _send_from_dialled(self, run: list[bytes], ancillary: list[Ancillary], address: Address) -> None:
+    def _send_from(
+        self, source: Ancillary | None, run: list[bytes], ancillary: list[Ancillary], address: Address
+    ) -> None:
         """Send from the address that the peer has dialled, or from any if that one is gone."""
         if sys.platform == "win32":
             raise NotImplementedError
-        source = self._sources.pinned(address)
         try:
             self._socket.sendmsg(run, [*ancillary, source] if source else ancillary, 0, address)
         except OSError as exc:
@@ -296,8 +297,8 @@ class UdpSocket:
     def send(self, data: bytes, address: Address) -> int:
         """Send one datagram; return 0 or the errno. The datagram is dropped if the send buffer is full."""
         try:
-            if self._sources.pins and address in self._sources.pins:
-                self._send_from_dialled([data], [], address)
+            if source := self._sources.pinned(address):
+                self._send_from(source, [data], [], address)
             else:
                 self._socket.sendto(data, address)
         except OSError as exc:
