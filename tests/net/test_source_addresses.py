@@ -1,6 +1,7 @@
 """A host with two addresses answers from the one that was dialled."""
 
 import socket
+import subprocess
 import sys
 from contextlib import closing
 from select import select
@@ -54,6 +55,9 @@ def test_answers_come_from_the_dialled_address_while_it_exists(is_v6):
             could_segment = server._can_segment
             for count in (1, 3):
                 host.ip(f"addr add {entry}" + (" nodad preferred_lft 0" if is_v6 else ""))
+                # The kernel installs an IPv6 address a moment later.
+                local = ["ip", "-n", host.name, "route", "get", second]
+                assert any(subprocess.check_output(local).startswith(b"local") for _ in range(1_000))
                 for dialled in (second, first, second):
                     dial(client, server, dialled)
                     assert sources(server, client, count) == {dialled}
