@@ -62,7 +62,7 @@ def test_pings_measure_and_their_absence_ends_it(served: RelayClient) -> None:
     assert served.receive(wire.encode_pong(b"whatever"), now) == []
     assert served.receive(wire.encode_pong(ping[1:]), now) == [Answered(0.25)]
     served.on_deadline(served.deadline())
-    assert served.deadline() == now + PING_S + PONG_S
+    assert served.deadline() == 1.0 + 2 * PING_S + PONG_S
     with pytest.raises(RelayEnded, match="silent"):
         served.on_deadline(served.deadline())
 

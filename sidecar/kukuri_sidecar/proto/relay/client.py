@@ -103,7 +103,8 @@ class RelayClient:
             case wire.RelayPong():
                 if frame.data != self._ping:
                     return []
-                self._ping, self._due, self.has_answered = None, now + PING_S, True
+                # Counted from the ping, as iroh-relay pings after 16 s of silence and allows no slow pong.
+                self._ping, self._due, self.has_answered = None, max(now, self._pinged_at + PING_S), True
                 self._rtt_s, self._pong_s = now - self._pinged_at, PONG_S
                 return [Answered(self._rtt_s)]
             case wire.Restarting():
