@@ -110,10 +110,6 @@ test-long test-all: FOR_TESTS += .cache/runtimes/.ready released
 test-long test-all: EXAMPLES = --all-examples
 # After its set-up, make test needs neither git history nor a registry, so it refuses releases and downloads.
 test: OFFLINE = KUKURI_TEST_NO_RELEASES=1 PIP_NO_INDEX=1 UV_OFFLINE=1 npm_config_offline=true
-IN_PARALLEL = -n $(WORKERS) $(BY_FILE)
-ifeq ($(shell uname),Linux)
-test: IN_PARALLEL = -p kits.forked_workers --forks $(WORKERS) -o faulthandler_timeout=590
-endif
 STAGE = $(OFFLINE) $(PY) -m pytest -q -rfE --produced=.cache/produced $(EXAMPLES)
 test test-long test-all: $(CAN_TEST)
 	@build/need.sh node $(if $(filter-out test,$@),chromium links)
@@ -123,7 +119,7 @@ ifdef ARGS
 else
 	@rm -rf .cache/produced
 	@code=0; \
-	$(STAGE) -m "$(CHOSEN) and not alone and not (node and long)" $(IN_PARALLEL) || code=1; \
+	$(STAGE) -m "$(CHOSEN) and not alone and not (node and long)" -n $(WORKERS) $(BY_FILE) || code=1; \
 	$(if $(filter-out test,$@),$(STAGE) -m "node and long" -n 3 $(BY_FILE) --ignore-glob='*.py' || code=1;) \
 	$(STAGE) -m "$(CHOSEN) and alone" $$(grep -rl --include='test_*.py' mark.alone tests | sort) || code=1; \
 	$(PY) tests/guards/summary.py .cache/produced && exit $$code
