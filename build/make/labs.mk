@@ -114,3 +114,6 @@ sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core 
 
 mutants: $(CAN_TEST) ## [ONLY="backup freed"]: put faults into the sidecar and the clients: does make test notice each?
 	PYTHONPATH=tests $(PY) -m mutants.report $(ONLY)
+
+guards: $(CAN_TEST) ## [ARGS="node/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in make test
+	PYTHONPATH=tests $(PY) -m mutants.guards $(ARGS)

@@ -56,9 +56,9 @@ class Copy:
             elif path.name not in ("dist", ".git"):
                 (shutil.copy if path.is_file() else os.symlink)(path, root / path.name)
 
-    def first_failure(self, tests: str) -> str | None:
+    def first_failure(self, tests: str | list[str]) -> str | None:
         line = [sys.executable, "-m", "pytest", "-qx", "--tb=no", "-rfE", "-p", "no:cacheprovider"]
-        line += ["-m", OF_MAKE_TEST, *arguments_of(tests)]
+        line += ["-m", OF_MAKE_TEST, *(arguments_of(tests) if isinstance(tests, str) else tests)]
         env = os.environ | {"PYTHONPATH": str(self._root / "sidecar"), "PYTHONDONTWRITEBYTECODE": ""}
         env |= {"KUKURI_TEST_GUARD": "1"}
         env.pop("KUKURI_SIDECAR_BIN", None)
