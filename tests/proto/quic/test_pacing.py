@@ -27,7 +27,7 @@ def test_a_slow_handshake_does_not_slow_down_what_follows() -> None:
     assert most <= 250_000
 
 
-@pytest.mark.parametrize("passes_every_s", [0.001, BATCH_INTERVAL_S, 2 * BATCH_INTERVAL_S])
+@pytest.mark.parametrize("passes_every_s", [0.001, BATCH_INTERVAL_S, 2 * BATCH_INTERVAL_S, 0.04])
 def test_who_works_in_beats_sends_as_much_as_who_always_does(passes_every_s: float) -> None:
     pacer = Pacer(BandwidthModel(max_datagram_size=PACKET_BYTES), max_datagram_size=PACKET_BYTES)
     now, window, rtt_s, sent = 1.0, 200 * PACKET_BYTES, 0.02, 0
@@ -36,5 +36,6 @@ def test_who_works_in_beats_sends_as_much_as_who_always_does(passes_every_s: flo
         now += passes_every_s
         packets = pacer.packets_now(now)
         pacer.spend(packets)
+        assert pacer.next_send_time(now) > now
         sent += packets * PACKET_BYTES
     assert sent == pytest.approx(RATE_GAIN * window / rtt_s, rel=0.1)

@@ -80,6 +80,16 @@ class BandwidthModel(QuicCongestionControl):
         self._start_up(0.0)
         self._start_round(-inf, -inf, 0.0)
 
+    def _start_up(self, bandwidth: float) -> None:
+        self._startup_rounds, self._plateau = STARTUP_ROUNDS, bandwidth
+        self._cycle, self.pace_bytes_per_s = 0, inf
+
+    def _start_round(self, now: float, sent_at: float, rtt_s: float) -> None:
+        self._round_start, self._round_sent_at = now, sent_at
+        self._lowest_s, self._highest_s, self._fall_s = inf, rtt_s, 0.0  # of this round's RTTs
+        self._acked = self._lost = 0
+        self._was_full = False
+
     @property
     def rtt_s(self) -> float:
         """The RTT used to size the window: the minimum RTT plus the peer's assumed ACK delay."""
@@ -229,16 +239,6 @@ class BandwidthModel(QuicCongestionControl):
         # A drain leaves a packet of each of our connections in flight, and those take long on a slow line.
         ours_s = min(self._packet / bandwidth, self._min_rtt.lowest_s) / 2
         return RIVALRY * self._min_rtt.others_s - ours_s
-
-    def _start_up(self, bandwidth: float) -> None:
-        self._startup_rounds, self._plateau = STARTUP_ROUNDS, bandwidth
-        self._cycle, self.pace_bytes_per_s = 0, inf
-
-    def _start_round(self, now: float, sent_at: float, rtt_s: float) -> None:
-        self._round_start, self._round_sent_at = now, sent_at
-        self._lowest_s, self._highest_s, self._fall_s = inf, rtt_s, 0.0  # of this round's RTTs
-        self._acked = self._lost = 0
-        self._was_full = False
 
 
 def register() -> None:
