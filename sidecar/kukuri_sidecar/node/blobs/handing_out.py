@@ -82,7 +82,8 @@ async def copy_of(
 
 def _copy_file(data: Path, copy: Path) -> None:
     require_space(copy.parent, data.stat().st_size)
-    with data.open("rb") as source, copy.open("wb") as file:
+    # "wb" would truncate the empty file, which ext4 then writes out at once and is slow to delete.
+    with data.open("rb") as source, copy.open("ab") as file:
         while piece := source.read(STEP_BYTES):
             from_thread.check_cancelled()
             file.write(piece)
