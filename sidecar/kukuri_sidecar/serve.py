@@ -313,9 +313,7 @@ async def _keep(
         is_watched &= log == LogConfig()
         if not is_watched:
             logs.follow(log.level, log.format, log.modules)
-        node.room_files.keeper_bytes = arguments.files
-        node.disk.writer.serve_keeper()
-        keeper = Keeper(node, overrides, partial(_say, logs) if is_watched else None)
+        keeper = Keeper(node, overrides, arguments.files, partial(_say, logs) if is_watched else None)
         # A thousand topics take long to join, and a SIGTERM must not wait for that.
         with anyio.CancelScope() as scope:
             ending = asyncio.create_task(has_ended.wait())

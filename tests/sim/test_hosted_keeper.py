@@ -4,16 +4,10 @@ from asyncio import sleep
 
 import pytest
 
-from kukuri_sidecar.node.servers.keeper import Keeper, invited
+from sim.town.keeper import serve
 from sim.town.quiet import found, meet
 from sim.town.stories import SOON_S
 from sim.town.town import in_town
-
-
-async def serve(laptop, invitation):
-    await laptop.start()
-    with laptop._running():
-        assert not await Keeper(laptop.sidecar.node, {}).keep([invited("line 1", invitation)])
 
 
 @pytest.mark.parametrize("case", ["hosted", "at home", "configured", "no server"])

@@ -35,8 +35,8 @@ class Sidecar(Process):
     async def run(self, task_status):
         try:
             with self.scope:
-                async with anyio.create_task_group() as tasks:
-                    await tasks.start(self.node.run)
+                async with anyio.create_task_group() as self.tasks:
+                    await self.tasks.start(self.node.run)
                     task_status.started()
                     self._tick()
         finally:
@@ -56,6 +56,7 @@ class Laptop:
         self.sidecar = None
         self.options = {}  # Further fields of ``NodeOptions``.
         self.events = []
+        self.on_event = lambda event: None
         self.resolved = []  # The host names that it has looked up.
         self._seed = town.rng.randbytes(32)
         key = program.module("wire.keys").SecretKey(self._seed).endpoint_id
@@ -87,7 +88,7 @@ class Laptop:
             data_dir=self._profile, secret_key_seed=self._seed, config=self.config, **self.options
         )
         with self._running():
-            sidecar.node = await self.program.module("node.node").Node.open(options, self.events.append)
+            sidecar.node = await self.program.module("node.node").Node.open(options, self._emit)
             await self.town.tasks.start(sidecar.run)
         return self
 
@@ -122,8 +123,9 @@ class Laptop:
     # --- the host ----------------------------------------------------------------------------------------
 
     async def call(self, method, **params):
-        server = SimpleNamespace(node=self.sidecar.node, has_node=True, emit=self.events.append)
+        server = SimpleNamespace(node=self.sidecar.node, has_node=True, emit=self._emit)
         server.configure = server.node.live_config.apply
+        server.feed = SimpleNamespace(missed_of=lambda topic_id: 0)  # ``events`` loses none.
         call = self.program.module("rpc.call").Call(server, 1)
         with self._running():
             result = self.program.module("rpc.methods").contract()[method](call, params)
@@ -149,6 +151,10 @@ class Laptop:
         """Return their ids without a call, as a call of the host may end a back-off."""
         topic = self.sidecar.node.topics.find(bytes.fromhex(topic_id))
         return {peer.hex() for peer in topic.join.neighbors}
+
+    def _emit(self, event):
+        self.events.append(event)
+        self.on_event(event)
 
     @contextmanager
     def _running(self):

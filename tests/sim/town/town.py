@@ -60,6 +60,11 @@ class Town:
         if program not in self._programs:
             self._programs.append(program)
             system.install(self._patch, self, program)
+        self.laptops.append(laptop := Laptop(self, program, self.config(config), router, ahead_s))
+        laptop.router.set_line(line)
+        return laptop
+
+    def config(self, changes):
         merged = {
             "enable_dns": False,
             "enable_local": False,
@@ -68,11 +73,9 @@ class Town:
             "dht": {"bootstrap_nodes": self.dht.bootstrap},
             "net": {"port_mapping": False, "bind_v6": None},
         }
-        for name, value in (config or {}).items():
+        for name, value in (changes or {}).items():
             merged[name] = merged.get(name, {}) | value if isinstance(value, dict) else value
-        self.laptops.append(laptop := Laptop(self, program, merged, router, ahead_s))
-        laptop.router.set_line(line)
-        return laptop
+        return merged
 
     def new_room(self):
         """Return the params that join a new private room."""

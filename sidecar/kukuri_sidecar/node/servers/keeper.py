@@ -144,10 +144,15 @@ class Keeper:
     """
 
     def __init__(
-        self, node: Node, overrides: Mapping[str, int], say: Callable[[str], None] | None = None
+        self,
+        node: Node,
+        overrides: Mapping[str, int],
+        files_bytes: int | None = None,
+        say: Callable[[str], None] | None = None,
     ) -> None:
         """``overrides`` are fields of ``history`` for all topics. Raises InvalidConfig.
 
+        ``files_bytes`` is the quota for the files of all topics; without it none are kept.
         ``say`` tells a person, in place of the log, whether groups have let this keeper in.
         """
         if any(topic.access == "private" for topic in node.topics.list(None)):
@@ -160,6 +165,8 @@ class Keeper:
         self._joined: dict[TopicId, list[KeptTopic]] = {}
         self._labels: dict[TopicId, str] = {}  # A joined topic's line may have moved since.
         self._told: dict[TopicId, Standing] = {}
+        node.room_files.keeper_bytes = files_bytes
+        node.disk.writer.serve_keeper()
         node.topics.parts[Place.WATCHING] = partial(_StandingWatch, tell=self._tell_standing)
 
     @property

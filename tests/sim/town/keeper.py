@@ -1,0 +1,75 @@
+"""Runs `serve keeper` on a laptop: all of it but the command line, the signals and the line of JSON."""
+
+import os
+from asyncio import sleep
+from contextlib import asynccontextmanager
+from io import BytesIO
+from types import SimpleNamespace
+
+from kukuri_sidecar.node.servers.keeper import Keeper, check_overrides, named
+from kukuri_sidecar.serve import _follow_changes, _say
+from kukuri_sidecar.terminal.keeper_options import DEFAULTS
+from kukuri_sidecar.terminal.keeper_topics import POLL_S, GivenTopics
+from sim.town.host import machine
+
+
+class Served:
+    """A keeper as its operator knows it: by the file of invitations and by what it says."""
+
+    def __init__(self, laptop):
+        self.laptop, self.endpoint_id = laptop, laptop.id
+        self.file = laptop.town.new_folder() / "invitations"
+        self._logs = SimpleNamespace(stderr=BytesIO())
+
+    @property
+    def address(self):
+        return f"{self.endpoint_id}@{self.laptop.sidecar.node.local.addresses()[0]}"
+
+    @property
+    def topic_ids(self):
+        return [one.hex() for one in self._keeper.topic_ids]
+
+    @property
+    def said(self):
+        return self._logs.stderr.getvalue().decode()
+
+    async def give(self, *lines):
+        """Rewrite the file, and wait until the keeper has read it."""
+        self._write(lines)
+        await sleep(3 * POLL_S)
+
+    def _write(self, lines):
+        self.file.write_text("\n".join(lines))
+        os.utime(self.file, (self.laptop.unix_s,) * 2)  # The real clock may not have moved.
+
+    def _say(self, text):
+        _say(self._logs, text)
+
+    async def _begin(self, lines, topics, files_bytes, overrides):
+        check_overrides(overrides)
+        self._write(lines)
+        given, sidecar = GivenTopics(str(self.file), [*map(named, topics)]), self.laptop.sidecar
+        self._keeper = Keeper(sidecar.node, overrides, files_bytes, self._say)
+        for problem in (*given.problems, *await self._keeper.keep(given.topics)):
+            self._say(problem)
+        sidecar.tasks.start_soon(_follow_changes, self._keeper, given, self._logs)
+
+
+async def serve(laptop, *lines, topics=(), files_bytes=None, **overrides):
+    """Start a laptop as the keeper of these invitations, until it quits or is killed. Raises InvalidConfig.
+
+    ``topics`` is `--topic`, ``files_bytes`` is `--files`, and ``overrides`` are options such as `--hours`.
+    """
+    laptop.options = {"defaults": DEFAULTS, "is_server": True} | laptop.options
+    served = Served(await laptop.start())
+    with laptop._running():
+        await served._begin(lines, topics, files_bytes, overrides)
+    return served
+
+
+@asynccontextmanager
+async def keeper(town, data_dir, *lines, config=None, **options):
+    """Yield a keeper that the nodes of ``sim.town.host`` can reach."""
+    served = await serve(machine(town, data_dir, config), *lines, **options)
+    yield served
+    await served.laptop.quit()
