@@ -4,11 +4,10 @@ from functools import partial
 
 import pytest
 
-from e2e.groups import bring, create, pause, reads, say, synced
+from e2e.groups import bring, create, meet, pause, reads, say, synced
 from e2e.kept_files import naming, share
 from e2e.private_messages import has_private, stores, told, whisper
-from e2e.test_free_files import SMALL, given_up, goes, keeps_only, picture, retract
-from e2e.test_group_late import meet
+from kits.freed_files import SMALL, given_up, goes, keeps_only, picture, retract
 from peers import released
 from peers.sidecar import node
 

@@ -83,3 +83,12 @@ async def lists(host, topic, wanted):
 
 async def pause(host, topic):
     await host.call("topic.leave", topic_id=topic, forget=False)
+
+
+async def remove_unheard(ada, topic, eve):
+    await pause(ada, topic)
+    await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
+
+
+async def meet(host, topic, other):
+    await host.call("topic.join", topic_id=topic, bootstrap=[other.address])

@@ -1,5 +1,6 @@
 """What the end-to-end tests share: several nodes at once, refusals, reads repeated until they are true."""
 
+import base64
 import secrets
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -127,3 +128,17 @@ async def exchange(topic_id, one, other, count, size=256):
         for start in range(0, count, 50):
             await sender.publish_batch(topic_id, said[start : start + 50], if_busy="wait")
         assert (await receiver.wait_messages(topic_id, before + count))[before:] == said
+
+
+async def join(host, **params):
+    return (await host.call("topic.join", **params))["topic_id"]
+
+
+def holds(folder, *secrets_):
+    """Return the files that hold one of the secrets, raw or in a common encoding."""
+    forms = [form for one in secrets_ for form in (one, one.hex().encode(), base64.b64encode(one)[:-4])]
+    return [
+        path.name
+        for path in folder.rglob("*")
+        if path.is_file() and any(map(path.read_bytes().__contains__, forms))
+    ]

@@ -12,6 +12,8 @@ from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_tic
 from kukuri_sidecar.wire.ids import BlobHash
 
 PICTURE = b"a picture that is known" + Random(0).randbytes(200_000)
+PRIVATE = {"key_hex": os.urandom(32).hex(), "history": {}, "state": {}}
+PUBLIC = {"topic": "album", "mode": "signed", "history": {}, "state": {}}
 
 
 def naming(file):
@@ -92,3 +94,11 @@ async def erases(folder, content):
         return not plain_in(folder, content)
 
     await until(is_so, "erasing of the plain copies")
+
+
+async def cached(host, *files):
+    async def is_so():
+        blobs = (await host.call("blob.list"))["blobs"]
+        return {one["hash"] for one in blobs if one["state"] == "complete"} == {one["hash"] for one in files}
+
+    await until(is_so, f"{len(files)} files in the store")

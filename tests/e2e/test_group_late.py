@@ -7,7 +7,7 @@ from contextlib import closing
 import anyio
 import pytest
 
-from e2e.groups import bring, create, entries, pause, put, reads, say, shows
+from e2e.groups import bring, create, entries, meet, pause, put, reads, remove_unheard, say, shows
 from e2e.hosts import refused, until
 from e2e.signed_calls import node_ahead
 from e2e.test_restart import killed
@@ -18,15 +18,6 @@ from sim.devices import b64
 
 pytestmark = pytest.mark.anyio
 DAY_S = 86_400
-
-
-async def remove_unheard(ada, topic, eve):
-    await pause(ada, topic)
-    await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
-
-
-async def meet(host, topic, other):
-    await host.call("topic.join", topic_id=topic, bootstrap=[other.address])
 
 
 async def kept(host, topic):

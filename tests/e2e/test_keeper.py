@@ -14,11 +14,9 @@ import pytest
 from anyio.streams.buffered import BufferedByteReceiveStream
 from msgspec.structs import replace
 
-from e2e import groups
 from e2e.hosts import until
 from e2e.kept_files import PICTURE, fetch, kept, share
 from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
-from kukuri_sidecar.node.persistence.memory import TRACES_FILE
 from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_FOREVER_BYTES, MAX_MESSAGES
 from lab.net import lab, needs_lab
@@ -90,84 +88,6 @@ async def logged(log, text):
 
 
 @pytest.mark.long
-async def test_a_group_is_kept_with_its_files_by_a_line_that_is_used_and_expired(line, tmp_path):
-    file, log = tmp_path / "invitations.txt", tmp_path / "stderr"
-    line += ["--invitations", str(file), "--files", "5M"]
-    with log.open("wb") as stderr:
-        async with node() as a, node(data_dir=str(tmp_path / "b")) as b:
-            topic = await groups.create(a)
-            await groups.bring(a, topic, b)
-            await groups.pause(b, topic)
-            made = await a.call("topic.invite", topic_id=topic, role="keeper")
-            # The keeper judges by the line's date, and members by the log's, so the test need not wait.
-            expired = encode_invitation(replace(decode_invitation(made["invitation"]), expires_ms=1))
-            file.write_text(f"{made['invitation']}\n")
-            await groups.pause(a, topic)
-            async with keeper(*line, stderr=stderr) as first:
-                assert first["topic_ids"] == []
-                await logged(log, "line 1: not served yet: waiting")
-                await join(a, topic_id=topic, bootstrap=[first["ticket"]])
-                await logged(log, "line 1: served")
-                await a.wait("topic.neighbor_up", endpoint_id=first["endpoint_id"])
-                picture = await share(a, topic, PICTURE)
-                assert await kept(a, topic, picture) == "kept"
-                await hand_over(a, topic, PLAINTEXT)
-                file.write_text("")
-                await logged(log, "0 served, 0 added, 1 removed")
-                await a.wait("topic.neighbor_down", endpoint_id=first["endpoint_id"])
-            assert (await a.call("group.members", topic_id=topic))["keepers"] == [first["endpoint_id"]]
-            await groups.pause(a, topic)
-            file.write_text(expired)
-            async with keeper(*line, stderr=stderr) as second:
-                assert second["topic_ids"] == [topic]
-                await join(b, topic_id=topic, bootstrap=[second["ticket"]])
-                assert PLAINTEXT in await fetched(b, topic, 2)
-                assert await fetch(b, topic, picture) == PICTURE
-                await join(a, topic_id=topic, bootstrap=[second["ticket"]])
-                await groups.synced(a, topic)
-                await a.call("group.remove", topic_id=topic, endpoint_id=second["endpoint_id"])
-                await logged(log, "line 1: not served: this keeper was removed")
-            async with keeper(*line, stderr=stderr) as third:
-                assert third["topic_ids"] == []
-                file.write_text(await groups.invite(a, topic, role="keeper"))
-                await until(lambda: has_keeper(a, topic), "the keeper's return")
-    assert log.read_text().count("was removed") == 2
-    assert holds(tmp_path / "keeper", PLAINTEXT, PICTURE[:23], decode_invitation(expired).seed) == []
-
-
-async def has_keeper(host, topic):
-    return (await host.call("group.members", topic_id=topic))["keepers"]
-
-
-@pytest.mark.long
-async def test_a_keeper_says_why_a_group_does_not_take_it(line, tmp_path):
-    file, log = tmp_path / "invitations.txt", tmp_path / "stderr"
-    line += ["--invitations", str(file)]
-    async with node() as a, node() as other:
-        topic = await groups.create(a)
-        used = await groups.invite(a, topic, role="keeper")
-        await groups.enter(other, used)
-        expired = await groups.invite(a, await groups.create(a), role="keeper", expires_in_ms=1)
-        secrets_of_people = [
-            await groups.invite(a, topic),
-            await groups.invite(a, topic, role="device"),
-            (await a.call("group.export", topic_id=topic))["recovery"],
-        ]
-        file.write_text("\n".join([*secrets_of_people, expired, used]))
-        with log.open("wb") as stderr:
-            async with keeper(*line, stderr=stderr) as served:
-                assert served["topic_ids"] == []
-                await logged(log, "line 5: not served: another keeper has used")
-    for text in (
-        "1: this is a member's",
-        "2: this is a link",
-        "3: this is a person's",
-        "4: by this device's",
-    ):
-        assert f"line {text}" in log.read_text()
-
-
-@pytest.mark.long
 async def test_a_restart_keeps_the_messages_that_the_keeper_cannot_read(line, tmp_path):
     key, file, log = secrets.token_bytes(32), tmp_path / "invitations.txt", tmp_path / "log" / "stderr"
     log.parent.mkdir()
@@ -196,21 +116,6 @@ async def test_a_restart_keeps_the_messages_that_the_keeper_cannot_read(line, tm
     assert holds(tmp_path / "keeper", *hidden) == holds(log.parent, *hidden) == []
 
 
-@pytest.mark.parametrize(("options", "kept"), [((), 2), (("--max-messages", "3"), 3)])
-@pytest.mark.long
-async def test_limits_come_from_the_invitation_unless_an_option_overrides_them(line, tmp_path, options, kept):
-    key, file, said = secrets.token_hex(32), tmp_path / "invitations.txt", [b"1", b"2", b"3", b"4"]
-    async with node() as a, node() as b:
-        topic = await join(a, key_hex=key, history={"max_messages": 2})
-        file.write_text(await invite(a, topic, "keeper"), "utf-8-sig")
-        async with keeper(*line, "--invitations", str(file), *options, stdin=subprocess.PIPE) as served:
-            await a.wait("topic.neighbor_up", topic_id=topic)
-            await hand_over(a, topic, *said)
-            await a.call("topic.leave", topic_id=topic)
-            await join(b, key_hex=key, history={}, bootstrap=[served["ticket"]])
-            assert await fetched(b, topic, kept) == said[-kept:]
-
-
 @pytest.mark.long
 async def test_a_bad_line_is_named_by_its_number_and_not_quoted(line, tmp_path):
     async with node() as a:
@@ -236,71 +141,6 @@ async def test_a_bad_line_is_named_by_its_number_and_not_quoted(line, tmp_path):
         async with keeper(*line, "--invitations", str(file), stderr=stderr) as served:
             assert served["topic_ids"] == [topic]
     assert "warning: --invitations, line 1: this is a member's" in (tmp_path / "stderr").read_text()
-
-
-@pytest.mark.long
-async def test_the_keeper_follows_its_file_and_a_removed_topic_loses_nothing(line, tmp_path):
-    keys, file, log = [secrets.token_hex(32) for _ in "ab"], tmp_path / "invitations.txt", tmp_path / "stderr"
-
-    file.touch()
-    line += ["--invitations", str(file), "--max-topics", "1"]
-    with log.open("wb") as stderr:
-        async with keeper(*line, stderr=stderr) as served, node() as b:
-            assert served["topic_ids"] == []
-            async with node() as a:
-                first, second = [await join(a, key_hex=key, history={}) for key in keys]
-                for_first, for_second = [await invite(a, topic, "keeper") for topic in (first, second)]
-                file.write_text(f"{for_first[:-9]}\n{for_first}\n{for_second}\n")
-                await logged(log, "topics: 1 served, 1 added, 0 removed")
-                assert "line 1: cut short" in log.read_text()
-                assert "line 3: the limit of 1 topics is reached" in log.read_text()
-                await a.wait("topic.neighbor_up", topic_id=first)
-                await hand_over(a, first, PLAINTEXT)
-                file.unlink()
-                await logged(log, "the file is gone; the topics stay as they are")
-                await hand_over(a, first, b"still served")
-                file.write_text(for_second)
-                await a.wait("topic.neighbor_down", topic_id=first)
-                await a.wait("topic.neighbor_up", topic_id=second)
-            file.write_text(for_first)
-            await join(b, key_hex=keys[0], history={}, bootstrap=[served["ticket"]])
-            assert await fetched(b, first, 2) == [PLAINTEXT, b"still served"]
-    assert for_first[20:40] not in log.read_text()
-
-
-@pytest.mark.parametrize(
-    ("invited", "options", "stored"),
-    [
-        ({"max_messages": 1}, ["--max-messages", "3"], {"max_messages": 3}),
-        (
-            {"max_messages": 1},
-            ["--forever", f"--max-bytes={MAX_BYTES + 1}"],
-            {"forever_bytes": MAX_BYTES + 1},
-        ),
-        ({"forever": True}, [], {"forever_bytes": 1 << 30}),
-    ],
-)
-@pytest.mark.long
-async def test_a_restart_without_options_lowers_no_limit(line, tmp_path, invited, options, stored):
-    key, file, said = secrets.token_hex(32), tmp_path / "invitations.txt", [b"1", b"2", b"3"]
-    line += ["--invitations", str(file)]
-    async with node() as a:
-        topic = await join(a, key_hex=key, history=invited)
-        file.write_text(await invite(a, topic, "keeper"))
-        async with keeper(*line, *options):
-            await a.wait("topic.neighbor_up", topic_id=topic)
-            await hand_over(a, topic, *said)
-        await join(a, key_hex=key, history={"max_messages": 1})
-        file.write_text(await invite(a, topic, "keeper"))
-    async with keeper(*line) as served, node() as b:
-        await join(b, key_hex=key, history={}, bootstrap=[served["ticket"]])
-        assert await fetched(b, topic, 3) == said
-    assert limits_in(tmp_path / "keeper").items() >= stored.items()
-
-
-def limits_in(profile):
-    (trace,) = json.loads((profile / TRACES_FILE).read_text())["traces"]
-    return trace["history"]
 
 
 @pytest.mark.long

@@ -11,9 +11,8 @@ import pytest
 
 from e2e import groups
 from e2e.hosts import until
-from e2e.kept_files import PICTURE, fetch, kept, share
+from e2e.kept_files import PICTURE, PUBLIC, fetch, kept, share
 from e2e.test_keeper import ENV, keeper, line, logged  # noqa: F401
-from e2e.test_kept_files import PUBLIC
 from e2e.test_private_topics import invite, join
 from kukuri_sidecar.terminal.keeper_topics import GivenTopics
 from peers.sidecar import command, node

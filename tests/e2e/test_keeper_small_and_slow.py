@@ -11,10 +11,9 @@ import pytest
 
 from e2e import groups
 from e2e.hosts import are_neighbors, until
-from e2e.kept_files import PICTURE, becomes, kept, naming, share
+from e2e.kept_files import PICTURE, PRIVATE, PUBLIC, becomes, kept, naming, share
 from e2e.test_blobs import capped
 from e2e.test_keeper import hand_over, keeper, line  # noqa: F401
-from e2e.test_kept_files import PRIVATE, PUBLIC, address
 from e2e.test_kept_files_faults import appears
 from e2e.test_private_topics import invite, join
 from kukuri_sidecar.wire.room_files import SEALED_PIECE_BYTES
@@ -174,3 +173,7 @@ async def test_files_leave_room_for_messages_and_a_full_disk_still_serves(tmp_pa
             await ben.call("blob.get", topic_id=topic, ticket=files[-1]["ticket"], path=str(tmp_path / "got"))
             assert (tmp_path / "got").read_bytes() == photos[-1]
             (inside / "ballast").unlink()
+
+
+def address(served):
+    return f"{served['endpoint_id']}@{served['addresses'][0]}"

@@ -5,9 +5,8 @@ import os
 import pytest
 
 from e2e.hosts import are_neighbors, refusal, until
-from e2e.kept_files import PICTURE, add, becomes, fetch, kept, naming, share
+from e2e.kept_files import PICTURE, PRIVATE, add, becomes, cached, fetch, kept, naming, share
 from e2e.test_blobs import capped
-from e2e.test_kept_files import PRIVATE, cached
 from e2e.test_private_topics import invite, join
 from peers import released
 from peers.sidecar import node

@@ -7,7 +7,7 @@ import pytest
 
 from e2e.groups import bring, create, entries, put, reads, say, shows, texts
 from e2e.hosts import until
-from e2e.test_free_files import SMALL, given_up, keeps_only
+from kits.freed_files import SMALL, given_up, keeps_only
 from peers import released
 from peers.sidecar import RpcError, named, node
 from sim.devices import b64

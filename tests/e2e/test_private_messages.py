@@ -4,14 +4,12 @@ import shutil
 
 import pytest
 
-from e2e.groups import bring, create, enter, invite, lists, pause, reads, say
+from e2e.groups import bring, create, enter, invite, lists, meet, pause, reads, remove_unheard, say
 from e2e.hosts import refused, until
-from e2e.kept_files import add, becomes, fetch, kept, naming, share
+from e2e.kept_files import add, becomes, cached, fetch, kept, naming, share
 from e2e.private_messages import has_private, person, stores, told, whisper
-from e2e.test_free_files import SMALL, goes, keeps_only, picture, retract
-from e2e.test_group_late import meet, remove_unheard
-from e2e.test_kept_files import cached
 from e2e.test_restart import killed
+from kits.freed_files import SMALL, goes, keeps_only, picture, retract
 from peers.sidecar import node
 from sim.devices import b64
 

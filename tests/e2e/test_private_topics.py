@@ -7,7 +7,7 @@ import unicodedata
 
 import pytest
 
-from e2e.hosts import new_topic, nodes, refused
+from e2e.hosts import holds, join, new_topic, nodes, refused
 from peers.sidecar import node, sidecar
 
 pytestmark = pytest.mark.anyio
@@ -19,10 +19,6 @@ PLAINTEXT = b"the salaries of the staff are confidential"
 @pytest.fixture
 def anyio_backend():
     return "asyncio"
-
-
-async def join(host, **params):
-    return (await host.call("topic.join", **params))["topic_id"]
 
 
 async def meet(topic, *hosts):
@@ -37,16 +33,6 @@ async def history(host, topic):
 
 async def invite(host, topic, role="member"):
     return (await host.call("topic.invite", topic_id=topic, role=role))["invitation"]
-
-
-def holds(folder, *secrets_):
-    """Return the files that hold one of the secrets, raw or in a common encoding."""
-    forms = [form for one in secrets_ for form in (one, one.hex().encode(), base64.b64encode(one)[:-4])]
-    return [
-        path.name
-        for path in folder.rglob("*")
-        if path.is_file() and any(map(path.read_bytes().__contains__, forms))
-    ]
 
 
 @pytest.mark.parametrize("lock", [{"password": PASSWORD}, {"rendezvous": {"secret_b64": "c2VjcmV0"}}])

@@ -1,58 +1,43 @@
 """Keepers and mirrors hold the files of a topic while their authors are away."""
 
-import secrets
-
 import pytest
 from blake3 import blake3
 
-from e2e.hosts import refused, until
-from e2e.kept_files import PICTURE, add, becomes, fetch, kept, naming, share
-from e2e.test_keeper import keeper, line  # noqa: F401
-from e2e.test_private_topics import holds, invite, join
-from peers.sidecar import node
+from e2e.groups import invite
+from e2e.hosts import holds, join, refused, until
+from e2e.kept_files import PICTURE, PRIVATE, PUBLIC, add, becomes, cached, fetch, kept, naming, share
 from sim.devices import b64
+from sim.town.host import node
+from sim.town.keeper import keeper
+from sim.town.town import in_town
 
-pytestmark = pytest.mark.anyio
-
-PRIVATE = {"key_hex": secrets.token_hex(32), "history": {}, "state": {}}
-PUBLIC = {"topic": "album", "mode": "signed", "history": {}, "state": {}}
-
-
-def address(served):
-    return f"{served['endpoint_id']}@{served['addresses'][0]}"
+PHOTO = PICTURE[:20_000]
 
 
-async def cached(host, *files):
-    async def is_so():
-        blobs = (await host.call("blob.list"))["blobs"]
-        return {one["hash"] for one in blobs if one["state"] == "complete"} == {one["hash"] for one in files}
-
-    await until(is_so, f"{len(files)} files in the store")
-
-
-@pytest.mark.long
 @pytest.mark.parametrize("room", [PRIVATE, PUBLIC], ids=["private", "public"])
-async def test_a_later_keeper_fills_up_serves_after_a_restart_and_lets_go(tmp_path, line, room):  # noqa: F811
-    album, serve = tmp_path / "album", [*line, "--invitations", str(tmp_path / "list"), "--files", "10M"]
+@in_town
+async def test_a_later_keeper_fills_up_serves_after_a_restart_and_lets_go(town, room):
+    disk = town.new_folder()
+    album, profile = disk / "album", disk / "keeper"
     (album / "inner").mkdir(parents=True)
     for name, data in (("empty", b""), ("inner/バラ", PICTURE[::-1])):
         (album / name).write_bytes(data)
-    async with node(data_dir=str(tmp_path / "ada")) as ada:
+    async with node(town, data_dir=disk / "ada") as ada:
         topic = await join(ada, **room, remember=True)
         picture, avatar = await share(ada, topic, PICTURE), await add(ada, topic, b"an avatar")
         folder = await ada.call("blob.add", topic_id=topic, path=str(album))
         await ada.call("state.set", topic_id=topic, key="a", value_b64=b64(naming([avatar, folder])))
         assert await kept(ada, topic, picture, 0) == "no_keeper"
-        (tmp_path / "list").write_text(await invite(ada, topic, "keeper"))
-        async with keeper(*serve):
+        line = await invite(ada, topic, role="keeper")
+        async with keeper(town, profile, line, files_bytes=10 << 20):
             assert [await kept(ada, topic, file) for file in (picture, avatar, folder)] == ["kept"] * 3
             assert await kept(ada, topic, await add(ada, topic, b"in no message"), 0) == "unknown"
-    async with keeper(*serve) as served:
+    async with keeper(town, profile, line, files_bytes=10 << 20) as served:
         known = (PICTURE[:23], b"an avatar", blake3(PICTURE).digest(), picture["ticket"].encode())
-        assert bool(holds(tmp_path / "keeper", *known)) == (room is PUBLIC)
-        assert room is PUBLIC or not list((tmp_path / "keeper").rglob(f"*{picture['hash']}*"))
-        async with node() as ben:
-            await join(ben, **room, bootstrap=[address(served)])
+        assert bool(holds(profile, *known)) == (room is PUBLIC)
+        assert room is PUBLIC or not list(profile.rglob(f"*{picture['hash']}*"))
+        async with node(town) as ben:
+            await join(ben, **room, bootstrap=[served.address])
             await ben.wait("topic.neighbor_up", topic_id=topic)
             await refused(
                 ben,
@@ -65,12 +50,12 @@ async def test_a_later_keeper_fills_up_serves_after_a_restart_and_lets_go(tmp_pa
             )
             assert await fetch(ben, topic, picture, max_bytes=len(PICTURE)) == PICTURE
             for file, name in ((avatar, "avatar"), (folder, "copy")):
-                params = {"ticket": file["ticket"], "max_bytes": file["size"], "path": str(tmp_path / name)}
+                params = {"ticket": file["ticket"], "max_bytes": file["size"], "path": str(disk / name)}
                 assert (await ben.call("blob.get", topic_id=topic, **params))["served"]
-            found = [(tmp_path / name).read_bytes() for name in ("avatar", "copy/empty", "copy/inner/バラ")]
+            found = [(disk / name).read_bytes() for name in ("avatar", "copy/empty", "copy/inner/バラ")]
             assert found == [b"an avatar", b"", PICTURE[::-1]]
-        async with node(data_dir=str(tmp_path / "ada")) as ada:
-            await ada.join(topic, address(served))
+        async with node(town, data_dir=disk / "ada") as ada:
+            await ada.join(topic, served.address)
             await ada.call("topic.retract", topic_id=topic, message_id=picture["message_id"])
             await ada.call("state.set", topic_id=topic, key="a", value_b64=b64(naming(avatar)))
             for file in (picture, folder):
@@ -78,31 +63,32 @@ async def test_a_later_keeper_fills_up_serves_after_a_restart_and_lets_go(tmp_pa
             assert await kept(ada, topic, avatar, 0) == "kept"
             await ada.call("state.delete", topic_id=topic, key="a")
             await becomes(ada, topic, avatar, "unknown")
-    async with keeper(*serve[:-1], "0"):
+    async with keeper(town, profile, line, files_bytes=0):
 
         async def is_empty():
             return not [
                 path
                 for name in ("blobs", "sealed-files")
-                for path in (tmp_path / "keeper" / name).rglob("*")
+                for path in (profile / name).rglob("*")
                 if path.is_file() and path.name != "partials.json"
             ]
 
         await until(is_empty, "an empty keeper")
 
 
-@pytest.mark.long
-async def test_at_its_quota_a_keeper_drops_the_oldest_and_a_false_copy_is_refused(tmp_path):
-    async with node() as ada, node(data_dir=str(tmp_path)) as blind, node() as ben:
+@in_town
+async def test_at_its_quota_a_keeper_drops_the_oldest_and_a_false_copy_is_refused(town):
+    disk = town.new_folder()
+    async with node(town) as ada, node(town, data_dir=disk) as blind, node(town) as ben:
         topic = await join(ada, **PRIVATE)
-        await join(blind, invitation=await invite(ada, topic, "keeper"), mirror={"max_bytes": 450_000})
+        await join(blind, invitation=await invite(ada, topic, role="keeper"), mirror={"max_bytes": 45_000})
         files = []
         for number in range(3):
-            files.append(await share(ada, topic, PICTURE + bytes([number])))
+            files.append(await share(ada, topic, PHOTO + bytes([number])))
             assert await kept(ada, topic, files[-1]) == "kept"
         assert [await kept(ada, topic, file) for file in files] == ["dropped", "kept", "kept"]
         await ada.call("topic.leave", topic_id=topic)
-        first, second = (tmp_path / "sealed-files").glob("*/*")
+        first, second = (disk / "sealed-files").glob("*/*")
         swapped = second.read_bytes(), first.read_bytes()
         first.write_bytes(swapped[0])
         second.write_bytes(swapped[1])
@@ -110,25 +96,26 @@ async def test_at_its_quota_a_keeper_drops_the_oldest_and_a_false_copy_is_refuse
         await ben.wait("topic.neighbor_up", topic_id=topic)
         await refused(ben, "blob_corrupt", "blob.get", topic_id=topic, hash=files[2]["hash"])
         await blind.call("topic.leave", topic_id=topic)
-        assert not list((tmp_path / "sealed-files").glob("*/*"))
+        assert not list((disk / "sealed-files").glob("*/*"))
 
 
-@pytest.mark.long
-async def test_a_mirror_holds_the_newest_files_and_evicts_none_of_the_hosts(tmp_path):
-    async with node() as ada, node(data_dir=str(tmp_path)) as mirror:
+@in_town
+async def test_a_mirror_holds_the_newest_files_and_evicts_none_of_the_hosts(town):
+    disk = town.new_folder()
+    async with node(town) as ada, node(town, data_dir=disk) as mirror:
         topic = await join(ada, **PRIVATE)
         await refused(mirror, "mode_mismatch", "topic.join", topic="bare", mode="signed", mirror={})
-        await join(mirror, invitation=await invite(ada, topic), mirror={"max_bytes": 450_000})
-        files = [await share(ada, topic, PICTURE + b"0"), await share(ada, topic, PICTURE + b"1")]
+        await join(mirror, invitation=await invite(ada, topic), mirror={"max_bytes": 45_000})
+        files = [await share(ada, topic, PHOTO + b"0"), await share(ada, topic, PHOTO + b"1")]
         await cached(mirror, *files)
-        assert await fetch(mirror, topic, files[0]) == PICTURE + b"0"
+        assert await fetch(mirror, topic, files[0]) == PHOTO + b"0"
         for number in (b"2", b"3"):
-            files.append(await share(ada, topic, PICTURE + number))
+            files.append(await share(ada, topic, PHOTO + number))
             await cached(mirror, files[0], *files[-2:])
         await ada.call("topic.leave", topic_id=topic)
-        async with node() as ben:
+        async with node(town) as ben:
             await join(ben, **PRIVATE, bootstrap=[mirror.address])
             await ben.wait("topic.neighbor_up", topic_id=topic)
-            assert await fetch(ben, topic, files[3]) == PICTURE + b"3"
+            assert await fetch(ben, topic, files[3]) == PHOTO + b"3"
         await mirror.join(topic, mirror={"max_bytes": 0})
         await cached(mirror, files[0])
