@@ -88,3 +88,8 @@ def test_claims_wait_in_a_bounded_queue_and_only_from_those_who_are_in(over):
     while exchange.referred:
         exchange.advance(max(0, exchange.deadline()))
     assert owner.in_doubt() == []
+
+
+def test_a_claim_with_a_missing_piece_is_dropped():
+    referrals = Referrals()
+    assert [referrals.receive(Piece(index, 2, b"record")) for index in (0, 2)] == [[], []]
