@@ -68,9 +68,17 @@ class Opener:
 
     async def secure(self) -> None:
         """Wait until the disk has the secrets of all stored messages. Raises StorageError."""
+        if not self._work.can_work:  # A store that has failed may not know its last row.
+            await self._flush()
         last = self._store.last
-        while self.is_before(last):  # noqa: ASYNC110 - the steps run on timers
-            await anyio.sleep(PAUSE_S)
+        while True:
+            while self.is_before(last):  # noqa: ASYNC110 - the steps run on timers
+                await anyio.sleep(PAUSE_S)
+            await self._flush()
+            if not self.is_before(last):  # The flush may have ended a failure that had stopped the steps.
+                return
+
+    async def _flush(self) -> None:
         await self._history.settle()
         await self._history.flush()
         if not self._work.can_work:
