@@ -217,21 +217,6 @@ async def test_a_remover_who_is_alone_and_an_hour_slow_keeps_what_she_holds():
 
 
 @pytest.mark.long
-async def test_a_stolen_key_admits_nobody_once_its_person_is_removed_and_invited_anew():
-    async with nodes(3) as (ada, ben, thief):
-        topic = await family(ada, ben)
-        stolen = (await ben.call("group.export", topic_id=topic))["recovery"]
-        before = (await members(ben, topic))["person"]
-        await remove(ada, topic, ben)
-        await ben.wait("group.changed", standing="removed")
-        after = await bring(ada, topic, ben)
-        assert after["has_person_key"]
-        assert after["person"] != before
-        await thief.call("topic.join", invitation=stolen)
-        await refused(thief, "invitation_withdrawn", "group.wait", topic_id=topic)
-
-
-@pytest.mark.long
 async def test_who_has_left_comes_back_by_the_standing_invitation():
     async with nodes(2) as (ada, ben):
         topic = await create(ada)

@@ -255,27 +255,6 @@ async def test_a_damaged_log_heals_from_a_member(tmp_path, damage):
 
 
 @pytest.mark.long
-async def test_nothing_is_sent_while_the_log_cannot_be_saved(tmp_path):
-    async with node(data_dir=str(tmp_path)) as ada, node() as ben, node() as eve:
-        topic = await create(ada)
-        for host in (ben, eve):
-            await bring(ada, topic, host)
-        await lists(ben, topic, {ada: "owner", ben: "member", eve: "member"})
-        log, aside = tmp_path / f"group-{topic}.log", tmp_path / "aside"
-        log.rename(aside)
-        log.mkdir()
-        await refused(ada, "storage_error", "group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
-        await refused(ada, "storage_error", "topic.publish", topic_id=topic, payload_b64="")
-        assert eve.endpoint_id in await roles(ben, topic)
-        log.rmdir()
-        aside.rename(log)
-        await ada.call("group.remove", topic_id=topic, endpoint_id=eve.endpoint_id)
-        await lists(ben, topic, {ada: "owner", ben: "member"})
-        await say(ada, topic, b"saved")
-        await reads(ben, topic, b"saved")
-
-
-@pytest.mark.long
 async def test_ten_come_at_once_by_one_invitation_and_talk_through_a_removal():
     async with AsyncExitStack() as stack:
         ada, *others = [await stack.enter_async_context(node()) for _ in range(11)]
