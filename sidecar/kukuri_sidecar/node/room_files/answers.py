@@ -172,7 +172,12 @@ def _pieces(store: Store, blobs: Sequence[tuple[BlobHash, int]]) -> Iterator[tup
 def _blobs_of(store: Store, topic: Topic, name: bytes) -> Sequence[tuple[BlobHash, int]]:
     """Return hash and size of a file's blobs, if we have them for this topic."""
     blob_hash = BlobHash(name[:ID_BYTES])
-    if not {topic.topic_id.hex(), EVERYBODY} & {*store.audiences_of(blob_hash)}:
+    audiences: Sequence[str] = store.audiences_of(blob_hash)
+    if name[-1]:  # A folder's list of hashes may also be held as a plain file, for others.
+        folder = store.folders.held.get(blob_hash)
+        uses = store.offered(folder.uses) if folder else None
+        audiences = uses.audiences if uses else ()
+    if not {topic.topic_id.hex(), EVERYBODY} & {*audiences}:
         return []
     if name[-1]:
         return store.blobs_of(blob_hash)
