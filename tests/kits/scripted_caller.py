@@ -1,0 +1,126 @@
+"""A peer in the town that asks by each protocol of a room, whether or not it is entitled to."""
+
+from asyncio import sleep
+from collections import defaultdict
+from contextlib import closing
+
+from kukuri_sidecar.node.blobs.constants import ALPN as BLOBS_ALPN
+from kukuri_sidecar.node.blobs.streams import Channel, StreamBroken
+from kukuri_sidecar.node.peers.protocols import StreamHandler
+from kukuri_sidecar.node.room_files.constants import ALPN as FILES_ALPN
+from kukuri_sidecar.node.room_files.constants import FILES_STREAM
+from kukuri_sidecar.wire import gossip_messages, group_log, room_files, streams
+from kukuri_sidecar.wire.blob_request import Get, encode_get
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.private_topic import TopicKeys
+from kukuri_sidecar.wire.requests import MemberNote, NoteKind, encode_note, member_tag
+
+
+def topic_of(device):
+    return device.laptop.sidecar.node.topics.find(TopicId.from_hex(device.topic_id))
+
+
+def sealed_name(device, file, *, is_collection=False):
+    name = room_files.name_of(bytes.fromhex(file["hash"]), is_collection=is_collection)
+    return room_files.Sealing(topic_of(device).access).seal_name(name)
+
+
+class Caller(StreamHandler):
+    """Has a laptop's identity and connections, and none of its rooms. Refusals come back as their codes."""
+
+    @classmethod
+    async def on(cls, laptop, secret):
+        if laptop.sidecar:
+            await laptop.quit()
+        laptop.wipe()
+        return cls(await laptop.start(), secret)
+
+    def __init__(self, laptop, secret):
+        self.laptop, self.id = laptop, EndpointId.from_hex(laptop.id)
+        self.heard = defaultdict(list)  # The frames of the called device, by their stream's header.
+        self._peers = laptop.sidecar.node.peers
+        self.use(secret)
+
+    def use(self, secret):
+        self.keys = TopicKeys(secret)
+        self.keys.is_keeper = False  # It tries a member's proofs with whatever it has.
+
+    async def turn_to(self, device):
+        self._other, self._topic = EndpointId.from_hex(device.laptop.id), topic_of(device)
+        for header in (self._topic.topic_id, FILES_STREAM):
+            self._peers.links.serve(header, self)
+        await self.laptop.call("peer.connect", peer=device.laptop.sidecar.node.own_ticket())
+
+    def max_frame_bytes(self, header):
+        return 1 << 16
+
+    def frames(self, link, header, bodies):
+        self.heard[header] += bodies if link.peer == self._other else []
+
+    async def write(self, header, *bodies):
+        with self.laptop._running():
+            for body in bodies:
+                self._peers.links.get(self._other).write(header, body)
+        await sleep(0.5)
+
+    async def exchange(self, alpn, request_for):
+        """Send what ``request_for`` makes of the connection's binding, and return the whole answer."""
+        with self.laptop._running():
+            connection = await self._peers.open(self._other, alpn, Channel)
+            with closing(connection.user.request(request_for(connection.binding))) as stream:
+                try:
+                    return await stream.receive_all(1 << 24)
+                except StreamBroken as broken:
+                    return broken.code
+
+    async def join(self):
+        header, binding = self._topic.topic_id, self._peers.connection(self._other).binding
+        bodies = [self.keys.proof(binding, self.id, is_answer=False)]
+        if self._topic.keys.is_group:
+            bodies += map(
+                group_log.encode_frame, (group_log.Hello(True, (), (), ()), group_log.Records((), True))
+            )
+        else:
+            bodies.append(TopicKeys(self.keys.secret).role(self.id))
+        with self.laptop._running():
+            join = gossip_messages.Join(self.laptop.sidecar.node.local.peer_data())
+        await self.write(header, *bodies, gossip_messages.encode(join))
+
+    async def references(self):
+        self.heard.pop(FILES_STREAM, None)
+        await self.write(FILES_STREAM, room_files.encode_frame(room_files.Ask(self._topic.topic_id, 0)))
+        return b"".join(self.heard[FILES_STREAM])
+
+    async def blob(self, file, children=()):
+        name = bytes.fromhex(file["hash"])
+        return await self.exchange(
+            BLOBS_ALPN,
+            lambda binding: encode_get(
+                Get(name, (0,), self.keys.blob_proof(name, binding, self.id), children)
+            ),
+        )
+
+    async def sealed(self, name, *, wants_data=True, hint=None):
+        """Name the room rightly even without its keys, so that the proof decides."""
+        topic = self._topic
+        hint = hint or room_files.topic_hint(topic.topic_id, topic.keys)
+
+        def question(binding):
+            proof = room_files.topic_proof(topic.topic_id, self.keys, binding, self.id)
+            return room_files.encode_question(room_files.Question(wants_data, hint, proof, name))
+
+        return await self.exchange(FILES_ALPN, question)
+
+    async def stream(self, name):
+        return await self.exchange(
+            streams.ROOM_ALPN, lambda _: streams.head(self.keys, self.id, self._other, name)
+        )
+
+    async def request(self, name):
+        """Return why the request was not taken, if it was not."""
+        tag = member_tag(self._topic.topic_id, self.keys, self.id, self._other)
+        note = MemberNote(NoteKind.REQUEST, tag, self.laptop.town.rng.randbytes(16), 4_096, 1_000, name)
+        with self.laptop._running():
+            sent = self.laptop.sidecar.node.requests.messenger.send(self._other, encode_note(note), 5)
+            await sent.done.wait()
+        return sent.error and sent.error.details["reason"]

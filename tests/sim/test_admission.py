@@ -1,0 +1,156 @@
+"""Who gets what of a room, by each of its protocols."""
+
+from base64 import b64encode
+
+from kits.scripted_caller import BLOBS_ALPN, Caller, sealed_name, topic_of
+from kukuri_sidecar.node.requests.desk import Handlers
+from kukuri_sidecar.wire.blob_request import FORBIDDEN, MAX_REQUEST_BYTES, UNAVAILABLE, Get, encode_get
+from kukuri_sidecar.wire.room_files import ANSWER, Status
+from kukuri_sidecar.wire.streams import Code
+from sim.family import founder, guest, send, start
+from sim.timeline import Device
+from sim.town.town import in_town
+
+PHOTO, PAGE, NEWS = b"the room's photo", b"the room's page", bytes(3_000)
+SEALED = {"messages", "references", "sealed file"}
+ALL = SEALED | {"file", "stream", "request"}
+NOTHING = set()
+NOT_HELD = ANSWER.pack(Status.UNKNOWN, 0)
+
+
+async def add(device, data):
+    return await device.call("blob.add", data_b64=b64encode(data).decode())
+
+
+async def private_room(town, laptop):
+    device = Device(laptop)
+    device.topic_id = await laptop.join(**town.new_room(), history={})
+    return device
+
+
+async def outsider(town, secret):
+    return Caller((await start(town)).laptop, secret)
+
+
+class Offer:
+    """A member who offers something by each protocol, and is in another room too."""
+
+    async def open(self, town, ada):
+        self.ada, self.other, self._asked = ada, await private_room(town, ada.laptop), []
+        self.file = await add(ada, PHOTO)
+        self.name = sealed_name(ada, self.file)
+        await send(ada, self.file)
+        ada.laptop.sidecar.ports[80] = lambda local: (local.send(PAGE), local.send(b""))
+        await ada.call("stream.listen", alpn="web", port=80)
+        requests = ada.laptop.sidecar.node.requests
+        requests.ask = self._asked.append
+        requests.handle(topic_of(ada).topic_id, "", Handlers(frozenset({"sum"}), messages=False))
+        return self
+
+    async def taken_by(self, caller):
+        """Return what the caller gets. Each refusal must be that of a node without the room."""
+        await caller.turn_to(self.ada)
+        await caller.join()
+        caller.heard.clear()
+        self._asked.clear()
+        if (topic := topic_of(self.ada)).is_open and topic.access.is_admitted:
+            await send(self.ada, NEWS)
+        references, sealed = await caller.references(), await caller.sealed(self.name)
+        file, page = await caller.blob(self.file), await caller.stream("web")
+        assert references == b"" or self.name in references
+        assert sealed == UNAVAILABLE or (sealed[0] == Status.HELD and PHOTO not in sealed)
+        assert file == UNAVAILABLE or file.endswith(PHOTO)
+        assert page == Code.NOT_ADMITTED or page.endswith(PAGE)
+        assert await caller.request("sum") in (None, "not_listening")
+        got = {
+            "messages": any(len(one) > len(NEWS) for one in caller.heard[topic.topic_id]),
+            "references": references,
+            "sealed file": sealed != UNAVAILABLE,
+            "file": file != UNAVAILABLE,
+            "stream": page != Code.NOT_ADMITTED,
+            "request": self._asked,
+        }
+        return {what for what, has_come in got.items() if has_come}
+
+
+@in_town
+async def test_who_gets_what_of_a_group(town):
+    offer = await Offer().open(town, ada := await founder(town))
+    key, other_key = topic_of(ada).keys.secret, topic_of(offer.other).keys.secret
+    keeper = await start(town)
+    invitation = (await ada.call("topic.invite", role="keeper"))["invitation"]
+    keeper.topic_id = await keeper.laptop.join(
+        invitation=invitation, presence=None, mirror={"max_bytes": 1 << 20}
+    )
+    eve, sam = await Caller.on((await guest(town, ada)).laptop, key), await outsider(town, key)
+    await ada.call("topic.invite")
+
+    for who, caller, secret, due in (
+        ("stranger", sam, bytes(32), NOTHING),
+        ("member of another room", sam, other_key, NOTHING),
+        ("guest who waits", sam, key, NOTHING),
+        ("member with a false proof", eve, other_key, {"references"}),  # Its earlier proof holds for these.
+        ("member", eve, key, ALL),
+        ("removed member", eve, key, NOTHING),
+    ):
+        if who == "removed member":
+            await ada.call("group.remove", endpoint_id=eve.laptop.id)
+        caller.use(secret)
+        assert await offer.taken_by(caller) == due, who
+        await caller.turn_to(keeper)
+        kept = await caller.sealed(offer.name)
+        assert kept[0] == Status.HELD if due == ALL else kept == UNAVAILABLE, who
+
+    kim = await Caller.on(keeper.laptop, key)
+    assert await offer.taken_by(kim) == SEALED
+    await ada.call("group.remove", endpoint_id=kim.laptop.id)
+    assert await offer.taken_by(kim) == NOTHING
+
+
+@in_town
+async def test_who_gets_what_of_a_private_room(town):
+    offer = await Offer().open(town, ada := await private_room(town, (await start(town)).laptop))
+    keys, sam = topic_of(ada).keys, await outsider(town, bytes(32))
+    for who, secret, due in (
+        ("stranger", bytes(32), NOTHING),
+        ("member of another room", topic_of(offer.other).keys.secret, NOTHING),
+        ("keeper", keys.keeper_secret, SEALED),
+        ("member", keys.secret, ALL),
+    ):
+        sam.use(secret)
+        assert await offer.taken_by(sam) == due, who
+    await ada.call("topic.leave", forget=False)
+    assert await offer.taken_by(sam) == {"file"}
+    await ada.call("topic.leave")
+    assert await sam.blob(offer.file) == UNAVAILABLE
+
+
+@in_town
+async def test_a_member_gets_no_file_of_another_room(town):
+    laptop, path = (await start(town)).laptop, town.new_folder()
+    ours, other = await private_room(town, laptop), await private_room(town, laptop)
+    (path / "page").write_bytes(PAGE)
+    photo, folder = await add(other, PHOTO), await other.call("blob.add", path=str(path), collection=True)
+    names = sealed_name(ours, photo), sealed_name(ours, folder, is_collection=True)
+    sam, children = await outsider(town, topic_of(other).keys.secret), ((1, (0,)),)
+    await sam.turn_to(ours)
+    hashes = (await sam.blob(folder))[8:]
+    sam.use(topic_of(ours).keys.secret)
+    assert [await sam.blob(one) for one in (photo, folder)] == [UNAVAILABLE] * 2
+    for name in (*names, sealed_name(other, photo), bytes.fromhex(photo["hash"]) + b"\0"):
+        assert await sam.sealed(name) == NOT_HELD
+
+    # A folder has the hash of its list of hashes, which anybody who knows it can post as a plain file.
+    assert (await add(ours, hashes))["hash"] == folder["hash"]
+    assert await sam.blob(folder, children) == UNAVAILABLE
+    assert await sam.sealed(names[1]) == NOT_HELD
+
+    await add(ours, PHOTO)
+    await ours.call("blob.add", path=str(path), collection=True)
+    assert [(await sam.sealed(name))[0] for name in names] == [Status.HELD] * 2
+    assert (await sam.blob(folder, children)).endswith(PAGE)
+    too_long = encode_get(Get(bytes(32), (0,), bytes(MAX_REQUEST_BYTES)))
+    assert await sam.exchange(BLOBS_ALPN, lambda _: too_long) == FORBIDDEN
+    assert await sam.blob(photo, children) == FORBIDDEN
+    assert await sam.sealed(names[0], wants_data=False) == UNAVAILABLE
+    assert await sam.sealed(names[0], hint=bytes(16)) == UNAVAILABLE
