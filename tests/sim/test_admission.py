@@ -119,6 +119,7 @@ async def test_who_gets_what_of_a_private_room(town):
     ):
         sam.use(secret)
         assert await offer.taken_by(sam) == due, who
+    assert await sam.stream("mail") == Code.NOT_LISTENING
     await ada.call("topic.leave", forget=False)
     assert await offer.taken_by(sam) == {"file"}
     await ada.call("topic.leave")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
@@ -23,6 +22,7 @@ from kukuri_sidecar.node.blobs.records import EVERYBODY
 from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.topics.admission import admits
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.bao import GROUP_CHUNKS, LAST_CHUNK, SIZE_BYTES, Node, walk
@@ -120,9 +120,10 @@ class Uploads:
     def _is_in(self, audience: str, connection: Connection, get: Get) -> bool:
         if audience == EVERYBODY:
             return True
-        keys = self._topics.keys_of(TopicId.from_hex(audience), connection.peer)
-        proof = keys and keys.blob_proof(get.hash, connection.binding, connection.peer)
-        return bool(proof and hmac.compare_digest(proof, get.proof))
+        topic, peer = self._topics.find(TopicId.from_hex(audience)), connection.peer
+        if topic is None or topic.keys is None:
+            return False
+        return admits(topic, peer, get.proof, topic.keys.blob_proof(get.hash, connection.binding, peer))
 
     async def _send(self, stream: Stream, get: Get, source: Source, store: Store) -> int | None:
         connection, size = stream.connection, source.size

@@ -29,6 +29,7 @@ from kukuri_sidecar.node.rendezvous.resting import quiet_time
 from kukuri_sidecar.node.replication.stream import BUSY_BYTES
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.trouble import Trouble
+from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.joining import Joining
 from kukuri_sidecar.node.topics.leaving import CONNECT_S
 from kukuri_sidecar.node.topics.topic import Topic
@@ -409,9 +410,9 @@ class Membership:
         gate, topic, active = self._gate, self.topic, self.group.roster.active
         opened = [one for one in gate.keyed if self._exchange.is_open(one.peer) and one not in gate.proven]
         for link in list(gate.proven):
-            if not self.access.lets_in(link.peer):
+            if not is_entitled(topic, link.peer, with_keepers=True):
                 gate.proven.discard(link)
-        for peer in [peer for peer in topic.roles if not self.access.lets_in(peer)]:
+        for peer in [peer for peer in topic.roles if not is_entitled(topic, peer, with_keepers=True)]:
             del topic.roles[peer]
             if peer in topic.join.neighbors:
                 self._swarm.handle(Received(peer, topic.topic_id, Disconnect(alive=False)))

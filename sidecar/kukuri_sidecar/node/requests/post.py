@@ -16,6 +16,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.requests.desk import Desk
 from kukuri_sidecar.node.requests.limits import MAX_KNOWN_MEMBERS, MAX_UNSENT_PER_PEER
 from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.wire.direct import HEADER_BYTES, DirectStatus
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -70,7 +71,7 @@ class Post:
         topic, own_id = desk.topic, self._peers.own_id
         tag = member_tag(topic.topic_id, topic.keys, own_id, peer)
         note = MemberNote(kind, tag, call_id, topic.max_payload_bytes, round(1000 * timeout_s), name, payload)
-        if not topic.access.lets_in(peer, to_read=True):
+        if not is_entitled(topic, peer):
             then(NotDelivered("it is not in the group", reason="not_listening"))
             return None
         if peer == own_id:
@@ -107,7 +108,7 @@ class Post:
                 for topic_id, desk in self._service.desks.items()
             }
         desk = tags.get(note.tag)
-        if desk and not desk.topic.access.lets_in(peer, to_read=True):
+        if desk and not is_entitled(desk.topic, peer):
             return None
         if links := self._peers.links.of(peer):  # The last frames may be read after their link has closed.
             self._tags[peer] = tags

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 import logging
 from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
@@ -21,6 +20,7 @@ from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.room_files.constants import ALPN
 from kukuri_sidecar.node.room_files.shelves import Site
+from kukuri_sidecar.node.topics.admission import admits
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.blob_request import UNAVAILABLE
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
@@ -67,8 +67,7 @@ class Answers:
                 question = decode_question(await stream.receive_all(MAX_QUESTION_BYTES))
             topic = self._site.by_hint(question.hint)
             proof = topic and topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
-            is_in = topic and topic.access.lets_in(connection.peer)
-            if topic and is_in and proof and hmac.compare_digest(proof, question.proof):
+            if topic and admits(topic, connection.peer, question.proof, proof, with_keepers=True):
                 leases.hold(connection.peer, stream, ALPN)
                 code = await self._answer(stream, topic, question)
         except (StreamBroken, TimeoutError, DecodeError, SidecarError, OSError) as exc:

@@ -23,6 +23,7 @@ from kukuri_sidecar.node.streams.ended_ports import EndedPorts
 from kukuri_sidecar.node.streams.ends import End, Forward, Listener
 from kukuri_sidecar.node.streams.hub import Hub, Judge
 from kukuri_sidecar.node.streams.pipe import Budget, Pipe
+from kukuri_sidecar.node.topics.admission import admits, is_entitled
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS, patience_s
@@ -108,8 +109,7 @@ class Exchange:
     def keys_for(self, topic_id: TopicId | None, peer: EndpointId) -> TopicKeys | None:
         """Return a room's keys, if we are in it now and know nothing against the peer."""
         topic = self._topics.find(topic_id) if topic_id else None
-        is_member = topic and topic.is_open and topic.access.name == "private"
-        return topic.keys if topic and is_member and topic.access.lets_in(peer, to_read=True) else None
+        return topic.keys if topic and topic.is_open and is_entitled(topic, peer) else None
 
     def public_pipes(self) -> list[Pipe]:
         """Return the streams of public listeners."""
@@ -165,11 +165,12 @@ class Exchange:
                 if one.peers is None or peer in one.peers:
                     return one, b""
                 self._tell(one, peer, *_FAULTS[refusal])
-            elif keys := self.keys_for(one.topic_id, peer):
+            elif (topic := self._topics.find(one.topic_id)) and topic.is_open and (keys := topic.keys):
+                if not admits(topic, peer, head[:TAG_BYTES], wire.proof(keys, peer, own_id)):
+                    continue
                 if compare_digest(head, wire.head(keys, peer, own_id, one.alpn)):
                     return one, wire.proof(keys, own_id, peer)
-                if compare_digest(head[:TAG_BYTES], wire.proof(keys, peer, own_id)):
-                    refusal = Code.NOT_LISTENING
+                refusal = Code.NOT_LISTENING
         return (refusal if self._listeners(connection.alpn) else Code.NOT_LISTENING), b""
 
     def _is_full(self, listener: Listener, peer: EndpointId) -> bool:

@@ -8,6 +8,7 @@
   their fate.
 - ``swarm.py`` drives the gossip state machine, and ``streams.py`` carries the frames of all parts.
 - ``gate.py`` keeps outsiders from a private topic, and ``inviting.py`` makes and reads invitations.
+- ``admission.py`` has the rule by which files, streams, requests and a group's gate let a peer in.
 - ``common_topics.py`` finds the topics that we share with a connected peer.
 - ``link_watch.py`` reconnects to neighbours that have stopped sending.
 """

@@ -328,11 +328,6 @@ class Topics(Service):
             return topic
         raise UnknownTopic("this topic is not joined")
 
-    def keys_of(self, topic_id: TopicId, reader: EndpointId | None = None) -> TopicKeys | None:
-        """Return the keys of a joined or paused private topic, unless ``reader`` is shut out of it."""
-        topic = self.find(topic_id)
-        return topic.keys if topic and (not reader or topic.access.lets_in(reader, to_read=True)) else None
-
     def roles_of(self, peer: EndpointId) -> dict[str, Role]:
         """Return what a peer has proved to be in our private topics, by topic id in hex."""
         return {topic.topic_id.hex(): topic.roles[peer] for topic in self._shown() if peer in topic.roles}
