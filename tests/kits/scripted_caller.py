@@ -1,6 +1,7 @@
 """A peer in the town that asks by each protocol of a room, whether or not it is entitled to."""
 
 from asyncio import sleep
+from base64 import b64encode
 from collections import defaultdict
 from contextlib import closing
 
@@ -14,6 +15,24 @@ from kukuri_sidecar.wire.blob_request import Get, encode_get
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.private_topic import TopicKeys
 from kukuri_sidecar.wire.requests import MemberNote, NoteKind, encode_note, member_tag
+from sim.family import start
+from sim.timeline import Device
+
+NOT_HELD = room_files.ANSWER.pack(room_files.Status.UNKNOWN, 0)
+
+
+async def add(device, data):
+    return await device.call("blob.add", data_b64=b64encode(data).decode())
+
+
+async def private_room(town, laptop, **options):
+    device = Device(laptop)
+    device.topic_id = await laptop.join(**town.new_room(), history={}, **options)
+    return device
+
+
+async def outsider(town, secret):
+    return Caller((await start(town)).laptop, secret)
 
 
 def topic_of(device):
@@ -86,9 +105,9 @@ class Caller(StreamHandler):
             join = gossip_messages.Join(self.laptop.sidecar.node.local.peer_data())
         await self.write(header, *bodies, gossip_messages.encode(join))
 
-    async def references(self):
+    async def references(self, after=0):
         self.heard.pop(FILES_STREAM, None)
-        await self.write(FILES_STREAM, room_files.encode_frame(room_files.Ask(self._topic.topic_id, 0)))
+        await self.write(FILES_STREAM, room_files.encode_frame(room_files.Ask(self._topic.topic_id, after)))
         return b"".join(self.heard[FILES_STREAM])
 
     async def blob(self, file, children=()):
@@ -100,14 +119,14 @@ class Caller(StreamHandler):
             ),
         )
 
-    async def sealed(self, name, *, wants_data=True, hint=None):
+    async def sealed(self, name, *, wants_data=True, hint=None, resume=None):
         """Name the room rightly even without its keys, so that the proof decides."""
         topic = self._topic
         hint = hint or room_files.topic_hint(topic.topic_id, topic.keys)
 
         def question(binding):
             proof = room_files.topic_proof(topic.topic_id, self.keys, binding, self.id)
-            return room_files.encode_question(room_files.Question(wants_data, hint, proof, name))
+            return room_files.encode_question(room_files.Question(wants_data, hint, proof, name, resume))
 
         return await self.exchange(FILES_ALPN, question)
 

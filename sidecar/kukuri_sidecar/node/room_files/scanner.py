@@ -92,7 +92,7 @@ class Scanner:
             cursors[ENTRY], cursors[_MARK] = self._writes.cursor, self._writes.mark
             if state.is_full or (state.catch_up.synced and state.catch_up.synced.complete):
                 cursors[_WAS_FULL] = int(state.is_full)
-        if self.copies and all(one.catch_up.synced for one in self.copies.values()):
+        if self.copies and all(map(self._has_caught_up, self.copies.values())):
             cursors[_WAS_FETCHING] = 0
         return dict(cursors)
 
@@ -184,6 +184,12 @@ class Scanner:
                     (ENTRY + item.slot, write.position, envelope.author),
                 )
                 yield Found(*head, tickets_in(value), "read", arrival, private_names_in(value))
+
+    def _has_caught_up(self, copy: TopicHistory | Replica) -> bool:
+        """Catching up also ends when a neighbour falls silent, which settles nothing."""
+        synced, partners = copy.catch_up.synced, copy.exchange.partners.values()
+        is_ours_alone = copy is self.state and not any(one.has_history for one in partners)
+        return synced is not None and (synced.complete or is_ours_alone)
 
     def _payload(self, envelope: Envelope) -> bytes:
         access = self.topic.access
