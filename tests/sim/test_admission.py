@@ -1,35 +1,34 @@
 """Who gets what of a room, by each of its protocols."""
 
-from base64 import b64encode
+from asyncio import sleep
+from functools import partial
 
-from kits.scripted_caller import BLOBS_ALPN, Caller, sealed_name, topic_of
+import pytest
+
+from kits.scripted_caller import (
+    BLOBS_ALPN,
+    NOT_HELD,
+    Caller,
+    add,
+    outsider,
+    private_room,
+    sealed_name,
+    topic_of,
+)
+from kukuri_sidecar.errors import MemberAbsent
 from kukuri_sidecar.node.requests.desk import Handlers
+from kukuri_sidecar.node.room_files.constants import FILES_STREAM
 from kukuri_sidecar.wire.blob_request import FORBIDDEN, MAX_REQUEST_BYTES, UNAVAILABLE, Get, encode_get
-from kukuri_sidecar.wire.room_files import ANSWER, Status
+from kukuri_sidecar.wire.room_files import Status, decode_frame
 from kukuri_sidecar.wire.streams import Code
 from sim.family import founder, guest, send, start
-from sim.timeline import Device
+from sim.town.streams import Stream
 from sim.town.town import in_town
 
 PHOTO, PAGE, NEWS = b"the room's photo", b"the room's page", bytes(3_000)
 SEALED = {"messages", "references", "sealed file"}
 ALL = SEALED | {"file", "stream", "request"}
 NOTHING = set()
-NOT_HELD = ANSWER.pack(Status.UNKNOWN, 0)
-
-
-async def add(device, data):
-    return await device.call("blob.add", data_b64=b64encode(data).decode())
-
-
-async def private_room(town, laptop):
-    device = Device(laptop)
-    device.topic_id = await laptop.join(**town.new_room(), history={})
-    return device
-
-
-async def outsider(town, secret):
-    return Caller((await start(town)).laptop, secret)
 
 
 class Offer:
@@ -103,7 +102,11 @@ async def test_who_gets_what_of_a_group(town):
 
     kim = await Caller.on(keeper.laptop, key)
     assert await offer.taken_by(kim) == SEALED
+    await kim.references(after=decode_frame(await kim.references()).last)
     await ada.call("group.remove", endpoint_id=kim.laptop.id)
+    await send(ada, await add(ada, PAGE))
+    await sleep(1)
+    assert not kim.heard[FILES_STREAM], "a question from before the removal is answered"
     assert await offer.taken_by(kim) == NOTHING
 
 
@@ -155,3 +158,31 @@ async def test_a_member_gets_no_file_of_another_room(town):
     assert await sam.blob(photo, children) == FORBIDDEN
     assert await sam.sealed(names[0], wants_data=False) == UNAVAILABLE
     assert await sam.sealed(names[0], hint=bytes(16)) == UNAVAILABLE
+
+
+@in_town
+async def test_nothing_goes_out_after_a_pause_or_a_removal_that_is_still_being_saved(town):
+    ada = await founder(town)
+    eve = await guest(town, ada)
+    stream = await Stream(eve.laptop, ada.laptop).open(ada.topic_id)
+    await ada.call("topic.leave", forget=False)
+    assert await stream.resets_after_s() < 1
+    await ada.call("topic.join")
+    await sleep(2)
+
+    eve.laptop.sidecar.ports[80] = (served := []).append
+    await eve.call("stream.listen", alpn="web", port=80)
+    door = await ada.call("stream.forward", alpn="web", peer=eve.laptop.id)
+    with pytest.MonkeyPatch.context() as slow_disk:
+        slow_disk.setattr(
+            "kukuri_sidecar.net.worker_thread.WorkerThread.put", lambda _, job: town.loop.call_later(3, job())
+        )
+        local = ada.laptop.sidecar.ports[door["port"]]()
+        town.tasks.start_soon(partial(ada.call, "group.remove", endpoint_id=eve.laptop.id))
+        await sleep(1)
+        assert (local.ending, served) == ("reset", [])
+        with pytest.raises(MemberAbsent, match="not a member"):
+            await ada.call(
+                "topic.request", endpoint_id=eve.laptop.id, name="sum", payload_b64="", timeout_ms=1_000
+            )
+    await sleep(3)

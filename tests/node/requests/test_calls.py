@@ -16,6 +16,7 @@ from kukuri_sidecar.node.requests.desk import Handlers
 from kukuri_sidecar.node.requests.requests import Requests
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.settings import JoinRequest
+from kukuri_sidecar.wire.direct import DirectStatus
 from kukuri_sidecar.wire.private_topic import TopicKeys
 from kukuri_sidecar.wire.requests import MemberNote, NoteKind, encode_note, member_tag
 from sim.nodes import TOPIC, Node, World, simulated_world, until
@@ -227,6 +228,45 @@ async def test_a_member_can_neither_answer_nor_cancel_the_call_of_another(hosts)
         await c.requests.exchange.post.send(c.requests.desk(ID), target.id, kind, call.call_id).done.wait()
     assert b.respond(b.got[1], b"true")
     assert await outcome(call) == b"true"
+
+
+async def test_only_its_receivers_welcome_in_its_room_releases_a_payload(hosts, wire) -> None:
+    (a, b), c, other = await hosts.room(), await hosts.new(), TopicKeys(b"o" * 32)
+    for one in (a, c):
+        await one.join(a, keys=other, topic_id=other.topic_id)
+    c.requests.deliver = lambda *_: DirectStatus.DELIVERED  # It takes knocks, although it is no member.
+    await anyio.sleep(1)
+    call = a.call(c, timeout_s=5)
+    for one, topic_id in ((b, ID), (c, other.topic_id)):
+        one.requests.exchange.post.send(one.requests.desk(topic_id), a.id, NoteKind.WELCOME, call.call_id)
+    await call.done.wait()
+    assert SECRET not in wire[c.id]
+
+
+async def test_a_call_is_neither_answered_nor_ended_in_another_room(hosts) -> None:
+    (a, b), other = await hosts.room(), TopicKeys(b"o" * 32)
+    for one in (a, b):
+        await one.join(a, keys=other, topic_id=other.topic_id, size=4_096)
+    call, desk = a.call(b, "wait"), b.requests.desk(other.topic_id)
+    await until(lambda: b.got)
+    for call_id, size in ((call.call_id, 0), (bytes(16), 0), (call.call_id, 4_096)):
+        sent = b.requests.exchange.post.send(desk, a.id, NoteKind.ANSWER, call_id, payload=bytes(size))
+        await sent.done.wait()
+        assert isinstance(sent.error, MessageTooLarge) == bool(size)
+    await b.node.topics.leave(other.topic_id, forget=False)
+    assert b.respond(*b.got)
+    assert await outcome(call) == SECRET
+
+
+async def test_a_call_that_has_waited_for_a_handler_is_dropped_if_its_peer_is_blocked(hosts) -> None:
+    (a,), b = await hosts.room(1), await hosts.new()
+    await b.join(a, takes=None)
+    await until(lambda: a.node.peers.connection(b.id))
+    a.call(b)
+    await until(lambda: not b.is_idle)
+    b.node.peers.judge(a.id, Opinion(blocked=True))
+    b.requests.handle(ID, "", TAKES)
+    assert b.got == []
 
 
 async def test_a_blocked_peer_is_neither_asked_nor_answered(hosts) -> None:
