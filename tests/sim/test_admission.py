@@ -114,6 +114,8 @@ async def test_who_gets_what_of_a_group(town):
 async def test_who_gets_what_of_a_private_room(town):
     offer = await Offer().open(town, ada := await private_room(town, (await start(town)).laptop))
     keys, sam = topic_of(ada).keys, await outsider(town, bytes(32))
+    square = await ada.laptop.join(topic="square")  # There the two learn that they are sidecars.
+    await sam.laptop.join(**await ada.laptop.invite(square))
     for who, secret, due in (
         ("stranger", bytes(32), NOTHING),
         ("member of another room", topic_of(offer.other).keys.secret, NOTHING),
@@ -123,10 +125,13 @@ async def test_who_gets_what_of_a_private_room(town):
         sam.use(secret)
         assert await offer.taken_by(sam) == due, who
     assert await sam.stream("mail") == Code.NOT_LISTENING
+    as_keeper = (await ada.call("topic.invite", role="keeper"))["invitation"]
     await ada.call("topic.leave", forget=False)
     assert await offer.taken_by(sam) == {"file"}
     await ada.call("topic.leave")
     assert await sam.blob(offer.file) == UNAVAILABLE
+    await ada.laptop.join(invitation=as_keeper, presence=None)
+    assert await sam.blob(offer.file) == await sam.sealed(offer.name) == UNAVAILABLE
 
 
 @in_town
@@ -175,7 +180,7 @@ async def test_nothing_goes_out_after_a_pause_or_a_removal_that_is_still_being_s
     door = await ada.call("stream.forward", alpn="web", peer=eve.laptop.id)
     with pytest.MonkeyPatch.context() as slow_disk:
         slow_disk.setattr(
-            "kukuri_sidecar.net.worker_thread.WorkerThread.put", lambda _, job: town.loop.call_later(3, job())
+            ada.laptop.sidecar.node.disk.writer, "put", lambda job: town.loop.call_later(3, job())
         )
         local = ada.laptop.sidecar.ports[door["port"]]()
         town.tasks.start_soon(partial(ada.call, "group.remove", endpoint_id=eve.laptop.id))

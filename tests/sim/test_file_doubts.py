@@ -93,3 +93,18 @@ async def test_a_retraction_deletes_nothing_until_catching_up_has_ended(town, op
     await ada.laptop.start()
     await sleep(30)
     assert not await stored_bytes(ben)
+
+
+@in_town
+async def test_our_file_that_another_has_retracted_stays_in_the_trash_until_it_is_added_again(town):
+    ada, ben = await private_room(town, (await start(town)).laptop, free_files=True), await start(town)
+    ben.topic_id = await ben.laptop.join(**await ada.laptop.invite(ada.topic_id))
+    for who, content in ((ben, b"photo"), (ada, b"a later file")):
+        message = await send(who, await add(ada, content))
+        await sleep(2)
+        await who.call("topic.retract", message_id=message)
+        await sleep(6)
+        assert await stored_bytes(ada) == (await ada.call("blob.usage"))["trash_bytes"] == len(b"photo")
+    file = await add(ada, b"photo")
+    await sleep(2)
+    assert (await ben.call("blob.get", ticket=file["ticket"]))["size"] == len(b"photo")

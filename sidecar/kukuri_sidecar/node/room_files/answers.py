@@ -65,11 +65,11 @@ class Answers:
         try:
             with anyio.fail_after(PATIENCE_S):
                 question = decode_question(await stream.receive_all(MAX_QUESTION_BYTES))
-            topic = self._site.by_hint(question.hint)
-            proof = topic and topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
-            if topic and admits(topic, connection.peer, question.proof, proof, with_keepers=True):
-                leases.hold(connection.peer, stream, ALPN)
-                code = await self._answer(stream, topic, question)
+            if topic := self._site.by_hint(question.hint):
+                proof = topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
+                if admits(topic, connection.peer, question.proof, proof, with_keepers=True):
+                    leases.hold(connection.peer, stream, ALPN)
+                    code = await self._answer(stream, topic, question)
         except (StreamBroken, TimeoutError, DecodeError, SidecarError, OSError) as exc:
             _log.debug("a question about a file has no answer: %s", type(exc).__name__)
         finally:
