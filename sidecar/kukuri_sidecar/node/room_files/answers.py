@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 import logging
 from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
@@ -21,6 +20,7 @@ from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.room_files.constants import ALPN
 from kukuri_sidecar.node.room_files.shelves import Site
+from kukuri_sidecar.node.topics.admission import admits
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.blob_request import UNAVAILABLE
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
@@ -65,12 +65,11 @@ class Answers:
         try:
             with anyio.fail_after(PATIENCE_S):
                 question = decode_question(await stream.receive_all(MAX_QUESTION_BYTES))
-            topic = self._site.by_hint(question.hint)
-            proof = topic and topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
-            is_in = topic and topic.access.lets_in(connection.peer)
-            if topic and is_in and proof and hmac.compare_digest(proof, question.proof):
-                leases.hold(connection.peer, stream, ALPN)
-                code = await self._answer(stream, topic, question)
+            if topic := self._site.by_hint(question.hint):
+                proof = topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
+                if admits(topic, connection.peer, question.proof, proof, with_keepers=True):
+                    leases.hold(connection.peer, stream, ALPN)
+                    code = await self._answer(stream, topic, question)
         except (StreamBroken, TimeoutError, DecodeError, SidecarError, OSError) as exc:
             _log.debug("a question about a file has no answer: %s", type(exc).__name__)
         finally:
@@ -172,7 +171,12 @@ def _pieces(store: Store, blobs: Sequence[tuple[BlobHash, int]]) -> Iterator[tup
 def _blobs_of(store: Store, topic: Topic, name: bytes) -> Sequence[tuple[BlobHash, int]]:
     """Return hash and size of a file's blobs, if we have them for this topic."""
     blob_hash = BlobHash(name[:ID_BYTES])
-    if not {topic.topic_id.hex(), EVERYBODY} & {*store.audiences_of(blob_hash)}:
+    audiences: Sequence[str] = store.audiences_of(blob_hash)
+    if name[-1]:  # A folder's list of hashes may also be held as a plain file, for others.
+        folder = store.folders.held.get(blob_hash)
+        uses = store.offered(folder.uses) if folder else None
+        audiences = uses.audiences if uses else ()
+    if not {topic.topic_id.hex(), EVERYBODY} & {*audiences}:
         return []
     if name[-1]:
         return store.blobs_of(blob_hash)
