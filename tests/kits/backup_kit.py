@@ -1,11 +1,13 @@
 """A profile with notes, messages and files, and its nightly backup."""
 
+import sqlite3
 from pathlib import Path
 from random import Random
 
 from e2e import groups
 from e2e.kept_files import share
 from kukuri_sidecar.node.backup.writing import Written, back_up
+from kukuri_sidecar.node.storage.sqlite_file import connect_to
 from peers.sidecar import Sidecar, named
 
 NOTES, MESSAGES, PICTURES = 300, 6, 4  # The pictures are among the messages. A folder adds two files.
@@ -38,6 +40,28 @@ def _filled(album: Path) -> Path:
     for name in ("rose", "tulip"):
         (album / name).write_bytes(Random(name).randbytes(50_000))
     return album
+
+
+def failing_sqlite(code: int, *, mode: str | None = None, query: str | None = None):
+    """Return a ``connect_to`` that fails to open in this mode, or to run a query with these words."""
+    error = sqlite3.OperationalError("the disk fails")
+    error.sqlite_errorcode = code
+
+    class Connection:
+        def __init__(self, path, its_mode, script):
+            if its_mode == mode:
+                raise error
+            self._sql = connect_to(path, its_mode, script)
+
+        def __getattr__(self, name):
+            return getattr(self._sql, name)
+
+        def execute(self, text, *values):
+            if query and query in text:
+                raise error
+            return self._sql.execute(text, *values)
+
+    return Connection
 
 
 def night(folder: Path, password: str | None = None, *, to: str = "backup", **options) -> Written:

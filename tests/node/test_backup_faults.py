@@ -9,6 +9,7 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -19,10 +20,12 @@ import pytest
 from e2e import groups
 from e2e.kept_files import PICTURE, share
 from e2e.test_backup import held, terminal
+from kits.backup_kit import failing_sqlite
 from kits.needs import has
-from kukuri_sidecar.errors import FileError, FileExists
+from kukuri_sidecar.errors import FileError, FileExists, HostIdentity, StorageError
 from kukuri_sidecar.node.backup import contents, databases, encryption, restoring, scratch, summary, writing
 from kukuri_sidecar.node.backup.archive import Member, packed, unpacked
+from kukuri_sidecar.node.backup.pages import pages_of
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.blobs import long_paths
 from kukuri_sidecar.node.storage import profile as profiles
@@ -181,6 +184,88 @@ def test_a_record_that_is_being_written_is_no_damage(old):
     assert not night(old).is_damaged
 
 
+def test_a_configuration_is_judged_as_the_node_reads_it(old):
+    for text, is_damaged in (('{"enable_dht": false}', False), ('{"enable_dht"', True)):
+        (old / "config.json").write_text(text, "utf-16")
+        assert night(old).is_damaged == is_damaged
+
+
+def test_what_the_application_has_set_aside_is_no_repair(old):
+    night(old)
+    (old / "diary.json.corrupt").touch()
+    assert not night(old).kept_as
+
+
+def test_a_database_is_not_taken_for_deleted_when_only_its_log_has_gone(old, monkeypatch):
+    zero(path := min(old.glob("state-*.sqlite")))  # Only then is it read page by page.
+    monkeypatch.setattr(Path, "exists", lambda one: one.name == f"{path.name}-wal" or os.path.exists(one))
+    assert f"cannot be read: 1, such as {path.name!r}" in "".join(night(old).warnings)
+
+
+def test_a_file_that_shrinks_meanwhile_fails_the_backup(tmp_path):
+    def shrink(done, size):
+        assert next(steps) < 100
+        if done >= encryption.PIECE_BYTES:
+            empty(path)
+
+    before, steps = made(tmp_path).read_bytes(), count()
+    (path := tmp_path / "old" / FOLDER / "film").write_bytes(bytes(8 * encryption.PIECE_BYTES))
+    with pytest.raises(StorageError, match="changed meanwhile"):
+        made(tmp_path, report=shrink, overwrite=True)
+    assert (tmp_path / "backup").read_bytes() == before
+
+
+def test_no_new_device_is_made_where_the_host_has_the_key(old, tmp_path):
+    (old / "identity.json").unlink()
+    night(old)
+    with pytest.raises(HostIdentity):
+        restore(tmp_path / "backup", tmp_path / "new", "roses", quiet, new_device=True)
+    assert not (tmp_path / "new").exists()
+
+
+def test_no_new_device_is_made_whose_admission_cannot_be_saved(old, tmp_path, monkeypatch):
+    def full(path, mode="r", *more, **options):
+        if mode == "ab":
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return really_open(path, mode, *more, **options)
+
+    night(old)
+    really_open = Path.open
+    monkeypatch.setattr(Path, "open", full)
+    with pytest.raises(StorageError, match="not restored"):
+        restore(tmp_path / "backup", tmp_path / "new", "roses", quiet, new_device=True)
+    assert not (tmp_path / "new").exists()
+
+
+def test_a_device_outside_its_group_admits_no_successor(old, tmp_path):
+    rekey(old / "identity.json")
+    night(old)
+    restore(tmp_path / "backup", tmp_path / "new", "roses", quiet, new_device=True)
+    log = min(old.glob("group-*.log"))
+    assert (tmp_path / "new" / log.name).read_bytes() == log.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("name", "error"),
+    [
+        ("rose", OSError(errno.EIO, "Input/output error", "rose")),
+        ("rose", OSError(errno.EINVAL, "Invalid argument")),
+        ("groups.json", OSError(errno.EINVAL, "Invalid argument", "groups.json")),
+    ],
+)
+def test_a_restore_skips_no_file_for_a_fault_of_the_disk(old, tmp_path, monkeypatch, name, error):
+    def write(path, chunks):
+        if path.name == name:
+            raise error
+        profiles.write_private(path, chunks)
+
+    night(old)
+    monkeypatch.setattr(restoring, "write_private", write)
+    with pytest.raises(FileError):
+        restore(tmp_path / "backup", tmp_path / "new", "roses", quiet)
+    assert not (tmp_path / "new").exists()
+
+
 def test_files_at_their_own_paths_are_counted(old):
     assert night(old).warnings == [writing.OUTSIDE.format(3)]
 
@@ -310,6 +395,54 @@ def test_a_database_is_of_one_moment_with_or_without_a_copy(tmp_path, monkeypatc
     assert not list(old.glob(".backup*"))
     restore(tmp_path / "backup", tmp_path / "new", "roses", quiet)
     assert ages(tmp_path / "new" / DATABASE) == (300, 3)
+
+
+@pytest.mark.parametrize(("start", "age"), [(None, 3), (4, 0), (-20, 0)])
+def test_a_damaged_log_is_left_out_as_sqlite_would(tmp_path, start, age):
+    with large(tmp_path / "old", 300):
+        killed = shutil.copytree(tmp_path / "old", tmp_path / "killed")
+    if start:
+        zero(killed / f"{DATABASE}-wal", start, 4)
+    with pages_of(killed / DATABASE) as (_, pages):
+        (tmp_path / "copy").write_bytes(b"".join(pages))
+    assert ages(tmp_path / "copy") == ages(killed / DATABASE) == (300, age)
+
+
+def test_a_log_may_be_emptied_while_it_is_read(tmp_path, monkeypatch):
+    def measure(fd):
+        status = os.fstat(fd)
+        sql.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        return status
+
+    monkeypatch.setattr("kukuri_sidecar.node.backup.pages.os", SimpleNamespace(fstat=measure))
+    with large(tmp_path / "old", 100) as sql, pages_of(tmp_path / "old" / DATABASE) as (_, pages):
+        (tmp_path / "copy").write_bytes(b"".join(pages))
+    assert ages(tmp_path / "copy") == (100, 1)
+
+
+def test_a_database_that_changes_while_it_is_read_without_locks_fails_the_backup(tmp_path, monkeypatch):
+    def write(done, size):
+        sql.execute("UPDATE rows SET age = age + 1")
+
+    monkeypatch.setattr(databases, "connect_to", failing_sqlite(sqlite3.SQLITE_READONLY, mode="ro"))
+    with large(old := tmp_path / "old", 3) as sql:
+        night(old, None)
+        with pytest.raises(StorageError, match="changed meanwhile"):
+            night(old, None, write)
+    restore(tmp_path / "backup", tmp_path / "new", None, quiet)
+    assert ages(tmp_path / "new" / DATABASE) == (3, 0)
+
+
+def test_a_busy_database_is_not_read_without_locks(old, monkeypatch):
+    monkeypatch.setattr(databases, "connect_to", failing_sqlite(sqlite3.SQLITE_BUSY, mode="ro"))
+    with pytest.raises(StorageError, match="cannot read"):
+        night(old)
+
+
+@pytest.mark.parametrize("where", [{"mode": "ro"}, {"query": "total(size)"}, {"query": "SELECT checksum"}])
+def test_a_database_that_fails_to_be_read_is_named(old, monkeypatch, where):
+    monkeypatch.setattr(databases, "connect_to", failing_sqlite(sqlite3.SQLITE_IOERR_READ, **where))
+    assert f"{min(old.glob('state-*.sqlite')).name}' (the disk fails)" in night(old).warnings[0]
 
 
 @pytest.mark.long

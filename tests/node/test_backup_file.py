@@ -1,5 +1,6 @@
 """The file of a backup: what tar makes of it, and what a restore makes of a changed one."""
 
+import gzip
 import os
 import tarfile
 from random import Random
@@ -111,6 +112,54 @@ def test_no_name_leads_outside(tmp_path, name):
     with pytest.raises(BackupDamaged, match="file name that is not allowed"):
         restore(tmp_path / "backup", tmp_path / "new", None, quiet)
     assert os.listdir(tmp_path) == ["backup"]
+
+
+def with_another_salt(data):
+    at = len(encryption.MAGIC) + 1
+    return data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]
+
+
+def with_endless_names(data):
+    info = tarfile.TarInfo("topics.json")
+    info.type = tarfile.GNUTYPE_LONGNAME
+    return data[:1024] + info.tobuf(tarfile.GNU_FORMAT) * 2000
+
+
+@pytest.mark.parametrize(
+    ("written_with", "change", "read_with", "error", "words"),
+    [
+        (None, bytes, "p", WrongPassword, "not an encrypted backup"),
+        ("p", bytes, None, WrongPassword, "give its password"),
+        ("p", bytes, "q", WrongPassword, "not the backup's password"),
+        ("p", with_another_salt, "p", BackupDamaged, "damaged"),
+        ("p", lambda data: data.replace(b"backup\n\1", b"backup\n\2"), "p", BackupTooNew, "update"),
+        (None, lambda data: data.replace(b'"version":1', b'"version":2'), None, BackupTooNew, "update"),
+        (None, gzip.compress, None, BackupDamaged, "unpack it first"),
+        (None, lambda data: data + bytes(encryption.PIECE_BYTES), None, BackupDamaged, "damaged"),
+        (None, with_endless_names, None, BackupDamaged, "damaged"),
+        (None, lambda _: b"".join(packed([Member("topics.json", -512, [])])), None, BackupDamaged, "damaged"),
+    ],
+)
+def test_a_refused_restore_says_why(tmp_path, cheap_keys, written_with, change, read_with, error, words):
+    backup = made(tmp_path, written_with)
+    backup.write_bytes(change(backup.read_bytes()))
+    with pytest.raises(error, match=words):
+        restore(backup, tmp_path / "new", read_with, quiet)
+    assert not (tmp_path / "new").exists()
+
+
+@pytest.mark.parametrize("name", ["missing", "old/blobs"])
+def test_a_folder_without_a_profile_replaces_no_backup(tmp_path, name):
+    before = (backup := made(tmp_path)).read_bytes()
+    with pytest.raises(StorageError, match="no profile"):
+        back_up(tmp_path / name, backup, None, quiet, files=True, overwrite=True)
+    assert backup.read_bytes() == before
+
+
+def test_an_empty_file_is_replaced(tmp_path):
+    (tmp_path / "backup").touch()
+    assert made(tmp_path, overwrite=True).read_bytes()
+    assert sorted(os.listdir(tmp_path)) == ["backup", "old"]
 
 
 def test_only_a_whole_backup_replaces_one_and_nothing_else(tmp_path):

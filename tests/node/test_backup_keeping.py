@@ -17,9 +17,9 @@ from blake3 import blake3
 
 from e2e import groups
 from e2e.hosts import until
-from kits.backup_kit import MESSAGES, NOTES, PICTURES, fill, night, put_notes, quiet
+from kits.backup_kit import MESSAGES, NOTES, PICTURES, failing_sqlite, fill, night, put_notes, quiet
 from kukuri_sidecar.errors import DiskFull
-from kukuri_sidecar.node.backup import earlier, encryption, restoring, summary, writing
+from kukuri_sidecar.node.backup import databases, earlier, encryption, restoring, summary, writing
 from kukuri_sidecar.node.backup.amounts import Amount
 from kukuri_sidecar.node.backup.archive import SMALL_BYTES, packed, unpacked
 from kukuri_sidecar.node.backup.new_device import settle_device
@@ -282,6 +282,33 @@ def test_a_backup_that_cannot_be_counted_is_kept(ada, monkeypatch):
     assert "no room" in night(ada).warnings[0]
 
 
+def test_a_backup_whose_databases_cannot_be_opened_is_kept(ada, monkeypatch):
+    without_amounts(monkeypatch, ada)
+    monkeypatch.setattr(databases, "connect_to", failing_sqlite(sqlite3.SQLITE_IOERR, mode="ro&immutable=1"))
+    assert "cannot be read" in night(ada).warnings[0]
+
+
+def test_a_backup_without_a_summary_is_judged_by_its_files(ada, ben):
+    night(ada)
+    backup = ada.with_name("backup")
+    bare = b"".join(packed(unpacked(iter([backup.read_bytes()]))[1]))
+    for folder, lost, is_kept in ((ada, 0, False), (ben, 0, True), (ada, NOTES, True)):
+        backup.write_bytes(bare)
+        lose_keys(folder, lost)
+        assert bool(night(folder).kept_as) == is_kept
+
+
+def test_a_false_verdict_on_the_index_excuses_no_true_one(ada):
+    night(ada)
+    backup = ada.with_name("backup")
+    found, members = unpacked(iter([backup.read_bytes()]))
+    found.amounts, found.damaged = None, [summary.mark_of(INDEX)]  # as 0.4.0 writes it
+    backup.write_bytes(b"".join(packed(members, found)))
+    zero(ada / INDEX)
+    assert night(ada).kept_as
+    assert restore(backup, ada.with_name("new"), None, quiet) == [restoring.WAS_DAMAGED]
+
+
 def test_no_database_of_an_encrypted_backup_is_unpacked_beside_it(ada, monkeypatch):
     def look(done, size):
         seen.update(
@@ -360,6 +387,7 @@ def test_a_copy_stays_unless_its_identity_is_known(ada, ben):
     night(ada)
     name = night(ben).kept_as
     night(ada)
+    assert not night(ada, running_id="ada").kept_as
     assert name in copies(ada)
 
 
