@@ -307,15 +307,19 @@ class Life:
         self.done.update({"rooms shut": len(safe), "rooms exposed": len(result.exposed)})
 
 
+def share_results(patch):
+    """Save time, as all devices check the same signatures and convert the same keys."""
+    for name in ("sign_open", "sign_seed_keypair", "sign_ed25519_pk_to_curve25519", "box_beforenm"):
+        patch(crypto, f"crypto_{name}", lru_cache(1024)(getattr(crypto, f"crypto_{name}")))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=1000)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("-v", action="store_true", help="print the events")
     arguments, done, failed, started = parser.parse_args(), Counter(), [], time.process_time()
-    # All devices check the same signatures, and convert the same keys.
-    for name in ("sign_open", "sign_seed_keypair", "sign_ed25519_pk_to_curve25519", "box_beforenm"):
-        setattr(crypto, f"crypto_{name}", lru_cache(1024)(getattr(crypto, f"crypto_{name}")))
+    share_results(setattr)
     for seed in range(arguments.first, arguments.first + arguments.seeds):
         try:
             life = Life(seed, print) if arguments.v else Life(seed)

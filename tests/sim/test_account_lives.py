@@ -2,9 +2,10 @@
 
 import pytest
 
-from sim.accounts import Life
+from sim.accounts import Life, share_results
 
 
 @pytest.mark.parametrize("seed", [0, 1, 11, 143, 811])
-def test_a_life_keeps_the_invariants(seed):
+def test_a_life_keeps_the_invariants(monkeypatch, seed):
+    share_results(monkeypatch.setattr)
     Life(seed).play()

@@ -3,7 +3,7 @@
 import json
 import logging
 from asyncio import create_task, gather, sleep
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from contextlib import closing
 from inspect import isgenerator
 from sqlite3 import connect
@@ -11,6 +11,24 @@ from sqlite3 import connect
 import msgspec
 import pytest
 
+from kits.account_kit import (
+    disk,
+    events,
+    family,
+    get,
+    group,
+    link,
+    members,
+    put,
+    restart,
+    sees,
+    settings,
+    shows,
+    standings,
+    start,
+    start_with_own_key,
+    until,
+)
 from kukuri_sidecar.errors import (
     InvalidParams,
     LimitReached,
@@ -28,92 +46,6 @@ from peers import released
 from sim.town.stories import WAYS
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
-
-
-async def start(town, config=WAYS["no DHT"], **options):
-    laptop = await town.laptop(config, **options).start()
-    await sleep(2)
-    return laptop
-
-
-async def until(read, wanted, patience_s=90):
-    for _ in range(2 * patience_s):
-        if (found := await read()) == wanted:
-            break
-        await sleep(0.5)
-    assert found == wanted
-
-
-async def get(laptop, field):
-    return (await laptop.call("account.get"))[field]
-
-
-async def shows(laptop, **statuses):
-    async def read():
-        return {one["name"]: one["status"] for one in await get(laptop, "rooms")}
-
-    await until(read, statuses)
-
-
-async def standings(laptop):
-    return {one["endpoint_id"]: one["standing"] for one in await get(laptop, "devices")}
-
-
-async def group(owner, name, *guests):
-    topic = (await owner.call("group.create", name=name))["topic_id"]
-    for guest in guests:
-        await guest.call("topic.join", **await owner.invite(topic))
-        await guest.call("group.wait", topic_id=topic)
-    return topic
-
-
-async def members(laptop, topic, field):
-    return (await laptop.call("group.members", topic_id=topic))[field]
-
-
-async def sees(laptop, topic, *persons):
-    async def read():
-        return sorted(sorted(one["devices"]) for one in await members(laptop, topic, "people"))
-
-    await until(read, sorted(sorted(one.id for one in devices) for devices in persons))
-
-
-async def link(first, second):
-    await second.call("account.join", secret=(await first.call("account.link"))["link"])
-    await until(lambda: get(second, "standing"), "active")
-
-
-async def family(town, friend=OURS):
-    """Ada has linked her laptop, and both devices are in Ben's group."""
-    ada, laptop, ben = await gather(start(town), start(town), start(town, program=friend))
-    topic = await group(ben, "club", ada)
-    recovery = (await ada.call("account.create"))["recovery"]
-    await link(ada, laptop)
-    await shows(laptop, club="in")
-    return ada, laptop, ben, topic, recovery
-
-
-async def restart(laptop):
-    await laptop.kill()
-    await laptop.start()
-
-
-async def put(laptop, key, value):
-    store = await get(laptop, "store")
-    return await laptop.call("state.set", topic_id=store, key=key, value_b64=b64encode(value).decode())
-
-
-async def settings(laptop):
-    page = await laptop.call("state.list", topic_id=await get(laptop, "store"))
-    return {one["key"]: b64decode(one["value_b64"]) for one in page["entries"]}
-
-
-def events(laptop, kind):
-    return [one for one in msgspec.to_builtins(laptop.events) if one["type"] == kind]
-
-
-def disk(laptop):
-    return b"".join(one.read_bytes() for one in laptop._profile.rglob("*") if one.is_file())
 
 
 @in_town
@@ -321,6 +253,9 @@ async def test_the_secret_alone_finds_the_keeper_and_the_groups(town, commit):
     await put(ada, "theme", b"dark")
     await sleep(20)
     assert await get(ada, "keepers") == [keeper.id]
+    if program is OURS:
+        with pytest.raises(ModeMismatch, match="as a keeper does"):
+            await keeper.call("account.join", secret=recovery)
     person = ada.sidecar.node.topics.find(bytes.fromhex(club)).keys.person
     await ada.kill()
     new = await start(town, {})
@@ -341,18 +276,14 @@ async def test_a_recovery_writes_nothing_before_it_has_caught_up(town):
     with pytest.raises(NotAdmitted):
         await new.call("state.set", topic_id=await get(ada, "store"), key="a", value_b64="")
     assert await get(new, "note")
+    await new.call("account.create")
+    assert await standings(new) == {new.id: "active"}
 
 
 @pytest.mark.parametrize("is_new", [False, True])
 @in_town
 async def test_a_backup_has_the_account(town, tmp_path, is_new):
     ada, copy, ben = town.laptop(WAYS["no DHT"]), town.laptop(WAYS["no DHT"]), await start(town)
-
-    async def start_with_own_key(laptop):
-        laptop._seed = None
-        laptop.id = (await laptop.start()).sidecar.node.endpoint_id.hex()
-        await sleep(2)
-
     await start_with_own_key(ada)
     club = await group(ben, "club", ada)
     recovery = (await ada.call("account.create"))["recovery"]
