@@ -158,6 +158,7 @@ def test_the_good_backup_outlasts_later_nights(old, tmp_path, pattern, harm, is_
     bad = night(old)
     assert bad.is_damaged == is_damage
     assert bad.kept_as in "".join(bad.warnings)
+    assert not (is_damage and "-shared-" in bad.kept_as)  # A later backup may delete such a copy.
     assert night(old)[2:] == (is_damage, None)
     assert sorted(os.listdir(tmp_path)) == ["backup", bad.kept_as, "old"]
     assert (tmp_path / bad.kept_as).read_bytes() == good
@@ -185,8 +186,8 @@ def test_a_record_that_is_being_written_is_no_damage(old):
 
 
 def test_a_configuration_is_judged_as_the_node_reads_it(old):
-    for text, is_damaged in (('{"enable_dht": false}', False), ('{"enable_dht"', True)):
-        (old / "config.json").write_text(text, "utf-16")
+    for text, is_damaged in (('{"enable_dht": false}', False), ("[]", True)):
+        (old / "config.json").write_text(text)
         assert night(old).is_damaged == is_damaged
 
 
@@ -380,11 +381,13 @@ def test_a_full_or_read_only_disk_is_backed_up(tmp_path, has_log, then):
 def test_a_database_is_of_one_moment_with_or_without_a_copy(tmp_path, monkeypatch, cheap_keys, first, free):
     def write(done, size):
         if done and not done % (256 << 10):
+            copies.update(old.glob(".backup*"))
             sql.executescript(
                 "UPDATE rows SET age = age + 1 WHERE rowid % 50 = 0; PRAGMA wal_checkpoint(TRUNCATE)"
             )
             assert not any(b"roserose" in one.read_bytes() for one in tmp_path.iterdir() if one.is_file())
 
+    copies = set()
     monkeypatch.setattr(databases, "shutil", SimpleNamespace(disk_usage=lambda _: SimpleNamespace(free=free)))
     with large(old := tmp_path / "old", 300) as sql, closing(profiles.Profile.open(old)):
         sql.executescript(first)
@@ -392,6 +395,7 @@ def test_a_database_is_of_one_moment_with_or_without_a_copy(tmp_path, monkeypatc
         if has("proc"):
             assert f":{(old / DATABASE).stat().st_ino} " in Path("/proc/locks").read_text()
     assert ages(old / DATABASE)[1] > 3
+    assert bool(copies) == bool(free)
     assert not list(old.glob(".backup*"))
     restore(tmp_path / "backup", tmp_path / "new", "roses", quiet)
     assert ages(tmp_path / "new" / DATABASE) == (300, 3)

@@ -9,7 +9,7 @@ import pytest
 
 from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, FileExists, StorageError, WrongPassword
 from kukuri_sidecar.node.backup import encryption
-from kukuri_sidecar.node.backup.archive import Member, packed
+from kukuri_sidecar.node.backup.archive import SMALL_BYTES, Member, packed
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.writing import back_up
 from kukuri_sidecar.node.groups.log_file import SWEPT, LogFile, without_later_sweeps
@@ -119,6 +119,10 @@ def with_another_salt(data):
     return data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]
 
 
+def with_a_huge_name(data):
+    return b"".join(packed([Member(f"{FOLDER}/{'a' * SMALL_BYTES}", 0, [])]))
+
+
 def with_endless_names(data):
     info = tarfile.TarInfo("topics.json")
     info.type = tarfile.GNUTYPE_LONGNAME
@@ -136,6 +140,7 @@ def with_endless_names(data):
         (None, lambda data: data.replace(b'"version":1', b'"version":2'), None, BackupTooNew, "update"),
         (None, gzip.compress, None, BackupDamaged, "unpack it first"),
         (None, lambda data: data + bytes(encryption.PIECE_BYTES), None, BackupDamaged, "damaged"),
+        (None, with_a_huge_name, None, BackupDamaged, "damaged"),
         (None, with_endless_names, None, BackupDamaged, "damaged"),
         (None, lambda _: b"".join(packed([Member("topics.json", -512, [])])), None, BackupDamaged, "damaged"),
     ],
@@ -154,6 +159,14 @@ def test_a_folder_without_a_profile_replaces_no_backup(tmp_path, name):
     with pytest.raises(StorageError, match="no profile"):
         back_up(tmp_path / name, backup, None, quiet, files=True, overwrite=True)
     assert backup.read_bytes() == before
+
+
+def test_a_restore_replaces_nothing(tmp_path):
+    backup = made(tmp_path)
+    (tmp_path / "old/topics.json").write_text("newer")
+    with pytest.raises(FileExists, match="not empty"):
+        restore(backup, tmp_path / "old", None, quiet)
+    assert (tmp_path / "old/topics.json").read_text() == "newer"
 
 
 def test_an_empty_file_is_replaced(tmp_path):

@@ -292,6 +292,7 @@ async def test_a_backup_has_the_account(town, tmp_path, is_new):
     back_up(ada._profile, tmp_path / "backup", None, lambda *_: None, files=False, overwrite=False)
     warnings = restore(tmp_path / "backup", copy._profile, None, lambda *_: None, new_device=is_new)
     assert any("recovery secret" in one for one in warnings) == is_new
+    assert not any("an owner" in one for one in warnings)
     await start_with_own_key(copy)
     await copy.call("account.unlock", recovery=recovery)
     await shows(copy, club="in")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kukuri_sidecar.errors import NotAdmitted, NotPermitted, Removed, UnknownMember
+from kukuri_sidecar.errors import NotAdmitted, NotPermitted, Removed, UnknownMember, UnknownTopic
 from kukuri_sidecar.proto.group.account import status
 from kukuri_sidecar.proto.group.account.core import first_ledger
 from kukuri_sidecar.proto.group.account.entering import TURN_MS
@@ -109,6 +109,7 @@ def test_a_held_device_gets_no_group_until_it_is_released(life, cause):
     life.settle()
     assert room in phone.open
     assert room not in laptop.open
+    assert shown(laptop, room).note == status.HELD
     phone.enter_secret()
     phone.account.release(laptop.id)
     life.lock(phone)
@@ -179,12 +180,15 @@ def test_an_author_has_a_share_of_keys(life, count):
 # --- who is in the account ----------------------------------------------------------------------------------
 
 
-def test_neither_this_device_nor_the_secret_can_be_removed(life):
+def test_calls_refuse_this_device_the_secret_and_unknown_ids(life):
     phone = life.devices[0]
     phone.enter_secret()
     for name in (phone.id, paper_id(phone.account.home.log)):
         with pytest.raises(NotPermitted):
             phone.account.remove(name)
+    for call, error in ((phone.account.remove, UnknownMember), (phone.account.add, UnknownTopic)):
+        with pytest.raises(error):
+            call(life.friend.id)
 
 
 def test_a_removed_device_has_no_way_back(life):
@@ -197,6 +201,7 @@ def test_a_removed_device_has_no_way_back(life):
             call(argument)
     with pytest.raises(UnknownMember):
         phone.account.release(laptop.id)
+    assert laptop.account.status().note == status.REMOVED
     assert not laptop.account.leave()[0].entries
     laptop.erase(life.home)
     ask(phone, laptop)
@@ -241,6 +246,7 @@ def test_a_device_that_was_let_in_without_the_secret_writes_nothing(life):
 def test_a_recovery_that_is_given_up_writes_nothing(life):
     (new := Device(life, "new")).enter_secret()
     club(life, new)
+    assert new.account.status().note == status.RECOVERING
     assert not new.account.leave()[0].entries
 
 
@@ -311,6 +317,7 @@ def test_a_group_of_one_is_pending_while_the_device_has_a_link(life):
     phone.enter_secret()
     phone.account.remove(laptop.id)
     assert room in phone.account.removal(laptop.id).pending
+    assert phone.account.status().note == status.UNFINISHED
     phone.work()
     assert room not in phone.account.removal(laptop.id).pending
 
@@ -364,6 +371,7 @@ def test_unlocking_does_not_undo_a_removal_by_the_group(life):
     laptop.enter_secret()
     life.settle()
     assert laptop.id not in group.roster.active
+    assert shown(laptop, room).note == status.SHUT_OUT
     with pytest.raises(Removed):
         laptop.account.add(room)
 
@@ -432,13 +440,37 @@ def test_a_device_that_came_by_its_link_stores_no_key_although_it_has_tried_that
     tell(phone, laptop)
     meet(phone, Device(life, "laptop, which misses the answer", laptop.disk))
     laptop.contacts.add(room)
-    life.now_ms += TURN_MS
     laptop.enter_secret()
+    assert not laptop.open[room].lent_request
+    life.now_ms += TURN_MS
+    laptop.work()
     assert laptop.open[room].lent_request
     meet(phone, laptop)
     laptop.work()
     assert laptop.open[room].is_in
     assert phone.open[room].keys.person not in laptop.disk.content()
+
+
+def test_a_sealed_key_is_on_the_disk_only_from_entering_by_it_until_catching_up(life):
+    phone, new = life.devices[0], Device(life, "new")
+    key = phone.open[room := club(life, phone)].keys.person
+    phone.work()
+    meet(phone, tablet := life.devices[2], [life.home])
+    link(tablet, new)
+    meet(tablet, new)
+    new.enter_secret()
+    for _ in range(2):
+        new.work()
+        assert key not in new.disk.content()
+    meet(new, life.friend)
+    new.level.clear()
+    for _ in range(2):
+        new.work()
+    assert (key in new.disk.content(), shown(new, room).note) == (True, status.BORROWED)
+    meet(new, life.friend)
+    new.work()
+    assert key not in new.disk.content()
+    assert not any(name.startswith(b"key/") for name, _ in new.entries(new.account.home.own.person.key))
 
 
 def test_only_the_true_key_makes_a_group_recoverable(life):
@@ -454,12 +486,13 @@ def test_only_the_true_key_makes_a_group_recoverable(life):
         assert shown(phone, room).recoverable == (offered == seed)
 
 
-def test_a_group_without_a_free_place_says_so(life):
+def test_a_group_that_waits_says_why(life):
     phone, laptop, _ = life.devices
     room = club(life, phone)
     tell(phone, laptop)
-    laptop.open[room].refusal = "full"
-    assert "as many devices as allowed" in shown(laptop, room).note
+    for refusal, words in ((None, status.NO_MEMBER), ("used", status.NO_LINK), ("full", "as many devices")):
+        laptop.open[room].refusal = refusal
+        assert words in shown(laptop, room).note
 
 
 def test_work_in_the_middle_of_leaving_does_not_bring_the_group_back(life):
