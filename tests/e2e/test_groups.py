@@ -138,7 +138,6 @@ async def test_the_owner_is_restored_from_a_key_that_the_lost_device_has_forgott
 
 
 @pytest.mark.long
-@pytest.mark.long
 async def test_ten_come_at_once_by_one_invitation_and_talk_through_a_removal():
     async with AsyncExitStack() as stack:
         ada, *others = [await stack.enter_async_context(node()) for _ in range(11)]

@@ -67,7 +67,10 @@ TRANSFERS = {
     ),
     **{
         f"4 Mbit/s, jitter of 30 ms, {loss} % loss": Transfer(
-            {"bits_per_s": 4e6, "jitter_s": 0.03, "loss": loss / 100}, 30, {USED: AtLeast(used)}
+            {"bits_per_s": 4e6, "jitter_s": 0.03, "loss": loss / 100},
+            20,
+            {USED: AtLeast(used)},
+            needs_core=True,
         )
         for loss, used in ((8, 80), (12, 60))
     },
