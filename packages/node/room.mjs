@@ -135,6 +135,10 @@ export class Room {
     return (this.#group.view.in_doubt ?? []).map(({ endpoint_id: id, device_only: deviceOnly, ...rest }) => ({ id, deviceOnly, ...rest }));
   }
 
+  get away() {
+    return (this.#group.view.away ?? []).map(({ person, role }) => ({ person, role }));
+  }
+
   get pendingHandovers() {
     return [...(this.#group.view.pending_handovers ?? [])];
   }

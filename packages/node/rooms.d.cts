@@ -495,6 +495,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   readonly isLastAdmin: boolean;
   /** Linked devices to which this one has yet to send earlier private messages. `people` fires when it changes. */
   readonly pendingHandovers: string[];
+  /** Persons without a device, who can return by their key until you `remove` them. `people` fires when it changes. */
+  readonly away: Pick<RoomPerson, "person" | "role">[];
   /** It needs the option `state`, or an invitation to a room with it. */
   readonly state: SharedState<Value, ValueIn>;
   /** Returns a function that removes the listener. */

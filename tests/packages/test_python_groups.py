@@ -120,6 +120,8 @@ async def test_async_rooms_manage_a_group_and_only_leave_ends_it(options, tmp_pa
         await ada.withdraw((await ada.invitations())[0].id)
         await ada.set_role(two.id, "admin")
         assert await ada.link() != await ada.export_key()
+        await ada.remove(two.id, device_only=True)
+        assert [person.role for person in ada.away] == ["admin"]
         await ada.remove(two.id)
         assert [person.person for person in ada.people] == [ada.person]
         await ada.leave()

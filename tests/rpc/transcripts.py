@@ -40,7 +40,7 @@ LATER = {
     "reason": ["role"],
     "before": ["after"],
     "cursor_name": ["to_person", "delivery", "other_person"],
-    "keepers": ["in_doubt", "doubt", "is_last_admin", "pending_handovers"],
+    "keepers": ["in_doubt", "doubt", "is_last_admin", "pending_handovers", "away"],
 }
 OF_GROUPS = ("person", "standing")  # It may leave these out where null.
 # The members that some results had in that release, and what each has gained.

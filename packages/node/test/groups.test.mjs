@@ -69,7 +69,11 @@ test("a newcomer is let in, everything names its person, and an admin removes it
   await ada.setRole(ben.person, "admin");
   await when(ben, "people", () => ben.role === "admin");
   await assert.rejects(ada.remove(two.id, { device_only: true }), TypeError);
-  assert.deepEqual(await ada.remove(ben.person), { note: null });
+  const { person } = ben;
+  await ada.remove(two.id, { deviceOnly: true });
+  assert.deepEqual(ada.away, [{ person, role: "admin" }]);
+  await ada.remove(person);
+  assert.deepEqual(ada.away, []);
   assert.equal(ada.people.length, 1);
   await when(ben, "standing", (standing) => standing === "removed");
   await assert.rejects(ben.send("still here?"), { kind: "removed" });

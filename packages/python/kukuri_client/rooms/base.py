@@ -98,6 +98,11 @@ class RoomBase:
         return self._state.group.view.in_doubt
 
     @property
+    def away(self) -> list[Person]:
+        """Persons without a device, who can return by their key until they are removed."""
+        return list(self._state.group.view.away)
+
+    @property
     def pending_handovers(self) -> list[str]:
         """Linked devices to which this one has yet to send earlier private messages."""
         return list(self._state.group.view.pending_handovers)

@@ -104,6 +104,7 @@ class View:
     in_doubt: list[Doubt] = field(default_factory=list)
     is_last_admin: bool = False
     pending_handovers: list[str] = field(default_factory=list)
+    away: list[Person] = field(default_factory=list)
 
 
 class Room(Protocol):
@@ -231,6 +232,7 @@ class Group:
             in_doubt,
             told.get("is_last_admin", False),
             told.get("pending_handovers", []),
+            [Person(one["person"], one["role"], [], False) for one in told.get("away", ())],
         )
         if view != self.view:
             before, self.view = self.view, view

@@ -160,7 +160,7 @@ class Membership:
             is_new = bool(group.keyring.former) or group.refusal == "withdrawn"
             keys = renewed(group.roster, group.device.endpoint_id, group.keys, keys, is_new_device=is_new)
             if keys is not group.keys:
-                group.refusal = None
+                group.refusal = group.lent_request = None
             self.use_keys(keys)
         if self.topic.is_open:
             paper = group.log.devices[:1] if group.admit_to_home else ()  # It is never online.

@@ -48,6 +48,10 @@ from kukuri_sidecar.wire.group_log import (
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 
+PERSON_LEFT = (
+    "this device's person has left the group: what is stored here stays, but ask for a new invitation"
+)
+
 
 class Group:
     """Calls ``wrote`` after each change that it makes, before anything can be sealed under it."""
@@ -135,6 +139,12 @@ class Group:
         return is_ended and not self.is_recalled and not self._has_new_ticket
 
     @property
+    def has_person_left(self) -> bool:
+        """Whether this device is out because its person has left, so that no key or link brings it back."""
+        grants = self.log.devices_with(self.device.endpoint_id)
+        return not self.own and any(one.above and one.person.ends and not one.removals for one in grants[-1:])
+
+    @property
     def is_recalled(self) -> bool:
         """Whether an admin has undone this device's removal, and it is not back yet."""
         return self.device.endpoint_id in self.doubts.recalls
@@ -172,6 +182,8 @@ class Group:
         match self.standing:
             case "removed" if asking.can_return(self.roster, self.device.endpoint_id, self.keys):
                 return Removed("this device has left the group: to return, export your key and join with it")
+            case "removed" if self.has_person_left:
+                return Removed(PERSON_LEFT)
             case "removed":
                 return Removed(
                     "this device is no longer in the group: it needs a new link to return as the same "
@@ -300,14 +312,14 @@ class Group:
     def leave(self) -> None:
         """End this device, and with the last one its person."""
         own = self._require_own()
-        if self.keeps_person:
-            while grant := self.own:  # It has several if it was admitted by several links at once.
-                self.end([grant])
-            return
-        is_last = all(one is own or one.is_ended for one in own.person.below if one.kind == "device")
-        if self.open_links(own.person):  # A device that we have not heard of may have come by it.
-            is_last = False
-        self.end([own.person if is_last and self.person_key and own.person is not self.log.owner else own])
+        person = own.person
+        is_last = all(one.key == own.key or one.is_ended for one in person.below if one.kind == "device")
+        # A device that we have not heard of may have come by an open link.
+        expects_more = self.keeps_person or self.open_links(person)
+        if is_last and not expects_more and self.person_key and person is not self.log.owner:
+            self.end([person])
+        while grant := self.own:  # It has several if it was admitted by several links at once.
+            self.end([grant])
 
     def confirm(self, name: bytes) -> None:
         """Settle in its favour the doubt about a device or a person, or its excess. Raises UnknownMember."""

@@ -93,6 +93,12 @@ class Roster:
         persons = (one for one in self.log.grants.values() if one.kind == "person" and self.is_active(one))
         return [one for one in persons if one is self.log.owner or not _has_left(one)]
 
+    def away(self) -> list[Grant]:
+        """Return the persons who have no device, and whose key or link would still let one in."""
+        present = {one.person.key for one in self.active.values()}
+        persons = (one for one in self.log.grants.values() if one.kind == "person" and self.is_active(one))
+        return [one for one in persons if one.key not in present]
+
     def has_person(self, key: bytes) -> bool:
         """Return whether a person with this key is active."""
         return any(one.kind == "person" and self.is_active(one) for one in self.log.by_key.get(key, ()))

@@ -121,6 +121,13 @@ class GroupMembersResult(Result):
         list[EndpointIdHex],
         Meta(description="Linked devices to which this node has yet to send earlier private messages' keys."),
     ]
+    away: Annotated[
+        list[Person],
+        Meta(
+            description="Those who have no device here, but can return by their key until `group.remove`. "
+            "The owner, and a person whose last device was removed, are in `people` too."
+        ),
+    ]
 
 
 class GroupRemoveParams(GroupParams):
@@ -435,6 +442,7 @@ def _members(membership: Membership) -> GroupMembersResult:
     group = membership.group
     roster, own = group.roster, group.own
     people = {one.key: Person(one.key.hex(), roster.role_of(one), [], False) for one in roster.persons()}
+    away = {one.key: Person(one.key.hex(), roster.role_of(one), [], False) for one in roster.away()}
     keepers = []
     for key, grant in sorted(roster.active.items()):
         if grant.kind == "keeper":
@@ -455,4 +463,5 @@ def _members(membership: Membership) -> GroupMembersResult:
         doubt=group.doubt,
         is_last_admin=group.is_last_admin,
         pending_handovers=[one.key.hex() for one in membership.conversations.heirs()] if own else [],
+        away=[away[key] for key in sorted(away)],
     )

@@ -175,8 +175,9 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     history and the state. If none does, it leaves all the same, and `note` says so.
 
     In a group, this device stops being a member. If it was its person's last device, the person leaves too,
-    unless that is the owner or has an open link. The wait includes the `pending_handovers` of
-    `group.members`, and `note` names those that have not finished.
+    unless that is the owner, has an open link or an account with other devices, or this device lacks the
+    person's key; `group.members` then lists the person as `away`. The wait includes the `pending_handovers`,
+    and `note` names those that have not finished.
     """
     from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 

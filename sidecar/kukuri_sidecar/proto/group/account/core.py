@@ -205,8 +205,7 @@ class Account:
         if survey.is_member:
             sharing.note_groups(survey, self._leaving)
         for room, group in survey.groups.items():
-            # Even with no other device in sight: one may have been linked without our knowledge.
-            group.keeps_person = room in self.ledger.rooms
+            group.keeps_person = room in self.ledger.rooms and bool(survey.present - {survey.own_id})
             for key in survey.keys.get(room, ()):
                 if (
                     paper

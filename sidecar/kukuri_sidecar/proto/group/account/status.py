@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple
 from kukuri_sidecar.proto.group.account import removing
 from kukuri_sidecar.proto.group.account.home import DeviceStanding
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
+from kukuri_sidecar.proto.group.group import PERSON_LEFT
 from kukuri_sidecar.wire.account import MAX_KEYS
 
 RECOVERING = "no keeper or other device of the account has been reached yet: without one, restore a backup"
@@ -21,6 +22,7 @@ STRANGER = "a removed device is still here as another person: ask an admin to re
 SHUT_OUT = "the group has removed this device: it needs a link or an invitation that is made by hand"
 NO_LINK = "no usable link has come: bring a device with the group's key online, or unlock the account"
 NO_KEY = "the account lacks this group's key: bring a device that has it online, or ask for a new invitation"
+KEY_REFUSED = "the person has left this group or was removed from it: ask for a new invitation"
 NO_MEMBER = "no member has let this device in yet: one must be online, and if one is, unlock the account"
 NOBODY = "no member has let this device in yet: one must be online, and a group without any needs a backup"
 UNREACHED = "a removed device may still be in this group: unlock the account and enter the group to remove it"
@@ -109,6 +111,8 @@ def _room_note(survey: Survey, room: bytes) -> str | None:
         grants = map(group.roster.active.get, survey.ledger.removed - {survey.own_id})
         if group.own and any(one and one.kind == "device" for one in grants):
             return STRANGER
+        if group.has_person_left and group.standing != "waiting":
+            return PERSON_LEFT
         if group.own and room in survey.ledger.borrowed:
             return BORROWED
     if survey.is_member and not (group and group.own) and not survey.is_wanted(room):
@@ -124,6 +128,8 @@ def _wait_note(survey: Survey, room: bytes) -> str:
         return NOBODY if survey.paper else NO_MEMBER
     if group and group.standing in ("full", "in_doubt"):
         return str(group.standing_error())
+    if group and group.standing == "withdrawn" and (group.lent_request or group.keys.restores):
+        return KEY_REFUSED
     if survey.devices.get(survey.own_id) == "held":
         return HELD
     return NO_LINK if room in survey.keys else NO_KEY
