@@ -42,6 +42,7 @@ class Lineup(Struct, frozen=True):
 
 def quiet_time(group: Group, before: Lineup | None) -> tuple[Lineup, float]:
     """Return the group's lineup, and the Unix ms from which it is quiet unless its log grows."""
+    from kukuri_sidecar.proto.group.bound_links import is_bound
     from kukuri_sidecar.proto.group.log import terms_of
 
     devices, now_ms = group.roster.active, group.wall_ms()
@@ -50,7 +51,8 @@ def quiet_time(group: Group, before: Lineup | None) -> tuple[Lineup, float]:
     lineup = Lineup(checksum, since_ms)
     if not group.is_in or len(devices) - 1 > FEW_DEVICES or group.in_doubt():
         return lineup, inf
-    grants = group.log.grants.values()
+    # An account's links never expire, and their devices know whom to dial.
+    grants = (one for one in group.log.grants.values() if not is_bound(one))
     open_until = (terms.expires_ms for one in grants if (terms := terms_of(one)) and not group.obstacle(one))
     return lineup, max([since_ms + QUIET_MS, *open_until])
 
