@@ -28,6 +28,7 @@ class Stream:
         self.connection = channel.connection
         self.id = stream_id
         self.is_ended = False  # True once the peer's last byte has arrived.
+        self.is_allowed: Callable[[], bool] = lambda: True  # ``drain`` raises once this is false.
         self._channel = channel
         self._unread: list[bytes] = []
         self._turn_at: float | None = None
@@ -72,11 +73,11 @@ class Stream:
 
     async def drain(self, most: int, patience_s: float) -> None:
         """Wait until at most ``most`` sent bytes lack their ACK. Raises StreamBroken or TimeoutError."""
-        while (backlog := self.connection.backlog(self.id)) > most:
+        while self.is_allowed() and (backlog := self.connection.backlog(self.id)) > most:
             with anyio.fail_after(patience_s):
                 while self.connection.backlog(self.id) >= backlog:
                     await self._wait()
-        if self._broken or self.connection.is_closed:
+        if self._broken or self.connection.is_closed or not self.is_allowed():
             raise self._broken or StreamBroken(None)
 
     def close(self) -> None:

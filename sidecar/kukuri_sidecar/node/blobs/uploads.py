@@ -22,7 +22,7 @@ from kukuri_sidecar.node.blobs.records import EVERYBODY
 from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.peers.pool import PeerPool
-from kukuri_sidecar.node.topics.admission import admits
+from kukuri_sidecar.node.topics.admission import admits, is_entitled
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.bao import GROUP_CHUNKS, LAST_CHUNK, SIZE_BYTES, Node, walk
@@ -89,8 +89,8 @@ class Uploads:
         finally:
             stream.close()
             leases.release(connection.peer, stream, ALPN)
-        if code:
-            connection.reset(stream.id, code)
+        if code or not stream.is_allowed():  # The reset also drops what still waits to be sent.
+            connection.reset(stream.id, code or UNAVAILABLE)
 
     async def _answer(self, stream: Stream) -> int | None:
         """Send the response, or return the code with which to refuse."""
@@ -109,6 +109,9 @@ class Uploads:
             return UNAVAILABLE  # An outsider must not learn whether we have it.
         if self.running.total() >= MAX_UPLOADS or self.running[peer] >= MAX_UPLOADS_PER_PEER:
             return BUSY
+        if get.children or EVERYBODY not in audiences:  # A public list of hashes can name a room's files.
+            rooms = [self._topics.find(TopicId.from_hex(one)) for one in audiences if one != EVERYBODY]
+            stream.is_allowed = lambda: all(one and is_entitled(one, peer) for one in rooms)
         self._peers.leases.hold(peer, stream, ALPN)
         if stream.id == 0 and self._refunds.take(anyio.current_time()):
             self._peers.refund_handshake(connection)

@@ -20,7 +20,7 @@ from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.blobs.streams import Stream, StreamBroken
 from kukuri_sidecar.node.room_files.constants import ALPN
 from kukuri_sidecar.node.room_files.shelves import Site
-from kukuri_sidecar.node.topics.admission import admits
+from kukuri_sidecar.node.topics.admission import admits, is_entitled
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.blob_request import UNAVAILABLE
 from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
@@ -69,6 +69,7 @@ class Answers:
                 proof = topic_proof(topic.topic_id, topic.keys, connection.binding, connection.peer)
                 if admits(topic, connection.peer, question.proof, proof, with_keepers=True):
                     leases.hold(connection.peer, stream, ALPN)
+                    stream.is_allowed = partial(is_entitled, topic, connection.peer, with_keepers=True)
                     code = await self._answer(stream, topic, question)
         except (StreamBroken, TimeoutError, DecodeError, SidecarError, OSError) as exc:
             _log.debug("a question about a file has no answer: %s", type(exc).__name__)
@@ -111,7 +112,7 @@ class Answers:
         stream.connection.send(stream.id, b"", end=True)
         with suppress(StreamBroken):  # The asker may close together with its last acknowledgement.
             await stream.drain(0, PATIENCE_S)
-        return 0
+        return 0 if stream.is_allowed() else UNAVAILABLE
 
     async def _send(self, stream: Stream, pieces: Pieces) -> None:
         peer, uploads = stream.connection.peer, self._site.blobs.transfers.uploads

@@ -34,6 +34,7 @@ from kukuri_sidecar.node.room_files.index import File, Index
 from kukuri_sidecar.node.room_files.questions import STALL_S, Answer, asking
 from kukuri_sidecar.node.room_files.space import Space, space_at
 from kukuri_sidecar.node.storage.profile import DIRECTORY_MODE, FILE_MODE, with_retries
+from kukuri_sidecar.node.topics.admission import is_entitled
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket
@@ -192,7 +193,7 @@ class SealedShelf:
         members = [peer for peer in topic.join.neighbors if topic.roles.get(peer) == "member"]
         is_near = self._peers.connection(file.author) is not None
         for peer in dict.fromkeys([*([file.author] if is_near else ()), *members, file.author]):
-            if self._peers.absences.is_paused(peer):
+            if self._peers.absences.is_paused(peer) or not is_entitled(topic, peer, with_keepers=True):
                 continue
             resume = await to_thread.run_sync(_resume_of, path.with_suffix(INTERRUPTED))
             try:
