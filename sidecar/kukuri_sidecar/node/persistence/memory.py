@@ -429,12 +429,19 @@ class Keeper:
         self._bans = bans
         self._hints = hints
         self._lock = anyio.Lock()
+        self._hurried = anyio.Event()
 
     async def run(self) -> None:
         """Save periodically until cancelled."""
         while True:
-            await anyio.sleep(SAVE_INTERVAL_S)
+            with anyio.move_on_after(SAVE_INTERVAL_S):
+                await self._hurried.wait()
+            self._hurried = anyio.Event()
             await self.save()
+
+    def hurry(self) -> None:
+        """Have the next periodic save happen now."""
+        self._hurried.set()
 
     async def save(self) -> None:
         """Write the files whose content has changed."""

@@ -26,6 +26,7 @@ from kukuri_sidecar.node.persistence.startup_state import StartupState
 from kukuri_sidecar.node.service import NodeContext, Service
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Restorer(Service):
@@ -51,11 +52,21 @@ class Restorer(Service):
 
 
 class _SavingHints(Part):
-    """Saves the addresses that a join has named before it is answered: they may be the only way back in."""
+    """Saves at once the addresses that a join names or a new member has: they may be the only way back in."""
 
     def __init__(self, topic: Topic, keeper: Keeper) -> None:
         super().__init__(topic)
         self._keeper = keeper
+        self._expects_member = False
+
+    def access_changed(self) -> None:
+        self._expects_member = True
+        self._keeper.hurry()
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        if self._expects_member:  # Its relay is saved only once it has been a neighbour.
+            self._expects_member = False
+            self._keeper.hurry()
 
     async def save(self) -> None:
         if self.topic.settings.remember and self.topic.join.named:
