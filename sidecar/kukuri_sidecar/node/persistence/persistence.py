@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.memory import DhtMemory
@@ -48,6 +50,9 @@ class Restorer(Service):
         peers.keep(state.wanted, persist=False)
         for topic in state.topics:
             await self._topics.restore(topic, remember=topic.topic_id not in state.transient_topics)
+            if topic.is_left and topic.is_paused:  # An older version may have resumed it since.
+                with suppress(StorageError):  # A failing disk must not prevent the start.
+                    await self._topics.leave(topic.id)
         task_status.started()
 
 

@@ -100,6 +100,7 @@ class RememberedTopic(Entry, frozen=True):
     group: RememberedGroup | msgspec.UnsetType = msgspec.UNSET
     joined_at_ms: int | msgspec.UnsetType = msgspec.UNSET
     expected_ms: int | msgspec.UnsetType = msgspec.UNSET
+    is_left: bool | msgspec.UnsetType = msgspec.UNSET  # The next start finishes the leave.
     lineup: Lineup | msgspec.UnsetType = msgspec.UNSET
     account: str | msgspec.UnsetType = msgspec.UNSET
 
@@ -116,7 +117,8 @@ class RememberedTopic(Entry, frozen=True):
             members=[member.hex() for member in members],
             named=[peer.hex() for peer in topic.join.named if peer in members] or msgspec.UNSET,
             rendezvous=RememberedPlan.of(settings.rendezvous) if settings.rendezvous else None,
-            is_paused=not topic.is_open,
+            is_paused=topic.is_left or not topic.is_open,
+            is_left=topic.is_left or msgspec.UNSET,
             history=settings.history or msgspec.UNSET,
             allow_unsigned=settings.allow_unsigned or msgspec.UNSET,
             author_per_s=settings.author_per_s or msgspec.UNSET,

@@ -249,6 +249,10 @@ class Topics(Service):
             topic = self.find(topic_id) or (forget and self._traced(topic_id)) or self.require(topic_id)
             is_handed_over = not forget or await self._hand_over(topic)
             state, topic.is_left = TopicState.LEFT if forget else TopicState.PAUSED, forget
+            if forget and topic.access.has_persons:  # Half of a leave would look like a removal.
+                topic.is_leaving = True
+                with anyio.CancelScope(shield=True):
+                    await topic.save()
             if topic.is_open:
                 self._close(topic, state)
                 self._let_go()
