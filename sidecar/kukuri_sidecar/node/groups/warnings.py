@@ -22,6 +22,7 @@ RECOVERY_KEY = (
 )
 SAME_LINK = "these devices came by the same link and stay in the group, so check whose they are: {}"
 UNHEARD = "no member is online{}: until one has heard of it, members write to the removed one"
+PAUSED = "the group is paused here: until it is resumed and a member has heard, the removed one reads on"
 BEHIND = (
     "this device has not caught up with the group, so what it has missed of the removed device is undone: "
     "members whom that let in are in doubt until group.confirm, and messages that it took back for others "
@@ -59,10 +60,14 @@ def of_removal(membership: Membership, targets: Sequence[Grant]) -> Iterator[str
     links = {_link_of(group, one) for one in removed} - {None}
     if siblings := [one for one in staying if _link_of(group, one) in links]:
         yield SAME_LINK.format(_ids(siblings))
-    if not neighbors:
-        yield UNHEARD.format("")
-    elif staying and not any(one.key in neighbors for one in staying):
-        yield UNHEARD.format(" except the removed one")
+    counted = group.roster.counted
+    if not all(
+        any(end in counted and membership.is_heard(end.id) for end in one.removals) for one in targets
+    ):
+        if not neighbors:
+            yield UNHEARD.format("") if membership.topic.is_open else PAUSED
+        elif staying and not any(one.key in neighbors for one in staying):
+            yield UNHEARD.format(" except the removed one")
     if own and any(one.person is own.person for one in removed) and not membership.has_caught_up:
         yield BEHIND
     if removed:
