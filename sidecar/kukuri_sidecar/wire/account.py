@@ -17,6 +17,7 @@ from kukuri_sidecar.wire.private_message import box, decode_boxed, encode_boxed
 
 MAX_KEYS = 1_024  # A device copies this many sealed keys of each author.
 SEALED_KEY_BYTES = 258
+KNOWN_BYTES = 8  # Ours: a false match only makes a removal report one more group as pending.
 _NAME = re.compile(rb"(room|former)/([0-9a-f]{64})|(key|copy|link|release)/([0-9a-f]{64})/([0-9a-f]{64})")
 _ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
 
@@ -37,6 +38,7 @@ class Report(Struct, frozen=True, array_like=True):
     has_key: bool = False  # Whether the device has ever stored the person's key.
     directions: Directions = Directions()
     lineup: OptionalId = b""  # A hash of the members at the time of ``directions``.
+    known: bytes | None = None  # Once it has left: the start of the id of each device that it knew by then.
 
 
 class SealedKey(Struct, frozen=True, array_like=True):

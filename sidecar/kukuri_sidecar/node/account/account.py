@@ -29,8 +29,13 @@ GATHER_S = 0.1  # Changes come in bursts, and each round of work looks at all gr
 FIRST_RETRY_S, LAST_RETRY_S = 0.5, 10.0
 CLOCK_S = 1.0  # Timers stand still in a sleep, so an unlocked account looks at the date this often.
 SYNC_S, HEARING_S = 2.0, 3.0  # A removal waits at most this long before it is made, and after.
+OPENING_S = 10.0  # Ours: locking waits this long for private messages, enough for tens of thousands.
 KEEPER_LINK_MS = 7 * 86_400_000
-KEYLESS = "this device lacks the person's key of these groups, so it cannot link or remove devices there: {}"
+KEYLESS = (
+    "this device lacks the person's key of these groups, so it cannot link or remove devices there; keep "
+    "the recovery secret, as joining with it opens the keys that the account had: {}"
+)
+LAST_COPY = "this was the last device, so the keys of these groups, which it is not in, are erased: {}"
 UNHEARD = "no other device or keeper is online, so the account goes on listing this device"
 UNHEARD_KEYS = (
     "nor does the account know that this device now stores the person's key of these groups, "
@@ -93,7 +98,9 @@ class Account:
     def heard(self, event: Event) -> None:
         """Take an event of the home. The host gets only those of its settings."""
         if isinstance(event, StateChangedEvent):
-            self._context.emit(self.store.changed(event))
+            self._context.emit(settings := self.store.changed(event))
+            if 0 < len(settings.entries) == len(event.entries):  # The rules read no settings.
+                return
         elif isinstance(event, StateSyncedEvent):
             self._context.emit(replace(event, topic_id=self.store.topic_id.hex()))
         else:
@@ -150,6 +157,8 @@ class Account:
         """Finish what needs the secret, and forget it even if that fails."""
         try:
             await self._work()
+            with anyio.move_on_after(OPENING_S):
+                await self._driver.use_lent_keys()
         finally:
             self._lock()
         await self._work()
@@ -182,6 +191,14 @@ class Account:
         self._checked().add(room)
         await self._work()
 
+    async def decline(self, room: TopicId) -> bool:
+        """Stop waiting for a group that is not joined; return whether we were. Raises StorageError."""
+        async with self._working:
+            if is_declined := not self._is_closed and self._rules.decline(room):
+                self.wake()
+                await self._driver.save_ledger()
+            return is_declined
+
     async def release(self, device: bytes) -> None:
         """Let a held device get groups."""
         self._checked().release(device)
@@ -194,9 +211,12 @@ class Account:
             await self._driver.carry_out(plan, self._rules.obstacles)
             self.close()
         for group in self._driver.groups().values():
-            group.keeps_person = False
+            group.keeps_person, group.kin = False, set()
         notes, home = [KEYLESS.format(_names(status, keyless))] if keyless else [], self._driver.home
         has_others = len(home.group.roster.active) > 2  # The paper device is one.
+        offered = {one.topic_id for one in status.rooms if one.recoverable} - self._driver.groups().keys()
+        if offered and not has_others:
+            notes.append(LAST_COPY.format(_names(status, offered)))
         if home.group.is_in and has_others and not home.topic.join.neighbors:
             notes.append(UNHEARD)
             if plan.keys:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -14,6 +15,7 @@ from kukuri_sidecar.common_types import Scheme
 from kukuri_sidecar.errors import DecodeError, ModeMismatch, SidecarError, StorageError
 from kukuri_sidecar.node.account.store import entries_under
 from kukuri_sidecar.node.groups.membership import Membership
+from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.invitation import hints_of
 from kukuri_sidecar.node.topics.inviting import group_request, members_to_dial
@@ -21,8 +23,9 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.group.account.core import first_ledger
 from kukuri_sidecar.proto.group.account.driver import Join, Plan
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.wire.account import Directions, Ledger, decode_ledger, encode_ledger
+from kukuri_sidecar.wire.account import Directions, Ledger, SealedKey, decode_ledger, encode_ledger
 from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.state import MAX_VALUES_BYTES, own_prefix
 
@@ -41,6 +44,8 @@ class NodeDriver:
         self._service, self._own_ticket = service, own_ticket
         self._entries: dict[bytes, tuple[object, list[tuple[bytes, bytes]]]] = {}
         self.ledger = self._read_ledger()
+        self._read_sealed_keys()
+        self._note_left_groups()
 
     # --- reading -------------------------------------------------------------------------------------------
 
@@ -94,10 +99,15 @@ class NodeDriver:
     async def carry_out(self, plan: Plan, obstacles: dict[bytes, str]) -> None:
         """Do each step durably before the next. Only a failed join does not raise, but is an obstacle."""
         memberships = self._service.open
+        changed = self._copy_sealed_keys()  # They share a file with the ledger, so one write saves all.
         await self.save_ledger()
+        for topic in changed:
+            if not topic.is_left:
+                await _save(topic)
         for one in list(memberships.values()):
             if one.access.saved < len(one.group.log.entries) and not one.topic.is_left:
                 await one.commit()
+            one.conversations.update()  # A key may have been lent, or a device released.
         for room, link in plan.promises:
             if room in memberships:
                 await self._of(room).conversations.promise(link)
@@ -114,6 +124,26 @@ class NodeDriver:
                     await membership.conversations.secure()
                 membership.use_keys(membership.group.keys.with_person(seed))
                 await _save(membership.topic)
+
+    async def use_lent_keys(self) -> None:
+        """Wait until the private messages that the secret opens are readable without it."""
+        for one in list(self._service.open.values()):
+            if one.group.lent_key:
+                with suppress(StorageError):  # The next unlocking opens them.
+                    await one.conversations.secure()
+
+    def _copy_sealed_keys(self) -> list[Topic]:
+        """Put each key into its group's entry, which outlasts the home. Return the topics to save."""
+        changed: dict[bytes, Topic] = {}
+        for key in self.ledger.keys.values():
+            one, value = self._service.open.get(TopicId(key.room)), self.home.topic.topic_id + key.value
+            if one and value not in one.group.sealed_keys:
+                one.group.sealed_keys += (value,)
+                one.topic.settings = replace(one.topic.settings, sealed_keys=one.group.sealed_keys)
+                changed[key.room] = one.topic
+            elif one and one.topic.unsaved:
+                changed[key.room] = one.topic
+        return list(changed.values())
 
     async def _write(self, entries: Mapping[bytes, bytes | None]) -> None:
         prefix, batches, size = own_prefix(self.state.owner), list[dict[bytes, bytes | None]](), 0
@@ -153,6 +183,22 @@ class NodeDriver:
 
     def _of(self, room: bytes) -> Membership:
         return self._service.open[TopicId(room)]
+
+    def _read_sealed_keys(self) -> None:
+        """Take back the keys from an earlier time in this account."""
+        home, own_id = self.home.topic.topic_id, bytes(self.home.group.device.endpoint_id)
+        for room, group in self.groups().items():
+            for value in (one[len(home) :] for one in group.sealed_keys if one.startswith(home)):
+                key = SealedKey(bytes(room), value, own_id, True)
+                self.ledger.keys.setdefault(content_hash(room + value), key)
+
+    def _note_left_groups(self) -> None:
+        """A version without accounts leaves a group without telling us. Unlike damage, it erases the log."""
+        profile = self._service.history.disk.profile
+        for room, report in self.ledger.rooms.items():
+            is_missing = report.state == "in" and room not in self._service.open
+            if is_missing and profile and not os.path.lexists(profile.path / log_name(TopicId(room))):
+                self.ledger.rooms[room] = replace(report, state="left")
 
     def _read_ledger(self) -> Ledger:
         try:

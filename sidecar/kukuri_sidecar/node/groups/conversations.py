@@ -82,7 +82,7 @@ class Conversations:
     def heirs(self) -> list[Grant]:
         """Return the devices that still wait for a handover, also after this one has left."""
         roster, own_id = self._group.roster, self._group.device.endpoint_id
-        users = (one for link in self._promises() for one in roster.users_of(link))
+        users = [*(one for link in self._promises() for one in roster.users_of(link)), *self._kin_by_key()]
         return [
             one for one in users if one.key != own_id and roster.is_active(one) and one.id not in self.notes
         ]
@@ -91,7 +91,17 @@ class Conversations:
         """Return a device whose handover can be made now."""
         # If a link was used twice, one of the two may be a thief, so both wait for an admin's decision.
         sure = (one for one in self.heirs() if not self._group.roster.is_excess(one))
-        return next(sure, None) if self._group.own else None
+        is_held = self._group.device.endpoint_id not in self._group.kin
+        due = (one for one in sure if not (is_held and one in self._kin_by_key()))
+        return next(due, None) if self._group.own else None
+
+    def _kin_by_key(self) -> list[Grant]:
+        """Return the account's devices that have come by our person's key, and so without a promise."""
+        group, person = self._group, self._access.own_persons[:1]
+        kin = filter(None, map(group.roster.active.get, sorted(group.kin)))
+        return [
+            one for one in kin if one.person.key in person and group.log.via_of(one.made[0]) is one.person
+        ]
 
     def _promises(self) -> list[Grant]:
         own, grants = self._group.own, filter(None, map(self._group.log.grants.get, self.notes))

@@ -1,4 +1,4 @@
-"""Gives the secrets of our private messages to a device that has come by a link which promised them."""
+"""Gives the secrets of our private messages to a device to which a link or an account has promised them."""
 
 from __future__ import annotations
 

@@ -125,7 +125,7 @@ class Membership:
         """Read a group's log. Raises InvitationExpired, or StorageError if a new group cannot be saved."""
         context, profile = topic.context, service.history.disk.profile
         group = Group(keys, context.secret, context.rng, context.wall_ms)
-        group.keyring.former = service.former_keys
+        group.keyring.former, group.sealed_keys = service.former_keys, topic.settings.sealed_keys
         if topic.settings.account:  # No device gets in before the account's rules have taken over.
             group.admit_to_home = lambda _via, _request: None
         file = LogFile(profile, log_name(topic.topic_id)) if profile else None
@@ -478,6 +478,8 @@ class Membership:
         fresh, receipts.fresh = receipts.fresh, []
         if fresh and self._file and not self._is_released:
             self._writer.submit(partial(self._file.append, [RECEIPT + peer + one.id for peer, one in fresh]))
+        if fresh:
+            self._tell_service()
         for _, entry in fresh:
             via = group.log.grants.get(entry.id)
             if via and group.own and via.above[0] in group.own.chain and not group.obstacle(via):

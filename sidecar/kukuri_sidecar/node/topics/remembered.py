@@ -103,6 +103,7 @@ class RememberedTopic(Entry, frozen=True):
     is_left: bool | msgspec.UnsetType = msgspec.UNSET  # The next start finishes the leave.
     lineup: Lineup | msgspec.UnsetType = msgspec.UNSET
     account: str | msgspec.UnsetType = msgspec.UNSET
+    sealed_keys_b64: tuple[bytes, ...] | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
@@ -131,6 +132,7 @@ class RememberedTopic(Entry, frozen=True):
             expected_ms=topic.expected_ms // EXPECTED_STEP_MS * EXPECTED_STEP_MS or msgspec.UNSET,
             lineup=topic.lineup or msgspec.UNSET,
             account=settings.account or msgspec.UNSET,
+            sealed_keys_b64=settings.sealed_keys or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
             group=RememberedGroup(
                 keys.is_keeper,
@@ -164,6 +166,7 @@ class RememberedTopic(Entry, frozen=True):
             index=self.index or (),
             joined_at_ms=self.joined_at_ms or None,
             account=self.account or None,
+            sealed_keys=self.sealed_keys_b64 or (),
         )
 
     @property

@@ -49,6 +49,7 @@ class TopicSettings(Struct, frozen=True):
     joined_at_ms: int | None = None  # None if a release that did not note the time has joined the topic.
     index: tuple[str, ...] = ()  # The fields of messages that this node indexes, once it has a history.
     account: str | None = None  # Only the home of an account has it: this device's ledger, in base64.
+    sealed_keys: tuple[bytes, ...] = ()  # Of a group: the id of a home, and a key that its secret opens.
 
     @property
     def frees_files(self) -> bool:

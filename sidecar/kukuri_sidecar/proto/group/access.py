@@ -40,7 +40,7 @@ class GroupAccess(TopicAccess):
         # Yields what may be the secret of a private message that has no box for this device.
         self.saved_secrets: Callable[[Envelope], Iterable[bytes]] = lambda _: ()
         self._group = group
-        self._own_persons: tuple[int, tuple[bytes, ...]] = (0, ())  # With the size of the log, like the next.
+        self._own_persons: tuple[int, tuple[bytes, ...]] = (0, ())  # With the size of what it comes from.
         self._gone = (0, frozenset[bytes]())  # With the size of the log that it holds for.
         self._keys: dict[bytes, bytes] = {}
 
@@ -57,7 +57,7 @@ class GroupAccess(TopicAccess):
     @property
     def own_persons(self) -> tuple[bytes, ...]:
         """The persons that this device's user is or has been, the present one first."""
-        if self._own_persons[0] != (size := len(self._group.log.entries)):
+        if self._own_persons[0] != (size := len(self._group.log.entries) + len(self._group.sealed_keys)):
             self._own_persons = size, private.own_persons(self._group)
         return self._own_persons[1]
 

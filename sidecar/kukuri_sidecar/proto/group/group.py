@@ -70,6 +70,8 @@ class Group:
         self.lent_key: SecretKey | None = None  # The person's key, while an account is unlocked.
         self.lent_request: Request | None = None  # Signed with that key, and never saved.
         self.keeps_person = False  # True if an account's other devices may still come as our person.
+        self.kin: set[bytes] = set()  # The account's active devices, if we give them our private messages.
+        self.sealed_keys: tuple[bytes, ...] = ()  # Each begins with the ids of a home and a person.
         # Only an account's home has this. It takes the place of ``admit`` for all but keepers.
         self.admit_to_home: Callable[[Grant, Request], None] | None = None
         self._roster = Roster(self.log)
@@ -474,7 +476,7 @@ class Group:
 
     @property
     def _has_new_ticket(self) -> bool:
-        return asking.has_new_ticket(self.log, self.device.endpoint_id, self.keys)
+        return bool(self.lent_request) or asking.has_new_ticket(self.log, self.device.endpoint_id, self.keys)
 
     def _require_own(self) -> Grant:
         if own := self.own:

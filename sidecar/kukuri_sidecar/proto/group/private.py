@@ -11,7 +11,7 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
 from kukuri_sidecar.wire.access import PrivateMessage
 from kukuri_sidecar.wire.group_keys import MAX_DEVICES
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 from kukuri_sidecar.wire.private_message import (
     HANDOVER,
@@ -68,7 +68,8 @@ def own_persons(group: Group) -> tuple[bytes, ...]:
     """Return the persons whose conversations this device shows, its present one first.
 
     Whoever returns by an invitation is the same human under a new id. A link or a recovery key names a
-    person, so the other persons that the device has been before it are somebody else.
+    person, so the other persons that the device has been before it are somebody else, unless one
+    account has both.
     """
     grants = [
         grant
@@ -78,7 +79,9 @@ def own_persons(group: Group) -> tuple[bytes, ...]:
     ]
     persons: list[bytes] = []
     for grant in sorted(grants, key=lambda one: one is group.own):
-        if is_first_device(grant):
+        if is_first_device(grant) or (
+            persons and _homes(group, persons[-1]) & _homes(group, grant.person.key)
+        ):
             persons.append(grant.person.key)
         elif grant.person.key in persons:
             persons[persons.index(grant.person.key) + 1 :] = []
@@ -117,6 +120,10 @@ class Layer(NamedTuple):
         """Return the secrets in it, if it is a handover for this device."""
         opened = self.boxed.open(device, self.binding + HANDOVER)
         return decode_handover(opened[1]) if opened else {}
+
+
+def _homes(group: Group, person: bytes) -> set[bytes]:
+    return {one[:ID_BYTES] for one in group.sealed_keys if one.startswith(person, ID_BYTES)}
 
 
 def _may_be_stolen(group: Group, person: bytes) -> bool:

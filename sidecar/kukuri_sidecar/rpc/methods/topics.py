@@ -169,7 +169,8 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     counts towards `limits.topics`. If it was joined with `remember`, it is still paused after a restart.
 
     Unless you only pause, the call erases the topic's key and history before it returns. That also works for
-    a private topic or a history of an earlier run that is not joined now.
+    a private topic or a history of an earlier run that is not joined now, and it declines a group of the
+    account that is `waiting`.
 
     Before that it waits, for at most 20 s, until a neighbour holds what this device has written to the
     history and the state. If none does, it leaves all the same, and `note` says so.
@@ -193,6 +194,16 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
         from kukuri_sidecar.node.groups.warnings import Departure
 
         departure = Departure(membership)
+    account = call.server.node.accounts.current
+    if (
+        params.forget
+        and account
+        and not call.server.node.topics.find(topic_id)
+        and await account.decline(topic_id)
+    ):
+        with suppress(UnknownTopic):  # Only a group that was lost to damage has something to erase.
+            await call.server.node.topics.leave(topic_id)
+        return TopicLeaveResult(state="left")
     left = await call.server.node.topics.leave(topic_id, forget=params.forget)
     notes = list(departure.warnings(is_handed_over=left.is_handed_over)) if departure else []
     if not left.is_handed_over:

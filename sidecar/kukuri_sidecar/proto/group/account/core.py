@@ -117,6 +117,7 @@ class Account:
             with self._signing() as paper, suppress(LimitReached):
                 paper.withdraw_links()
         self._paper = None
+        self._entering.returning.clear()
         for group in self._driver.groups().values():
             group.lent_key = group.lent_request = None
 
@@ -170,7 +171,10 @@ class Account:
         if survey.is_split(room):
             raise NotPermitted(status.SPLIT, needs="nobody")
         if group and has_removed(group, survey.own_id):
-            raise Removed(status.SHUT_OUT)
+            if not survey.later_keys(room):
+                raise Removed(status.SHUT_OUT)
+            with self._signing():  # Only the secret proves that the user asks, and not a thief.
+                self._entering.returning.add(room)
         self.ledger.local.discard(room)
         self._leaving.pop(room, None)
         self._set_state(survey, room, "waiting")
@@ -180,7 +184,16 @@ class Account:
         survey, room = self._survey(), bytes(room)
         if room in survey.groups and (room in self.ledger.rooms or room in survey.reports):
             self._leaving[room] = survey.groups[room]
+            self._entering.returning.discard(room)
             self._set_state(survey, room, "left")
+
+    def decline(self, room: bytes) -> bool:
+        """Stop waiting for a group that this device has not joined; return whether it was waiting."""
+        survey, room = self._survey(), bytes(room)
+        if is_waiting := room not in survey.groups and survey.is_wanted(room):
+            self._set_state(survey, room, "left")
+            self.obstacles.pop(room, None)
+        return is_waiting
 
     def leave(self) -> tuple[Plan, list[bytes]]:
         """Return the last plan before the home is left, and the groups whose key this device will lack."""
@@ -203,9 +216,11 @@ class Account:
         survey = Survey(self._driver, self.home, self.ledger, paper)
         self._leaving = {room: one for room, one in self._leaving.items() if survey.groups.get(room) is one}
         if survey.is_member:
-            sharing.note_groups(survey, self._leaving)
+            sharing.note_groups(survey, self._leaving, self._entering.returning)
+        active = {one for one, standing in survey.devices.items() if standing == "active"}
         for room, group in survey.groups.items():
             group.keeps_person = room in self.ledger.rooms and bool(survey.present - {survey.own_id})
+            group.kin = active if self.ledger.private_messages and survey.is_member else set()
             for key in survey.keys.get(room, ()):
                 if (
                     paper
@@ -218,7 +233,8 @@ class Account:
 
     def _set_state(self, survey: Survey, room: bytes, state: Literal["waiting", "left"]) -> None:
         report = self.ledger.rooms.get(room) or replace(survey.best_report(room), has_key=False)
-        self.ledger.rooms[room] = replace(report, state=state)
+        report = replace(report, state=state, known=None)
+        self.ledger.rooms[room] = replace(report, known=sharing.known(survey, room, report))
 
     @contextmanager
     def _signing(self) -> Iterator[Paper]:

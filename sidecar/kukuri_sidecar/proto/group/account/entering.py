@@ -13,25 +13,31 @@ from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.wire.account import binding, unseal
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import ID_BYTES
-from kukuri_sidecar.wire.keys import SIGNATURE_BYTES
+from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey
 from kukuri_sidecar.wire.private_topic import KEY_BYTES
 
 TURN_MS = 20_000  # Ours: a link may be a fake, or unknown to the members, so the next gets its turn then.
 
 
 class Entering:
-    """Remembers only whose turn it is, which a restart may forget."""
+    """Remembers only what a restart may forget."""
 
     def __init__(self) -> None:
         self._tried: dict[bytes, dict[bytes, int]] = {}  # When each way was last taken, by room.
+        self.returning: set[bytes] = set()  # The groups that have removed us, and that the host has added.
 
     def work(self, survey: Survey, plan: Plan) -> None:
         """Add the joins to the plan, and the erasing of keys that were stored only for entering."""
         tried, self._tried = self._tried, {}
         for room in survey.rooms:
             group = survey.groups.get(room)
+            if group and not group.own:
+                _admit_owner(group)
             if group and group.own:
+                self.returning.discard(room)
                 _return_key(survey, room, group, plan)
+            elif group and room in self.returning:
+                _ask_again(survey, room, group, plan)
             elif survey.is_wanted(room) and not (group and _is_left_alone(survey, room, group)):
                 self._tried[room] = tried.get(room, {})
                 self._enter(survey, room, group, plan)
@@ -51,7 +57,9 @@ class Entering:
         is_lent = keys.restores and not survey.has_recovered(survey.own_id)
         if is_lent and not (group and group.keys.secret == keys.secret):
             keys, is_lent = GroupKeys(keys.secret, is_keeper=False), False
-        is_asking = group and (group.requests() or (keys.restores and room in survey.links))
+        is_asking = (
+            group and not _original(group) and (group.requests() or (keys.restores and room in survey.links))
+        )
         may_wait = _name(keys) in tried or (is_asking and group and group.standing == "waiting")
         if may_wait and any(0 <= now - one < TURN_MS for one in tried.values()):
             return
@@ -69,6 +77,39 @@ class Entering:
             ledger.borrowed[room] = public_key(keys.person)
         keys.is_saved = False
         plan.joins.append(Join(keys, best.directions))
+
+
+def _ask_again(survey: Survey, room: bytes, group: Group, plan: Plan) -> None:
+    """Ask as the person that a group has invited after it removed this device."""
+    if survey.paper and (later := survey.later_keys(room)):
+        seed = survey.paper.open(later[0])[KEY_BYTES:]
+        if not group.lent_request or group.lent_request.key != public_key(seed):
+            nonce = random_bytes(group.rng, NONCE_BYTES)
+            keys = GroupKeys(group.keys.secret, is_keeper=False, ticket=seed, person=seed, nonce=nonce)
+            group.lent_request, group.refusal = by_ticket(group.roster, group.device, keys)[0], None
+            plan.joins.append(Join(group.keys, survey.best_report(room).directions))  # It dials the members.
+
+
+def _original(group: Group) -> SecretKey | None:
+    """Return the device from whose backup this one comes, if only the owner is in the group."""
+    active = group.roster.active
+    is_alone = all(one.person is group.log.owner for one in active.values() if one.kind == "device")
+    return next((one for one in group.keyring.former if is_alone and one.endpoint_id in active), None)
+
+
+def _admit_owner(group: Group) -> None:
+    """Have the original admit this device by the owner's key, as there may be nobody else to do it."""
+    if (
+        (original := _original(group))
+        and group.keys.is_saved
+        and not group.log.devices_with(group.device.endpoint_id)
+    ):
+        old = Group(group.keys, original, group.rng, group.wall_ms, group.log)
+        old.keyring.former, old.wrote = group.keyring.former, group.wrote
+        old.keyring.update()
+        for request in group.requests():
+            if (via := old.judge(request)[0]) and via is group.log.owner:
+                old.admit(via, request)
 
 
 def _is_left_alone(survey: Survey, room: bytes, group: Group) -> bool:
@@ -91,7 +132,9 @@ def _ways(survey: Survey, room: bytes, group: Group | None) -> list[GroupKeys]:
             bound = value[:ID_BYTES] + plain[KEY_BYTES:] if plain[KEY_BYTES:] else b""
             ways.append(GroupKeys(room + plain[:KEY_BYTES], is_keeper=False, person=person, bound=bound))
     ways.sort(key=lambda one: not one.bound)
-    if survey.paper and (not ways or (group and (group.refusal or survey.driver.has_contact(room)))):
+    if survey.paper and (
+        not ways or (group and (group.refusal or _original(group) or survey.driver.has_contact(room)))
+    ):
         reported = survey.best_report(room).person
         for key in sorted(survey.keys.get(room, ()), key=lambda one: not one.value.startswith(reported)):
             plain, nonce = survey.paper.open(key), random_bytes(survey.home.rng, NONCE_BYTES)
@@ -133,5 +176,6 @@ def _return_key(survey: Survey, room: bytes, group: Group, plan: Plan) -> None:
         del survey.ledger.borrowed[room]
         return
     plan.is_waiting = True
-    if group.is_in and survey.driver.has_caught_up(room) and not removing.targets(survey, group):
+    has_all = len(group.roster.active) == 1 or survey.driver.has_caught_up(room)
+    if group.is_in and has_all and not removing.targets(survey, group):
         plan.keys[room] = b""

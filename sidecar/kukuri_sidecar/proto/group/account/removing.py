@@ -13,6 +13,7 @@ from kukuri_sidecar.proto.group import bound_links
 from kukuri_sidecar.proto.group.account.survey import Survey
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
+from kukuri_sidecar.wire.account import KNOWN_BYTES
 
 
 class Removal(NamedTuple):
@@ -58,11 +59,28 @@ def outcome(survey: Survey, device: bytes) -> Removal:
             continue
         if may_have_all or any(room in ledger.stored.get(one, ()) for one in ids):
             exposed.append(room)
-        if not (group and group.own) or _is_pending(survey, room, group, device):
-            pending.append(room)
         if group and group.own:
+            if _is_pending(survey, room, group, device):
+                pending.append(room)
             unknown.update(key for key, one in group.roster.active.items() if one.person is group.own.person)
+        elif any(_could_have_entered(survey, room, one) for one in ids):
+            pending.append(room)
     return Removal(exposed, pending, sorted(unknown - survey.present - {device}))
+
+
+def is_unheard(survey: Survey, room: bytes, group: Group) -> bool:
+    """Return whether a group has other devices, and none is known to have heard of one of our removals."""
+    return any(_is_unheard(survey, room, _reach(survey, group, one)) for one in survey.ledger.removed)
+
+
+def _could_have_entered(survey: Survey, room: bytes, device: bytes) -> bool:
+    """Its own silence may be a lie, so all others must have left the group before they knew of it."""
+    ledger, reports = survey.ledger, dict(survey.reports.get(room, {}))
+    if room in ledger.rooms:
+        reports[survey.own_id] = ledger.rooms[room]
+    if not reports or device in reports or room in ledger.stored.get(device, ()):
+        return True
+    return any(one.known is None or device[:KNOWN_BYTES] in one.known for one in reports.values())
 
 
 def _reach(survey: Survey, group: Group, device: bytes) -> list[Grant]:
@@ -84,6 +102,10 @@ def _is_pending(survey: Survey, room: bytes, group: Group, device: bytes) -> boo
     # It may hold the only copy of its admission, which no End can name before it shows that.
     if not group.log.devices_with(device) and (not grants or survey.state_of(room, device)):
         return True
-    if len(group.roster.active) == 1:
+    return _is_unheard(survey, room, grants)
+
+
+def _is_unheard(survey: Survey, room: bytes, grants: list[Grant]) -> bool:
+    if len(survey.groups[room].roster.active) == 1:
         return False
     return not all(any(survey.driver.is_heard(room, end.id) for end in one.removals) for one in grants)

@@ -14,14 +14,22 @@ from kukuri_sidecar.proto.group.account.home import paper_id
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
-from kukuri_sidecar.wire.account import Report, SealedKey, binding, encode_name, encode_report, seal
+from kukuri_sidecar.wire.account import (
+    KNOWN_BYTES,
+    Report,
+    SealedKey,
+    binding,
+    encode_name,
+    encode_report,
+    seal,
+)
 from kukuri_sidecar.wire.group_log import Request
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import ID_BYTES
 from kukuri_sidecar.wire.keys import SecretKey
 
 
-def note_groups(survey: Survey, leaving: Collection[bytes]) -> None:
+def note_groups(survey: Survey, leaving: Collection[bytes], returning: Collection[bytes]) -> None:
     """Bring the ledger's reports and our own sealed keys up to date."""
     ledger = survey.ledger
     ledger.local.intersection_update(survey.groups)
@@ -37,11 +45,13 @@ def note_groups(survey: Survey, leaving: Collection[bytes]) -> None:
             report = _report(survey, room, group.own, report or Report("in"))
             _seal_key(survey, room, group)
         elif report and group and has_removed(group, survey.own_id):
-            report = replace(report, state="left")
+            report = replace(report, state="waiting" if room in returning else "left")
         elif report and report.state == "in":
             report = replace(report, state="left" if group and group.is_removed else "waiting")
         if report:
             ledger.rooms[room] = replace(report, has_key=True) if group and group.keys.person else report
+    for room, report in ledger.rooms.items():
+        ledger.rooms[room] = replace(report, known=known(survey, room, report))
 
 
 def publish(survey: Survey, plan: Plan) -> None:
@@ -72,6 +82,17 @@ def _report(survey: Survey, room: bytes, own: Grant, old: Report) -> Report:
     if lineup == old.lineup and len(directions.members) <= len(old.directions.members):
         directions = replace(directions, members=old.directions.members)
     return Report("in", own.person.key, old.has_key, directions, lineup)
+
+
+def known(survey: Survey, room: bytes, report: Report) -> bytes | None:
+    """Return the devices that may have followed us into a group that we have left."""
+    own = survey.groups[room].own if room in survey.groups else None
+    if report.state != "left":
+        return None
+    if report.known is not None and not own:
+        return report.known
+    by_hand = [one.key for one in own.person.below if one.kind == "device"] if own else []
+    return b"".join(sorted({one[:KNOWN_BYTES] for one in (*survey.devices, *by_hand)}))
 
 
 def _seal_key(survey: Survey, room: bytes, group: Group) -> None:

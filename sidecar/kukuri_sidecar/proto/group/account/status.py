@@ -12,14 +12,20 @@ from kukuri_sidecar.proto.group.group import PERSON_LEFT
 from kukuri_sidecar.wire.account import MAX_KEYS
 
 RECOVERING = "no keeper or other device of the account has been reached yet: without one, restore a backup"
+KEYS_KEPT = (
+    "no keeper or other device of the account has been reached yet: if none is left, call account.leave "
+    "while unlocked, which stores the keys of this device's groups, and create a new account"
+)
 OUTSIDE = "this device is not in the account yet: keep the linking device online and unlocked, or unlock here"
 REMOVED = "this device was removed from the account: it can return only as a new device"
 UNREADABLE = "part of the account cannot be read yet: unlock it, or bring another of its devices online"
 UNFINISHED = "the removal of a device is not finished: unlock the account"
+UNHEARD = "no member has heard that a device was removed: stay online, and resume the group if it is paused"
 HELD = "this device is held, and gets no links: unlock the account, and release the device"
 SPLIT = "the account's devices are different persons here: leave the group on one, and add it there again"
 STRANGER = "a removed device is still here as another person: ask an admin to remove it"
 SHUT_OUT = "the group has removed this device: it needs a link or an invitation that is made by hand"
+INVITED_AGAIN = "the group has removed this device, but invited you again: unlock, and call account.add"
 NO_LINK = "no usable link has come: bring a device with the group's key online, or unlock the account"
 NO_KEY = "the account lacks this group's key: bring a device that has it online, or ask for a new invitation"
 KEY_REFUSED = "the person has left this group or was removed from it: ask for a new invitation"
@@ -69,7 +75,7 @@ def _account_note(survey: Survey) -> str | None:
     if not survey.is_member:
         return str(home.standing_error()) if home.refusal else OUTSIDE
     if ledger.is_recovering:
-        return RECOVERING
+        return KEYS_KEPT if survey.keys.keys() & survey.groups.keys() else RECOVERING
     if not ledger.removed.isdisjoint(home.roster.active):
         return UNFINISHED
     if survey.paper is None and any(
@@ -102,8 +108,8 @@ def _room(survey: Survey, room: bytes, obstacle: str | None) -> Room:
 
 def _room_note(survey: Survey, room: bytes) -> str | None:
     if group := survey.groups.get(room):
-        if has_removed(group, survey.own_id):
-            return SHUT_OUT
+        if has_removed(group, survey.own_id) and not group.lent_request:
+            return INVITED_AGAIN if survey.is_member and survey.later_keys(room) else SHUT_OUT
         if survey.is_member and removing.targets(survey, group):
             return UNFINISHED
         if survey.is_split(room):
@@ -113,6 +119,8 @@ def _room_note(survey: Survey, room: bytes) -> str | None:
             return STRANGER
         if group.has_person_left and group.standing != "waiting":
             return PERSON_LEFT
+        if removing.is_unheard(survey, room, group):
+            return UNHEARD
         if group.own and room in survey.ledger.borrowed:
             return BORROWED
     if survey.is_member and not (group and group.own) and not survey.is_wanted(room):

@@ -21,7 +21,7 @@ from kukuri_sidecar.wire.account import (
     decode_report,
 )
 from kukuri_sidecar.wire.hashes import content_hash
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 from kukuri_sidecar.wire.keys import verify
 
 
@@ -97,6 +97,15 @@ class Survey:
     def is_local(self, room: bytes) -> bool:
         """Return whether this device keeps a group to itself."""
         return room in self.groups and (room in self.ledger.local or self.is_split(room))
+
+    def later_keys(self, room: bytes) -> list[SealedKey]:
+        """Return the keys of the persons as whom a group has not removed this device, the likeliest first."""
+        log, reports = self.groups[room].log, self.reports.get(room, {})
+        spent = {one.person.key for one in log.devices_with(self.own_id) if one.removals}
+        spent.update(one.person.key for one in log.devices if one.person.is_ended)
+        current = {one.person for by, one in reports.items() if by in self.present and one.state == "in"}
+        keys = (one for one in self.keys.get(room, ()) if one.value[:ID_BYTES] not in spent)
+        return sorted(keys, key=lambda one: one.value[:ID_BYTES] not in current)
 
     def has_recovered(self, device: bytes) -> bool:
         """Return whether a device has joined by the secret, and so stores keys before anybody can know."""
