@@ -96,7 +96,7 @@ class Opener:
     def _person_key(self) -> SecretKey | None:
         """A device that has left still reads with the key of its person."""
         group = self._group
-        key = group.lent_key or (SecretKey(group.keys.person) if group.keys.person else None)
+        key = group.person_key or (SecretKey(group.keys.person) if group.keys.person else None)
         return key if key and key.endpoint_id in self._access.own_persons else None
 
     def _follow(self, rows: Follower[Row]) -> Steps[None]:

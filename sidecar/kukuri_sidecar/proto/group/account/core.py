@@ -174,7 +174,7 @@ class Account:
             if not survey.later_keys(room):
                 raise Removed(status.SHUT_OUT)
             with self._signing():  # Only the secret proves that the user asks, and not a thief.
-                self._entering.returning.add(room)
+                self._entering.returning[room] = group.keys
         self.ledger.local.discard(room)
         self._leaving.pop(room, None)
         self._set_state(survey, room, "waiting")
@@ -184,7 +184,7 @@ class Account:
         survey, room = self._survey(), bytes(room)
         if room in survey.groups and (room in self.ledger.rooms or room in survey.reports):
             self._leaving[room] = survey.groups[room]
-            self._entering.returning.discard(room)
+            self._entering.returning.pop(room, None)
             self._set_state(survey, room, "left")
 
     def decline(self, room: bytes) -> bool:

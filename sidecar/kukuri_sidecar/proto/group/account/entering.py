@@ -24,7 +24,8 @@ class Entering:
 
     def __init__(self) -> None:
         self._tried: dict[bytes, dict[bytes, int]] = {}  # When each way was last taken, by room.
-        self.returning: set[bytes] = set()  # The groups that have removed us, and that the host has added.
+        # The groups that have removed us and that the host has added, until it gives them other keys.
+        self.returning: dict[bytes, GroupKeys] = {}
 
     def work(self, survey: Survey, plan: Plan) -> None:
         """Add the joins to the plan, and the erasing of keys that were stored only for entering."""
@@ -34,9 +35,9 @@ class Entering:
             if group and not group.own:
                 _admit_owner(group)
             if group and group.own:
-                self.returning.discard(room)
+                self.returning.pop(room, None)
                 _return_key(survey, room, group, plan)
-            elif group and room in self.returning:
+            elif group and self.returning.get(room) is group.keys:
                 _ask_again(survey, room, group, plan)
             elif survey.is_wanted(room) and not (group and _is_left_alone(survey, room, group)):
                 self._tried[room] = tried.get(room, {})

@@ -75,7 +75,8 @@ def _account_note(survey: Survey) -> str | None:
     if not survey.is_member:
         return str(home.standing_error()) if home.refusal else OUTSIDE
     if ledger.is_recovering:
-        return KEYS_KEPT if survey.keys.keys() & survey.groups.keys() else RECOVERING
+        keyless = (room for room, one in survey.groups.items() if not one.stored_key)
+        return KEYS_KEPT if any(map(survey.keys.get, keyless)) else RECOVERING
     if not ledger.removed.isdisjoint(home.roster.active):
         return UNFINISHED
     if survey.paper is None and any(
