@@ -80,6 +80,7 @@ async def test_a_moment_of_unlocking_opens_what_was_written_to_the_old_laptop(to
     await link(ada, laptop)
     await shows(laptop, club="in")
     await ada.call("topic.leave", topic_id=club)
+    await sees(laptop, club, [ben], [laptop])
     person = await members(laptop, club, "person")
     await gather(ada.quit(), laptop.quit())
     await ben.start()
