@@ -112,6 +112,7 @@ async def test_a_removal_reaches_every_group(town):
     with pytest.raises(NotPermitted):
         await ada.call("group.export", topic_id=choir)
     result = await ada.call("account.remove", endpoint_id=laptop.id)
+    assert paused in result.pop("incomplete")
     assert result == {"exposed": [choir], "pending": [paused], "unknown": []}
     await restart(ada)
     assert (await ada.call("health.get"))["topics"]["paused"] == 1

@@ -35,6 +35,9 @@ def test_the_documented_vector():
     [
         TEXT.lower(),
         BODY,
+        f"Garden app, 3 May\n{TEXT}\nKeep this {PREFIX} safe!",
+        f"it is {BODY} I think",
+        f"{TEXT}\n> {TEXT}",
         f"My secret: \u201c{TEXT}\u201d.\r\n",
         f"\ufeff'{BODY}'",
         *(TEXT.replace("-", one) for one in (" ", "\n", "\u2013", "\xa0\u200b", "\u30fc")),
@@ -53,7 +56,9 @@ def test_a_mistake_is_named_and_not_quoted(prefix):
         head, tail = BODY[:at], BODY[at + 1 :]
         wrong = {head + one + tail for one in "7Z#"} | {head + tail[:1] + char + tail[1:]}
         cases = dict.fromkeys(wrong - {BODY}, f"mistake: check block {at // 5 + 1} of")
-        for text, words in (cases | {head + tail: "too short", BODY + char: "too long"}).items():
+        for text, words in (
+            cases | {head + tail: "too short", BODY[:9] + "#" + BODY[9:]: "too long"}
+        ).items():
             with pytest.raises(DecodeError, match=words) as caught:
                 decode_secret(prefix + text)
             assert not re.search("[0-9A-Z]{3}", str(caught.value).replace(PREFIX, ""))
@@ -62,3 +67,15 @@ def test_a_mistake_is_named_and_not_quoted(prefix):
 @pytest.mark.parametrize("text", ["", "chat", "0" * 70, SECRET.hex(), "kukuritopic" + "a" * 200])
 def test_other_text_is_no_secret(text):
     assert not is_secret(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        (f"old: {encode_secret(bytes(32))} new: {TEXT}", "several recovery secrets"),
+        (f"{TEXT.replace('40R48', '40R47')} Keep it safe", "typing mistake: check block 2 "),
+    ],
+)
+def test_among_other_text_nothing_is_guessed(text, words):
+    with pytest.raises(DecodeError, match=words):
+        decode_secret(text)

@@ -1,6 +1,6 @@
 """The events that the node sends to the application. These structs also define the events' JSON schema."""
 
-from kukuri_sidecar.events.account import AccountChangedEvent, AccountStanding, Unlocked
+from kukuri_sidecar.events.account import AccountChangedEvent, AccountFetchingEvent, AccountStanding, Unlocked
 from kukuri_sidecar.events.base import Emit, Event, EventHeader, HandOver
 from kukuri_sidecar.events.groups import (
     GroupChange,
@@ -70,6 +70,7 @@ from kukuri_sidecar.events.transfers import (
 __all__ = [
     "EVENTS",
     "AccountChangedEvent",
+    "AccountFetchingEvent",
     "AccountStanding",
     "BlobProgressEvent",
     "BlobTask",
@@ -161,6 +162,7 @@ EVENTS: tuple[type[Event], ...] = (
     GroupLateEvent,
     GroupDoubtEvent,
     AccountChangedEvent,
+    AccountFetchingEvent,
     StateChangedEvent,
     StateSyncedEvent,
     TopicInvalidEvent,

@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
+from kukuri_sidecar.common_types import EndpointIdHex
 from kukuri_sidecar.events.base import Event
 
 AccountStanding = Annotated[
@@ -25,3 +26,13 @@ class AccountChangedEvent(Event, tag="account.changed"):
 
     standing: AccountStanding
     unlocked: Unlocked
+
+
+class AccountFetchingEvent(Event, tag="account.fetching"):
+    """Progress of `account.fetch`. `topic.syncing` and `blob.progress` report on each group and file."""
+
+    endpoint_id: EndpointIdHex
+    rooms_done: Annotated[int, Meta(description="The groups that are finished, whole or not.")]
+    rooms: Annotated[int, Meta(description="The groups that the other device is in.")]
+    files_done: Annotated[int, Meta(description="The files that this device has by now.")]
+    files: Annotated[int, Meta(description="The files that have been found so far.")]

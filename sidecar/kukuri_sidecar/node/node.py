@@ -134,7 +134,7 @@ class Node:
         self.autosave = (
             add(Autosave(context, state.files, state, peers, topics, dht)) if state.files else None
         )
-        self.accounts = add(Accounts(self.groups, events, state.topics, self.own_ticket))
+        self.accounts = add(Accounts(self.room_files, events, state.topics, self.own_ticket))
 
     def own_ticket(self) -> str:
         """Return this node's ticket, even before it knows an address."""

@@ -12,12 +12,15 @@ from msgspec import Meta, Struct, field
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.group_log import Id, OptionalId
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
-from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.keys import SecretKey, verify
 from kukuri_sidecar.wire.private_message import box, decode_boxed, encode_boxed
 
 MAX_KEYS = 1_024  # A device copies this many sealed keys of each author.
 SEALED_KEY_BYTES = 258
-_NAME = re.compile(rb"(room|former)/([0-9a-f]{64})|(key|copy|link|release)/([0-9a-f]{64})/([0-9a-f]{64})")
+QUESTION_BYTES = 64
+_NAME = re.compile(
+    rb"(room|label|former)/([0-9a-f]{64})|(key|copy|link|release)/([0-9a-f]{64})/([0-9a-f]{64})"
+)
 _ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
 
 
@@ -48,12 +51,23 @@ class SealedKey(Struct, frozen=True, array_like=True):
     is_copy: bool
 
 
+class Answer(Struct, frozen=True, array_like=True):
+    """What a device holds of one group, for another that fetches from it."""
+
+    is_sound: bool
+    has_handed: bool
+    opened: int  # How many private messages it can read.
+    digest: Id  # of their positions
+    newest: tuple[int, ...]  # The latest times in its history and its state.
+
+
 class Ledger(Struct):
     """What a device saves of its account. Others can rewrite their entries, but not this."""
 
     private_messages: bool = True
     is_recovering: bool = False  # True from joining by the secret until it has caught up.
     local: set[Id] = field(default_factory=set)
+    behind: set[Id] = field(default_factory=set)  # The rooms that have yet to catch up for the first time.
     rooms: dict[Id, Report] = field(default_factory=dict)
     keys: dict[Id, SealedKey] = field(default_factory=dict)  # By the hash of the room and the value.
     borrowed: dict[Id, Id] = field(default_factory=dict)  # By room: the person whose key is to be erased.
@@ -61,6 +75,7 @@ class Ledger(Struct):
     # The rest is by device.
     stored: dict[Id, set[Id]] = field(default_factory=dict)  # The rooms whose keys it has had.
     former: dict[Id, set[Id]] = field(default_factory=dict)  # The devices from whose backups it comes.
+    labels: dict[Id, bytes] = field(default_factory=dict)  # Its time and name, signed by the paper device.
     holds: dict[Id, set[Id]] = field(default_factory=dict)  # The causes for holding it.
     releases: dict[Id, dict[Id, bytes]] = field(default_factory=dict)  # The paper's signature, by cause.
 
@@ -93,6 +108,35 @@ def decode_report(value: bytes) -> Report:
         return _reports.decode(value)
     except _ERRORS:
         raise DecodeError("account", 0, "not a report") from None
+
+
+def encode_answer(answer: Answer) -> bytes:
+    """Return what follows the question in an ``answer`` entry."""
+    return _encode(answer)
+
+
+def decode_answer(value: bytes) -> Answer:
+    """Reverse ``encode_answer``. Raises DecodeError."""
+    try:
+        return msgspec.msgpack.decode(value, type=Answer)
+    except _ERRORS:
+        raise DecodeError("account", 0, "not an answer") from None
+
+
+def encode_label(paper: SecretKey, home: bytes, device: bytes, linked_ms: int, name: str) -> bytes:
+    """Return the value of a ``label`` entry. A later one compares as greater."""
+    body = linked_ms.to_bytes(8) + name.encode()
+    return body + paper.sign(binding(home, "label", device) + body)
+
+
+def is_label(value: bytes, paper: bytes, home: bytes, device: bytes) -> bool:
+    """Return whether the paper device has signed a label for this device."""
+    return verify(EndpointId(paper), binding(home, "label", device) + value[:-64], value[-64:])
+
+
+def decode_label(value: bytes) -> tuple[str | None, int | None]:
+    """Return the name and the time of a label, which may be empty."""
+    return value[8:-64].decode(errors="replace") or None, int.from_bytes(value[:8]) or None
 
 
 def encode_ledger(ledger: Ledger) -> bytes:

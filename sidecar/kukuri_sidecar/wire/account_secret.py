@@ -58,7 +58,10 @@ def decode_secret(text: str) -> bytes:
         raise _mistake(
             f"this is not a recovery secret, which is {PREFIX} and {_BLOCKS} blocks of 5 characters"
         )
-    size = "" if len(body) == _CHARS else "too short" if len(body) < _CHARS else "too long"
+    if len(_bodies_in(text)) > 1:
+        raise _mistake("the text has several recovery secrets: give only one")
+    extra = len(body) - _CHARS  # More than a block is taken for other text.
+    size = "too short" if extra < 0 else "too long" if 0 < extra <= _BLOCK_CHARS else ""
     for at in range(_BLOCKS):
         block = body[at * _BLOCK_CHARS :][:_BLOCK_CHARS]
         if not _is_block(at, block):
@@ -68,8 +71,6 @@ def decode_secret(text: str) -> bytes:
             )
         for char in block[:-1]:
             number = number << 5 | _ALPHABET.index(char)
-    if size:
-        raise _mistake(f"the recovery secret is too long: check what follows block {_BLOCKS}")
     data = number.to_bytes(SECRET_BYTES + _CHECK_BYTES)
     if data[SECRET_BYTES:] != derive(data[:SECRET_BYTES], b"check")[:_CHECK_BYTES]:
         raise _mistake("the recovery secret has several typing mistakes: check every block")
@@ -77,10 +78,16 @@ def decode_secret(text: str) -> bytes:
 
 
 def _split(text: str) -> tuple[bool, str]:
+    if bodies := _bodies_in(text):
+        return True, bodies[0]
     _, prefix, body = _fold(clean_address(text)).rpartition(_fold(PREFIX))
-    if not prefix and all(_is_block(at, body[-_CHARS:][at * _BLOCK_CHARS :]) for at in range(_BLOCKS)):
-        return True, body[-_CHARS:]  # Only the prefix is mistyped or missing.
     return bool(prefix), body
+
+
+def _bodies_in(text: str) -> list[str]:
+    """The checks of the blocks show where a secret stands, whatever surrounds it."""
+    runs = dict.fromkeys(re.findall(f"(?=([{_ALPHABET}]{{{_CHARS}}}))", _fold(clean_address(text))))
+    return [one for one in runs if all(_is_block(at, one[at * _BLOCK_CHARS :]) for at in range(_BLOCKS))]
 
 
 def _fold(text: str) -> str:

@@ -40,7 +40,16 @@ def split_ticket(text: str) -> tuple[Lock | None, str]:
 
 def private_names_in(payload: bytes) -> frozenset[bytes]:
     """Return which of ``tickets_in`` are those of private files."""
-    return frozenset(name for found in _TICKET.finditer(payload) for name in list(tickets_in(found[3]))[:1])
+    return frozenset(locks_in(payload))
+
+
+def locks_in(payload: bytes) -> dict[bytes, Lock]:
+    """Return the locks of the private files in a payload, by the files' names."""
+    return {
+        name: Lock(bytes.fromhex(found[1].decode()), bytes.fromhex(found[2].decode()))
+        for found in _TICKET.finditer(payload)
+        for name in list(tickets_in(found[3]))[:1]
+    }
 
 
 def encrypted_size(size: int) -> int:

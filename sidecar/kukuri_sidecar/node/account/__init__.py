@@ -2,5 +2,6 @@
 
 ``service`` is all that a node without an account imports. ``account`` answers the host and runs the rules of
 ``proto.group.account``, whose ``driver`` reaches the groups and the disk. ``entering`` joins the home, and
-``store`` shows the person's settings.
+``store`` shows the person's settings. ``fetching`` gets all that another device holds, whose ``giving``
+answers; both take an ``inventory`` of each group. ``completeness`` says where something may be missing.
 """

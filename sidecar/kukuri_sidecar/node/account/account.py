@@ -8,22 +8,28 @@ from math import inf
 from typing import Any, Literal
 
 import anyio
+from anyio.abc import TaskGroup
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.errors import ModeMismatch, NotPermitted, SidecarError, StorageError
 from kukuri_sidecar.events import AccountChangedEvent, Event, StateChangedEvent, StateSyncedEvent
+from kukuri_sidecar.node.account.completeness import CATCHING_UP, Completeness
 from kukuri_sidecar.node.account.driver import NodeDriver
 from kukuri_sidecar.node.account.entering import read_secret, refusal
+from kukuri_sidecar.node.account.fetching import Fetch
+from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.store import Store
-from kukuri_sidecar.node.groups.service import Groups
+from kukuri_sidecar.node.blobs.progress import RequestId
+from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
 from kukuri_sidecar.node.topics.inviting import invite_to_group
 from kukuri_sidecar.node.topics.leaving import CONNECT_S
 from kukuri_sidecar.proto.group.account import core
 from kukuri_sidecar.proto.group.account.removing import Removal
 from kukuri_sidecar.proto.group.account.status import Status
-from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.account import decode_label
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 GATHER_S = 0.1  # Changes come in bursts, and each round of work looks at all groups.
 FIRST_RETRY_S, LAST_RETRY_S = 0.5, 10.0
@@ -41,12 +47,17 @@ UNHEARD_KEYS = (
 class Account:
     """This device's account, from the join of its home until ``close``."""
 
-    def __init__(self, groups: Groups, home: TopicId, own_ticket: Callable[[], str]) -> None:
+    def __init__(
+        self, files: RoomFiles, home: TopicId, own_ticket: Callable[[], str], tasks: TaskGroup
+    ) -> None:
+        self._files, groups = files, files.groups
         self._groups, self._context, self._own_ticket = groups, groups.context, own_ticket
         self._driver = driver = NodeDriver(groups, home, own_ticket)
         self._rules = core.Account(driver, driver.home.group, driver.ledger)
         self.store = Store(driver.state, self._rules.require_writer)
         self._working, self._woken = anyio.Lock(), anyio.Event()
+        self.completeness = Completeness(driver, files)
+        self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
         self._is_closed = False
         self._locks_at, self._locks_at_ms = inf, 0
         self._trouble: str | None = None  # Why the latest round of work has failed.
@@ -114,10 +125,20 @@ class Account:
         status, home = self._checked().status(), self._driver.home
         is_in = status.standing in ("active", "held")
         is_refused = status.standing == "waiting" and not home.group.is_in
+        behind = self.completeness.catching_up()
+        labels = {key: decode_label(self._rules.ledger.labels.get(key, b"")) for key in status.devices}
         return {
             "standing": home.group.standing if is_refused else status.standing,
             "unlocked": self._rules.is_unlocked,
-            "devices": [{"endpoint_id": key.hex(), "standing": one} for key, one in status.devices.items()],
+            "devices": [
+                {
+                    "endpoint_id": key.hex(),
+                    "standing": one,
+                    "name": labels[key][0],
+                    "linked_ms": labels[key][1],
+                }
+                for key, one in status.devices.items()
+            ],
             "keepers": [one.hex() for one in home.people.keepers],
             "rooms": [
                 room._asdict()
@@ -125,6 +146,7 @@ class Account:
                     "topic_id": room.topic_id.hex(),
                     "person": hex_or_none(room.person),
                     "left_by": [one.hex() for one in room.left_by],
+                    "note": room.note or (CATCHING_UP if room.topic_id in behind else None),
                 }
                 for room in status.rooms
             ],
@@ -154,11 +176,11 @@ class Account:
             self._lock()
         await self._work()
 
-    async def link(self, role: Literal["device", "keeper"]) -> str:
+    async def link(self, role: Literal["device", "keeper"], name: str) -> str:
         """Return the text of a link, once it is saved."""
         home, around = self._driver.home, (self._own_ticket(), self._groups.peers)
         expires_ms = self._locks_at_ms if role == "device" else self._context.wall_ms() + KEEPER_LINK_MS
-        _, seed = self._checked().link(role, expires_ms)
+        _, seed = self._checked().link(role, expires_ms, name)
         home.topic.expect(expires_ms)
         await home.commit()
         if role == "keeper":
@@ -171,6 +193,7 @@ class Account:
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
         self._checked().remove(device)
+        self.completeness.removing(device)
         await self._work()
         await _wait(
             HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
@@ -181,6 +204,14 @@ class Account:
         """Share a local group, or enter an offered one."""
         self._checked().add(room)
         await self._work()
+
+    async def fetch(
+        self, device: EndpointId, request_id: RequestId
+    ) -> tuple[list[bytes], list[bytes], str | None]:
+        """Fetch what a device holds. Calls take turns, as a second question would replace the first."""
+        async with self._fetching:
+            fetch = Fetch(self._driver, self._checked, self._files, self.completeness, device, request_id)
+            return await fetch.run(self._work)
 
     async def release(self, device: bytes) -> None:
         """Let a held device get groups."""
@@ -212,6 +243,9 @@ class Account:
                 if not self._driver.state.is_whole:
                     raise StorageError("the account's file cannot be read: see health.get", operation="read")
                 plan = self._checked().work()
+                plan.is_waiting |= bool(self.completeness.catching_up())
+                self._rules.ledger.behind.update(bytes(one.keys.topic_id) for one in plan.joins)
+                self._giving.look()
                 await self._driver.carry_out(plan, self._rules.obstacles)
             except SidecarError as error:
                 self._tell(error.message)

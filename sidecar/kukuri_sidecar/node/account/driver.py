@@ -58,6 +58,14 @@ class NodeDriver:
                 self._entries[person] = now, found
         return found
 
+    def written_by(self, device: bytes) -> dict[bytes, bytes]:
+        """Return the entries of a device, also of one that has gone."""
+        home = self.home.group
+        grants = (
+            [home.roster.active[device]] if device in home.roster.active else home.log.devices_with(device)
+        )
+        return dict(entry for one in grants if one.kind == "device" for entry in self.entries(one.person.key))
+
     def directions(self, room: bytes) -> Directions:
         """Return what an invitation to a group would say."""
         topic = self._of(room).topic

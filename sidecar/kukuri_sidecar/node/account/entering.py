@@ -14,7 +14,8 @@ from kukuri_sidecar.node.topics import invitation
 from kukuri_sidecar.node.topics.inviting import accept, group_request
 from kukuri_sidecar.node.topics.settings import JoinRequest
 from kukuri_sidecar.proto.group.account.core import first_ledger, found
-from kukuri_sidecar.wire.account import encode_ledger
+from kukuri_sidecar.proto.group.account.home import paper_key
+from kukuri_sidecar.wire.account import encode_label, encode_ledger
 from kukuri_sidecar.wire.account_secret import SECRET_BYTES, decode_secret, encode_secret
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.group_log import encode_record
@@ -33,9 +34,14 @@ class Entrance(NamedTuple):
     def __repr__(self) -> str:
         return f"Entrance({self.how})"
 
-    async def join(self, groups: Groups, *, private_messages: bool) -> None:
+    async def join(self, groups: Groups, *, private_messages: bool, name: str) -> None:
         """Join the home, whose entry in the profile has the ledger from the start."""
         request, ledger = self.request, first_ledger(self.how, groups.open, private_messages=private_messages)
+        if self.secret:
+            own_id, now_ms = bytes(groups.peers.own_id), groups.context.wall_ms()
+            ledger.labels[own_id] = encode_label(
+                paper_key(self.secret), request.topic_id, own_id, now_ms, name
+            )
         notes = b64encode(encode_ledger(ledger)).decode()
         invited = request.invited and replace(request.invited, account=notes)
         groups.founded[request.topic_id] = self.records

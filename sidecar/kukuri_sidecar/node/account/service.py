@@ -10,7 +10,7 @@ from anyio.abc import TaskGroup, TaskStatus
 
 from kukuri_sidecar.errors import ModeMismatch
 from kukuri_sidecar.events import AccountChangedEvent, Emit, Event
-from kukuri_sidecar.node.groups.service import Groups
+from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.wire.addr import PeerHint
@@ -49,13 +49,14 @@ class Accounts(Service):
 
     def __init__(
         self,
-        groups: Groups,
+        files: RoomFiles,
         events: EventFilter,
         saved: Sequence[RememberedTopic],
         own_ticket: Callable[[], str],
     ) -> None:
         self.current: Account | None = None
-        self._groups, self._events, self._own_ticket = groups, events, own_ticket
+        self._groups, self._events, self._own_ticket = files.groups, events, own_ticket
+        self._files = files
         self._lock = anyio.Lock()
         self._hide(next((one.id for one in saved if one.account), None))
 
@@ -85,23 +86,27 @@ class Accounts(Service):
             raise ModeMismatch("this device has no account: call account.create or account.join")
         return self.current
 
-    async def create(self, *, private_messages: bool) -> str:
+    async def create(self, *, private_messages: bool, name: str) -> str:
         """Make an account, and return its secret. Raises ModeMismatch or StorageError."""
         async with self._lock:
             await anyio.to_thread.run_sync(_import_modules)
             from kukuri_sidecar.node.account import entering
 
             recovery, entrance = entering.new(self._groups)
-            await self._enter(entrance, private_messages=private_messages)
+            await self._enter(entrance, private_messages=private_messages, name=name)
             return recovery
 
-    async def join(self, text: str, bootstrap: tuple[PeerHint, ...], *, private_messages: bool) -> None:
+    async def join(
+        self, text: str, bootstrap: tuple[PeerHint, ...], *, private_messages: bool, name: str
+    ) -> None:
         """Enter by a link or the secret. Also raises InvalidParams and InvitationExpired."""
         async with self._lock:
             await anyio.to_thread.run_sync(_import_modules)
             from kukuri_sidecar.node.account import entering
 
-            await self._enter(entering.read(self._groups, text, bootstrap), private_messages=private_messages)
+            await self._enter(
+                entering.read(self._groups, text, bootstrap), private_messages=private_messages, name=name
+            )
 
     async def leave(self) -> str | None:
         """Leave the account, and return a warning. Raises ModeMismatch or StorageError."""
@@ -110,7 +115,7 @@ class Accounts(Service):
             await self._erase()
             return note
 
-    async def _enter(self, entrance: Entrance, *, private_messages: bool) -> None:
+    async def _enter(self, entrance: Entrance, *, private_messages: bool, name: str) -> None:
         if self.current and not self.current.is_empty:
             raise ModeMismatch("this device has an account already: unlock it, or call account.leave first")
         await self._erase()
@@ -120,7 +125,7 @@ class Accounts(Service):
             )
         self._hide(home)
         try:
-            await entrance.join(self._groups, private_messages=private_messages)
+            await entrance.join(self._groups, private_messages=private_messages, name=name)
             await self._start(home).begin(entrance.secret)
         except BaseException:  # Nobody must be left with an account whose secret was never shown.
             await self._erase()
@@ -129,7 +134,7 @@ class Accounts(Service):
     def _start(self, home: TopicId) -> Account:
         from kukuri_sidecar.node.account.account import Account
 
-        self.current = account = Account(self._groups, home, self._own_ticket)
+        self.current = account = Account(self._files, home, self._own_ticket, self._tasks)
         self._events.on_home = account.heard
         self._tasks.start_soon(account.run)
         return account

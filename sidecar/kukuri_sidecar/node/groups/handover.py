@@ -34,6 +34,10 @@ class Handover:
         """Begin, unless a handover is under way."""
         self._work.start(self._attempt(device), lambda has_all: self._done(device.id) if has_all else None)
 
+    def stop(self) -> None:
+        """Give up."""
+        self._work.stop()
+
     def _attempt(self, device: Grant) -> Steps[bool]:
         try:
             yield from self._hand_over(device)

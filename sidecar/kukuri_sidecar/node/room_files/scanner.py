@@ -41,6 +41,7 @@ class Found(NamedTuple):
     kind: Literal["read", "sealed", "retracted", "moderated"] = "read"
     arrival: int = 0
     private: frozenset[bytes] = frozenset()  # the names of private files
+    payload: bytes = b""
 
 
 class Scanner:
@@ -166,7 +167,7 @@ class Scanner:
         elif access.is_locked(envelope):
             self._note_locked()
         elif tickets := tickets_in(payload := self._payload(envelope)):
-            yield Found(*head, tickets, "read", row.arrival, private_names_in(payload))
+            yield Found(*head, tickets, "read", row.arrival, private_names_in(payload), payload)
 
     def of_write(self, arrival: int, write: Write) -> Iterator[Found]:
         """Yield the files of each entry that a write sets or deletes."""
@@ -183,7 +184,7 @@ class Scanner:
                     opened[1] if opened else b"",
                     (ENTRY + item.slot, write.position, envelope.author),
                 )
-                yield Found(*head, tickets_in(value), "read", arrival, private_names_in(value))
+                yield Found(*head, tickets_in(value), "read", arrival, private_names_in(value), value)
 
     def _has_caught_up(self, copy: TopicHistory | Replica) -> bool:
         """Catching up also ends when a neighbour falls silent, which settles nothing."""

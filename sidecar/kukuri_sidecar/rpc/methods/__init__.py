@@ -93,6 +93,7 @@ _LATE = {
     "account.unlock": "account",
     "account.lock": "account",
     "account.link": "account",
+    "account.fetch": "account",
     "account.remove": "account",
     "account.add": "account",
     "account.leave": "account",

@@ -37,6 +37,7 @@ _ERRORS = (ModeMismatch, NotPermitted, *OUTSIDE_GROUP, StorageError)
 
 SecretText = Annotated[str, Meta(max_length=MAX_PEER_TEXT_CHARS)]
 Note = Annotated[str | None, Meta(description="An obstacle or a warning, in English.")]
+DeviceName = Annotated[str, Meta(max_length=64)] | None
 PrivateMessages = Annotated[
     bool, Meta(description="true: this device hands its earlier private conversations to the other devices.")
 ]
@@ -46,6 +47,7 @@ class AccountCreateParams(Params):
     """Params of `account.create`."""
 
     private_messages: PrivateMessages = True
+    name: Annotated[DeviceName, Meta(description="A name for this device.")] = None
 
 
 class AccountCreateResult(Result):
@@ -65,6 +67,7 @@ class AccountLinkParams(Params):
     """Params of `account.link`."""
 
     role: Annotated[Literal["device", "keeper"], Meta(description="Whom the link is for.")] = "device"
+    name: Annotated[DeviceName, Meta(description="A name for the new device, which it cannot change.")] = None
 
 
 class AccountLinkResult(Result):
@@ -83,6 +86,26 @@ class AccountJoinParams(Params):
         list[PeerText], Meta(max_length=64, description="The keeper or other devices, as in `topic.join`.")
     ] = field(default_factory=list)
     private_messages: PrivateMessages = True
+    name: Annotated[
+        DeviceName, Meta(description="A name for this device. With a link, only the link's name counts.")
+    ] = None
+
+
+class AccountFetchParams(Params):
+    """Params of `account.fetch`."""
+
+    endpoint_id: EndpointIdText
+
+
+class AccountFetchResult(Result):
+    """Result of `account.fetch`."""
+
+    fetched: Annotated[
+        list[TopicIdHex],
+        Meta(description="Groups that were fetched whole. The other device may leave these."),
+    ]
+    incomplete: Annotated[list[TopicIdHex], Meta(description="Groups of which something may be missing.")]
+    note: Annotated[str | None, Meta(description="Why something is missing, in English; null: nothing is.")]
 
 
 class AccountRemoveParams(Params):
@@ -96,6 +119,12 @@ class AccountRemoveResult(Result):
 
     exposed: Annotated[
         list[TopicIdHex], Meta(description="Groups whose person's key the device stored, so a thief has it.")
+    ]
+    incomplete: Annotated[
+        list[TopicIdHex],
+        Meta(
+            description="Groups of which it may hold more than this device; all of its groups if it is offline."
+        ),
     ]
     pending: Annotated[
         list[TopicIdHex],
@@ -125,6 +154,8 @@ class AccountDevice(Result):
         Literal["active", "held", "left", "removed"],
         Meta(description="A `held` device may be stolen, and gets no groups: release or remove it."),
     ]
+    name: Annotated[str | None, Meta(description="The name that it was given when it came.")]
+    linked_ms: Annotated[int | None, Meta(description="When it came, in Unix ms; null: not known.")]
 
 
 class AccountRoom(Result):
@@ -167,7 +198,7 @@ async def account_create(call: Call, params: AccountCreateParams) -> AccountCrea
     If this device has an account already, the error is `mode_mismatch`.
     """
     node = call.server.node
-    recovery = await node.accounts.create(private_messages=params.private_messages)
+    recovery = await node.accounts.create(private_messages=params.private_messages, name=params.name or "")
     note = None if node.autosave else "the account is not remembered, as this node has no profile"
     return AccountCreateResult(recovery, note)
 
@@ -198,7 +229,7 @@ async def account_lock(call: Call) -> AccountResult:
 @rpc("account.link", errors=_ERRORS)
 async def account_link(call: Call, params: AccountLinkParams) -> AccountLinkResult:
     """Make a link for one device or keeper. A device's link works while this one is unlocked and online."""
-    return AccountLinkResult(await call.server.node.accounts.require().link(params.role))
+    return AccountLinkResult(await call.server.node.accounts.require().link(params.role, params.name or ""))
 
 
 @rpc("account.join", errors=(ModeMismatch, InvalidPeer, InvitationExpired, StorageError))
@@ -208,8 +239,22 @@ async def account_join(call: Call, params: AccountJoinParams) -> AccountResult:
     Ask the user first: the account's owner gets the keys of all groups that this device joins afterwards.
     """
     bootstrap = tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap))
-    await call.server.node.accounts.join(params.secret, bootstrap, private_messages=params.private_messages)
+    await call.server.node.accounts.join(
+        params.secret, bootstrap, private_messages=params.private_messages, name=params.name or ""
+    )
     return _shown(call)
+
+
+@rpc("account.fetch", errors=(ModeMismatch, *OUTSIDE_GROUP, StorageError, UnknownMember), waits=True)
+async def account_fetch(call: Call, params: AccountFetchParams) -> AccountFetchResult:
+    """Fetch another device's sealed keys, messages, state and private messages, and the files that they name.
+
+    Call it on the computer that stays, before the other is retired. It needs no unlock and removes nothing.
+    It reports `account.fetching`, and runs for as long as data arrives. A repeated call resumes.
+    """
+    account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
+    fetched, incomplete, note = await account.fetch(device, call.request_id)
+    return AccountFetchResult([one.hex() for one in fetched], [one.hex() for one in incomplete], note)
 
 
 @rpc("account.remove", errors=(*_ERRORS, UnknownMember), waits=True)
@@ -218,7 +263,9 @@ async def account_remove(call: Call, params: AccountRemoveParams) -> AccountRemo
 
     The call waits a few seconds at most for others to hear of it. Repeat it to see what is still `pending`.
     """
-    lists = await call.server.node.accounts.require().remove(read_endpoint_id(params.endpoint_id))
+    account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
+    removal = await account.remove(device)
+    lists = removal.exposed, await account.completeness.incomplete(device), removal.pending, removal.unknown
     return AccountRemoveResult(*([one.hex() for one in ids] for ids in lists))
 
 

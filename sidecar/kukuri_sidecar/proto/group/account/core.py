@@ -107,7 +107,9 @@ class Account:
             for entry in found(secret, home.device, home.rng, home.wall_ms, is_new=False).log.entries:
                 home.log.add(encode_record(entry.record), is_trusted=True)
             home.wrote()
-        self._paper = self._paper or Paper(home, homes.paper_key(secret))
+        self._paper = self._paper or Paper(home, homes.paper_key(secret), self.ledger.labels)
+        if standing is None:
+            self._paper.label(home.device.endpoint_id, "")
         self._tidy()
 
     def lock(self) -> None:
@@ -120,11 +122,11 @@ class Account:
         for group in self._driver.groups().values():
             group.lent_key = group.lent_request = None
 
-    def link(self, role: Literal["device", "keeper"], expires_ms: int) -> tuple[bytes, bytes]:
+    def link(self, role: Literal["device", "keeper"], expires_ms: int, name: str = "") -> tuple[bytes, bytes]:
         """Return the id and seed of an invitation to the home. Raises NotPermitted while locked."""
         with self._signing() as paper:
             self.require_writer()
-            return paper.link(role, expires_ms)
+            return paper.link(role, expires_ms, name)
 
     def remove(self, device: bytes) -> None:
         """Have ``work`` remove a device or a keeper. Raises NotPermitted or UnknownMember."""

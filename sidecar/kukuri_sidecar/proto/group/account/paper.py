@@ -10,7 +10,7 @@ from kukuri_sidecar.proto.group.asking import public_key
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.proto.group.log import Grant, invited_as
-from kukuri_sidecar.wire.account import SealedKey, binding, unseal
+from kukuri_sidecar.wire.account import SealedKey, binding, encode_label, unseal
 from kukuri_sidecar.wire.group_keys import GroupKeys
 from kukuri_sidecar.wire.group_log import LAST_MS, Confirm, Request
 from kukuri_sidecar.wire.ids import ID_BYTES
@@ -21,18 +21,21 @@ from kukuri_sidecar.wire.private_topic import KEY_BYTES
 class Paper(Group):
     """Writes into the log of ``home``. Call ``home.wrote`` after a step, so that it is saved as a whole."""
 
-    def __init__(self, home: Group, key: SecretKey) -> None:
+    def __init__(self, home: Group, key: SecretKey, labels: dict[bytes, bytes] | None = None) -> None:
         super().__init__(GroupKeys(home.keys.secret, is_keeper=False), key, home.rng, home.wall_ms, home.log)
         self.keyring.update()
         self._home = home
-        self._links: list[Grant] = []
+        self._labels = {} if labels is None else labels
+        self._links: dict[Grant, str] = {}  # Each with the name for its device.
         self._opened: dict[SealedKey, bytes] = {}
 
-    def link(self, role: Literal["device", "keeper"], expires_ms: int) -> tuple[bytes, bytes]:
+    def link(
+        self, role: Literal["device", "keeper"], expires_ms: int, device_name: str = ""
+    ) -> tuple[bytes, bytes]:
         """Return the id and the seed of an invitation to the home."""
         name, seed = self.invite("member" if role == "device" else "keeper", 1, expires_ms)
         if role == "device":
-            self._links.append(self.log.grants[name])
+            self._links[self.log.grants[name]] = device_name
         return name, seed
 
     def let_in(self, via: Grant, request: Request) -> None:
@@ -44,6 +47,7 @@ class Paper(Group):
         if not is_shared and homes.standings(self).get(request.device) != "removed":
             self.admit(via, request)
             self.vouch(request.device)
+            self.label(request.device, self._links[via])
         self.end([via])
 
     def admit_own_device(self, nonce: bytes) -> None:
@@ -53,6 +57,12 @@ class Paper(Group):
         key, device, person = (bytes(one.endpoint_id) for one in keys)
         self.let_in(
             self.log.grants[name], Request(key, device, person, nonce).signed(self.log.group_id, *keys)
+        )
+
+    def label(self, device: bytes, name: str) -> None:
+        """Sign a device's name and the present time, so that no locked device can change them."""
+        self._labels[bytes(device)] = encode_label(
+            self.device, self.log.group_id, device, self.wall_ms(), name
         )
 
     def vouch(self, device: bytes) -> None:

@@ -53,6 +53,7 @@ def publish(survey: Survey, plan: Plan) -> None:
     for name, key in ledger.keys.items():
         kind = "key" if key.author == survey.own_id and not key.is_copy else "copy"
         entries[encode_name(kind, key.room, name)] = key.value
+    entries.update((encode_name("label", device), label) for device, label in ledger.labels.items())
     for device, releases in ledger.releases.items():
         entries.update((encode_name("release", device, cause), proof) for cause, proof in releases.items())
     for room, report in ledger.rooms.items():

@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.account import (
     binding,
     decode_name,
     decode_report,
+    is_label,
 )
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId
@@ -120,6 +121,9 @@ class Survey:
             self._copy(SealedKey(first, value, author, kind == "copy"), second)
         elif kind == "link" and second == self.own_id and author in self.present:
             self.links.setdefault(first, []).append(value)
+        elif kind == "label" and value > ledger.labels.get(first, b""):
+            if is_label(value, homes.paper_id(self.home.log), self.home_id, first):
+                ledger.labels[first] = value
         elif kind == "former" and first in self.devices and first not in ledger.former.get(author, ()):
             if verify(EndpointId(first), binding(self.home_id, kind, author), value):
                 ledger.former.setdefault(author, set()).add(first)

@@ -1,0 +1,70 @@
+"""Reads what one group holds on this device: the files that it names, and its private messages."""
+
+from __future__ import annotations
+
+import anyio
+
+from kukuri_sidecar.node.groups.membership import Membership
+from kukuri_sidecar.node.room_files.scanner import Scanner
+from kukuri_sidecar.node.room_files.service import RoomFiles
+from kukuri_sidecar.proto.history.store import END
+from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.hashes import content_hash
+from kukuri_sidecar.wire.history import position_of, time_of
+from kukuri_sidecar.wire.private_files import Lock, locks_in
+
+POLL_S = 0.1
+
+
+class Inventory(Scanner):
+    """Call ``update`` before looking at it."""
+
+    def __init__(self, membership: Membership, files: RoomFiles) -> None:
+        super().__init__(membership.topic, files.groups)
+        self.membership = membership
+        self.files: dict[bytes, tuple[str, Lock | None]] = {}  # The tickets, by the files' names.
+        self.opened: set[bytes] = set()  # The positions of private messages.
+        self.unopened: set[bytes] = set()  # Nothing shows whether these are for us or for others.
+        self.attach(files.history.open.get(self.topic.topic_id), files.states.open.get(self.topic.topic_id))
+
+    @property
+    def digest(self) -> bytes:
+        """Equal on two devices that can read the same private messages."""
+        return content_hash(b"".join(sorted(self.opened)))
+
+    @property
+    def newest(self) -> tuple[int, ...]:
+        """The times of the latest entries in the history and in the state."""
+        tops = (
+            [time_of(at) for kind in one.exchange.KINDS for at, _ in one.store.sizes(kind, b"", END, 1)]
+            for one in self.copies.values()
+        )
+        return tuple(max(times, default=0) for times in tops)
+
+    async def update(self) -> bool:
+        """Read on to the end, and return whether all could be read."""
+        for copy in self.copies.values():
+            await copy.settle()
+        history = self.history
+        while history and history.opener and history.opener.is_before(history.store.last):  # noqa: ASYNC110
+            await anyio.sleep(POLL_S)
+        while self.is_behind:
+            for found in self.read():
+                locks = locks_in(found.payload)
+                self.files.update(
+                    (name, (one, locks.get(name))) for name, one in found.tickets.items() if one
+                )
+            await anyio.lowlevel.checkpoint()
+        return self.is_sound
+
+    def _payload(self, envelope: Envelope) -> bytes:
+        access = self.membership.access
+        if (payload := access.open(envelope)) is not None:
+            return payload
+        if opened := access.open_private(envelope):
+            self.opened.add(position_of(envelope))
+            self.unopened.discard(position_of(envelope))
+            return opened.payload
+        if (layer := access.layer_of(envelope)) and not layer.handed_over(self.membership.group.device):
+            self.unopened.add(position_of(envelope))
+        return b""

@@ -1,0 +1,223 @@
+"""Ada moves to a new computer. No group is called whole while the old one holds more of it."""
+
+from asyncio import gather, sleep
+from base64 import b64decode, b64encode
+
+import pytest
+
+from kits.account_kit import events, get, group, link, members, restart, shows, start, until
+from kukuri_sidecar.errors import UnknownMember
+from kukuri_sidecar.proto.group.account.driver import Plan
+from kukuri_sidecar.wire.account import encode_name
+from peers import released
+from sim.town.system import OURS, released_program
+from sim.town.town import in_town
+
+
+def b64(data):
+    return b64encode(data).decode()
+
+
+async def add(laptop, topic, data, **options):
+    return (await laptop.call("blob.add", topic_id=topic, data_b64=b64(data), **options))["ticket"]
+
+
+async def read(laptop, topic, ticket):
+    return b64decode((await laptop.call("blob.get", topic_id=topic, ticket=ticket))["data_b64"])
+
+
+async def say(laptop, topic, text, person=None):
+    if person:
+        await laptop.call("group.send_private", topic_id=topic, person=person, payload_b64=b64(text.encode()))
+    else:
+        await laptop.say(topic, text.encode(), if_isolated="queue")
+
+
+async def private(laptop, topic):
+    page = await laptop.call("topic.history", topic_id=topic, with_person=True)
+    return [b64decode(one["payload_b64"]).decode() for one in page["messages"]]
+
+
+async def diary(town, notes=1, program=OURS, **options):
+    old, new = await gather(start(town, program=program), start(town))
+    topic = await group(old, "diary")
+    for number in range(notes):
+        await say(old, topic, f"{number:2000}")
+        await sleep(0.02)
+    secret = (await old.call("account.create", **options))["recovery"]
+    return old, new, topic, secret
+
+
+async def befriend(town, old, topic):
+    ben = await start(town)
+    await ben.call("topic.join", **await old.invite(topic))
+    await ben.call("group.wait", topic_id=topic)
+    return ben, (await get(old, "rooms"))[0]["person"]
+
+
+async def fetch(new, old, topic, why=None):
+    result = await new.call("account.fetch", endpoint_id=old.id)
+    assert (result["fetched"], result["incomplete"]) == (([], [topic]) if why else ([topic], [])), result
+    assert why in result["note"] if why else result["note"] is None
+
+
+async def note(laptop):
+    return next((one["note"] for one in await get(laptop, "rooms") if one["status"] == "in"), "outside")
+
+
+@pytest.mark.parametrize(
+    ("notes", "commit"),
+    [
+        (40, None),
+        *(pytest.param(*one, marks=pytest.mark.long) for one in ((3000, None), (40, released.EIGHTH))),
+    ],
+)
+@in_town
+async def test_retiring_the_old_computer_loses_nothing(town, notes, commit):
+    old, new, topic, secret = await diary(town, notes, released_program(commit) if commit else OURS)
+    ben, ada = await befriend(town, old, topic)
+    files = {data: await add(old, topic, data) for data in (b"in a message", b"in a value")}
+    files[b"private"] = await add(ben, topic, b"private", for_person=ada)
+    await say(old, topic, files[b"in a message"])
+    for ticket in (await add(ben, topic, b"replaced"), files[b"in a value"]):
+        await old.call("state.set", topic_id=topic, key="cover", value_b64=b64(ticket.encode()))
+    await say(ben, topic, files[b"private"], person=ada)
+    await sleep(2)
+    await read(old, topic, files[b"private"])
+    await ben.quit()
+    await link(old, new)
+    await fetch(new, old, topic)
+    assert {"rooms_done": 1, "files_done": 3, "files": 3}.items() <= events(new, "account.fetching")[
+        -1
+    ].items()
+    await old.kill()
+    await restart(new)
+    assert await private(new, topic) == [files[b"private"]]
+    assert (await new.call("topic.count", topic_id=topic))["count"] == notes + 1
+    assert [await read(new, topic, one) for one in files.values()] == list(files)
+    await new.call("account.unlock", recovery=secret)
+    assert (await get(new, "rooms"))[0]["recoverable"]
+
+
+@in_town
+async def test_a_first_fetch_that_is_cut_short_keeps_its_note_and_is_incomplete(town):
+    old, new, topic, _ = await diary(town, 150)
+    await new.call("account.join", secret=(await old.call("account.link"))["link"])
+    while await note(new) == "outside":  # noqa: ASYNC110
+        await sleep(0.02)
+    await old.kill()
+    await sleep(1)
+    await restart(new)
+    assert "catching up" in await note(new)
+    await fetch(new, old, topic, "not reached")
+    await old.start()
+    await until(lambda: note(new), None)
+    assert (await new.call("topic.count", topic_id=topic))["count"] == 150
+
+
+@pytest.mark.parametrize("case", ["fetched", "file", "offline", "private"])
+@in_town
+async def test_a_removal_says_what_may_be_left_behind(town, case):
+    old, new, topic, secret = await diary(town, private_messages=False)
+    if case == "private":
+        ben, ada = await befriend(town, old, topic)
+        await say(ben, topic, "psst", person=ada)
+    elif case != "offline":
+        await say(old, topic, await add(old, topic, b"photo"))
+    await link(old, new)
+    await until(lambda: note(new), None)
+    if case == "fetched":
+        await fetch(new, old, topic)
+    elif case == "offline":
+        await old.quit()
+    await new.call("account.unlock", recovery=secret)
+    for _ in range(2):
+        result = await new.call("account.remove", endpoint_id=old.id)
+        is_whole = case == "fetched" or "psst" in await private(new, topic)
+        assert result["incomplete"] == ([] if is_whole else [topic])
+    for device in (old, new):
+        with pytest.raises(UnknownMember):
+            await new.call("account.fetch", endpoint_id=device.id)
+
+
+@pytest.mark.parametrize("hands_over", [True, False])
+@in_town
+async def test_a_private_message_from_after_the_handover_comes_only_if_allowed(town, hands_over):
+    old, new, topic, _ = await diary(town, 0, private_messages=hands_over)
+    ben, ada = await befriend(town, old, topic)
+    await ben.call("topic.leave", topic_id=topic, forget=False)
+    await link(old, new)
+    await until(lambda: note(new), None)
+    await sleep(3)
+    await gather(old.quit(), new.quit())
+    await ben.call("topic.join", topic_id=topic)
+    await say(ben, topic, "psst", person=ada)
+    await gather(old.start(), new.start())
+    await until(lambda: private(old, topic), ["psst"])
+    await fetch(new, old, topic, None if hands_over else "not handed over")
+    assert await private(new, topic) == (["psst"] if hands_over else [])
+
+
+@pytest.mark.parametrize("commit", [None, pytest.param(released.EIGHTH, marks=pytest.mark.long)])
+@in_town
+async def test_only_the_old_computer_can_tell_that_a_private_message_is_for_others(town, commit):
+    old, new, topic, _ = await diary(town, program=released_program(commit) if commit else OURS)
+    ben, _ = await befriend(town, old, topic)
+    await say(ben, topic, "to myself", person=await members(ben, topic, "person"))
+    await link(old, new)
+    await fetch(new, old, topic, commit and "update it")
+
+
+@pytest.mark.parametrize(
+    ("case", "why"),
+    [
+        ("paused", "resume"),
+        ("left", "not in the group"),
+        ("file", "a file"),
+        ("limit", "limits"),
+        ("clock", "clocks"),
+    ],
+)
+@in_town
+async def test_an_obstacle_is_named(town, case, why):
+    old, new, topic, _ = await diary(town, 5)
+    await link(old, new)
+    await shows(new, diary="in")
+    if case == "paused":
+        await old.call("topic.leave", topic_id=topic, forget=False)
+    elif case == "left":
+        await new.call("topic.leave", topic_id=topic)
+    elif case == "limit":
+        await new.call("topic.join", topic_id=topic, history={"max_messages": 2})
+    elif case == "clock":
+        await new.quit()
+        old.ahead_s += 30 * 86_400
+        await old.call("state.set", topic_id=topic, key="from the future", value_b64="")
+        old.ahead_s -= 30 * 86_400
+        await new.start()
+    else:
+        await say(old, topic, await add(old, topic, b"photo"))
+        await old.call("blob.clear")
+    await fetch(new, old, topic, why)
+
+
+@in_town
+async def test_a_device_keeps_the_name_that_it_was_linked_with(town):
+    old, new, _, _ = await diary(town, name="Desktop")
+    await sleep(60)
+    await new.call(
+        "account.join", secret=(await old.call("account.link", name="Laptop"))["link"], name="Desktop"
+    )
+    await shows(new, diary="in")
+    devices = await get(new, "devices")
+    assert [(one["endpoint_id"], one["name"]) for one in devices] == [(old.id, "Desktop"), (new.id, "Laptop")]
+    assert 60_000 <= devices[1]["linked_ms"] - devices[0]["linked_ms"] < 70_000
+    account, ids = new.sidecar.node.accounts.current, [bytes.fromhex(one.id) for one in (old, new)]
+    label = account._driver.ledger.labels[ids[1]]
+    with new._running():
+        account.close()  # Otherwise it would correct its entries at once.
+        for values in ((label, label.replace(b"Laptop", b"Tablet")), (b"\xff", b"")):
+            entries = {encode_name("label", one): value for one, value in zip(ids, values, strict=True)}
+            await account._driver.carry_out(Plan(entries=entries), {})
+            await sleep(2)
+    assert await get(old, "devices") == devices
