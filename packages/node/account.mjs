@@ -4,11 +4,11 @@ import { checkedName, NAME_KEY, nameEntry, nameIn } from "./lasting_names.mjs";
 import { State } from "./state.mjs";
 import { warn } from "./warnings.mjs";
 
-/** @import { AccountInfo } from "./rooms.d.cts" */
+/** @import { AccountInfo, FetchProgress } from "./rooms.d.cts" */
 /** @import { LastingNames } from "./lasting_names.mjs" */
 /**
  * @typedef {object} Node
- * @property {(method: string, params?: object) => Promise<any>} call
+ * @property {(method: string, params?: object, options?: { signal?: AbortSignal }) => Promise<any>} call
  * @property {() => string} id
  * @property {() => Promise<number>} run
  * @property {(error: unknown) => boolean} isDeath
@@ -25,6 +25,8 @@ export class AccountView {
   store = null;
   /** What only the node may call of `settings`. @type {any} */
   state;
+  /** A listener for each running fetch. @type {Set<(event: any) => void>} */
+  fetches = new Set();
   /** @type {AccountInfo | null} */
   #info = null;
   #isWanted = false;
@@ -100,7 +102,7 @@ function infoOf({ standing, unlocked, note, devices, keepers, rooms }, name, own
     unlocked,
     name,
     note,
-    devices: devices.map(({ endpoint_id: id, standing }) => ({ id, standing, own: id === ownId })),
+    devices: devices.map(({ endpoint_id: id, standing, name = null, linked_ms: linkedMs = null }) => ({ id, standing, own: id === ownId, name, linkedMs })),
     keepers,
     rooms: rooms.map(({ topic_id: id, left_by: leftBy, ...rest }) => ({ id, leftBy, ...rest })),
   };
@@ -122,10 +124,10 @@ export class Account {
     return this.#view.read();
   }
 
-  /** @param {{ privateMessages?: boolean }} options */
+  /** @param {{ privateMessages?: boolean, name?: string }} options */
   async create(options = {}) {
-    requireOptions("account.create", options, ["privateMessages"]);
-    const { recovery, note } = await this.#change("create", { private_messages: options.privateMessages });
+    requireOptions("account.create", options, ["privateMessages", "name"]);
+    const { recovery, note } = await this.#change("create", { private_messages: options.privateMessages, name: options.name });
     if (note) warn(note);
     return recovery;
   }
@@ -139,21 +141,39 @@ export class Account {
     await this.#change("lock", {});
   }
 
-  /** @param {{ role?: "device" | "keeper" }} options */
+  /** @param {{ role?: "device" | "keeper", name?: string }} options */
   async link(options = {}) {
-    requireOptions("account.link", options, ["role"]);
+    requireOptions("account.link", options, ["role", "name"]);
     return (await this.#change("link", options)).link;
   }
 
-  /** @param {string} secret @param {{ peers?: string[], privateMessages?: boolean }} options */
+  /** @param {string} secret @param {{ peers?: string[], privateMessages?: boolean, name?: string }} options */
   async join(secret, options = {}) {
-    requireOptions("account.join", options, ["peers", "privateMessages"]);
-    await this.#change("join", { secret, bootstrap: options.peers, private_messages: options.privateMessages });
+    requireOptions("account.join", options, ["peers", "privateMessages", "name"]);
+    await this.#change("join", { secret, bootstrap: options.peers, private_messages: options.privateMessages, name: options.name });
+  }
+
+  /** @param {string} id @param {{ onProgress?: (progress: FetchProgress) => void, signal?: AbortSignal }} options */
+  async fetch(id, options = {}) {
+    requireOptions("account.fetch", options, ["onProgress", "signal"]);
+    const { onProgress, signal } = options;
+    /** @param {import("./schema.d.cts").AccountFetchingEvent} event */
+    const hear = ({ endpoint_id, rooms_done: roomsDone, rooms, files_done: filesDone, files }) => {
+      if (endpoint_id === id) onProgress?.({ roomsDone, rooms, filesDone, files });
+    };
+    this.#view.fetches.add(hear);
+    try {
+      return await this.#node.call("account.fetch", { endpoint_id: id }, signal && { signal });
+    } finally {
+      this.#view.fetches.delete(hear);
+    }
   }
 
   /** @param {string} id */
   async remove(id) {
-    return await this.#change("remove", { endpoint_id: id });
+    const result = await this.#change("remove", { endpoint_id: id });
+    // Version 0.6.0 cannot tell, so no group counts as whole.
+    return { ...result, incomplete: result.incomplete ?? (await this.get()).rooms.map((room) => room.id) };
   }
 
   /** @param {string} id */

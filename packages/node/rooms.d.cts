@@ -1,4 +1,4 @@
-import type { AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -610,6 +610,18 @@ export interface AccountDeviceInfo {
   standing: "active" | "held" | "left" | "removed";
   /** Whether it is this device. */
   own: boolean;
+  /** The name that it was given when it came. It cannot change that. */
+  name: string | null;
+  /** When it came, in Unix ms. */
+  linkedMs: number | null;
+}
+
+/** How far `account.fetch` has got. `files` grows as groups are read. */
+export interface FetchProgress {
+  roomsDone: number;
+  rooms: number;
+  filesDone: number;
+  files: number;
 }
 
 export interface AccountRoomInfo {
@@ -644,15 +656,17 @@ export interface Account<Value = any> {
   readonly settings: Omit<SharedState<Value>, "mine">;
   get(): Promise<AccountInfo>;
   /** Makes an account with this device's groups, and returns its recovery secret, which nobody stores. `privateMessages` (true) hands earlier conversations to new devices. */
-  create(options?: { privateMessages?: boolean }): Promise<string>;
+  create(options?: { privateMessages?: boolean; name?: string }): Promise<string>;
   /** Allows `link`, `remove` and `release` for ten minutes. */
   unlock(recovery: string): Promise<void>;
   /** Locks at once, which withdraws unused links for devices. */
   lock(): Promise<void>;
   /** Returns a secret string with which one device or keeper joins the account. */
-  link(options?: { role?: "device" | "keeper" }): Promise<string>;
+  link(options?: { role?: "device" | "keeper"; name?: string }): Promise<string>;
   /** Takes a link or the recovery secret. Ask the user first: a stranger's link collects the keys of groups that are joined afterwards. */
-  join(secret: string, options?: { peers?: string[]; privateMessages?: boolean }): Promise<void>;
+  join(secret: string, options?: { peers?: string[]; privateMessages?: boolean; name?: string }): Promise<void>;
+  /** Fetches all that another device holds, before it is retired. It may then leave the groups in `fetched`. */
+  fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<AccountFetchResult>;
   /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
   remove(deviceId: string): Promise<AccountRemoveResult>;
   /** Shares a `local` group with the other devices, or enters an `offered` one. */

@@ -203,6 +203,7 @@ export class Rooms {
       this.#arrivals.hear(event);
       if (event.type === "lagged") this.#lagged(event.missed);
       else if (event.type === "account.changed") this.#readAccount();
+      else if (event.type === "account.fetching") for (const listener of this.#account.fetches) queueMicrotask(() => listener(event));
       else if (event.type.startsWith("state.") && event.topic_id === this.#account.store) await this.#account.state.hear(event, this.#host.runOf(event));
       else if (event.type === "topic.mismatch") warn(`room ${JSON.stringify(this.#joined.get(event.topic_id)?.room.name ?? event.topic_id.slice(0, 8))}: ${event.message} ${event.remedy}`);
       else if (event.type === "blob.progress") for (const listener of this.#progress) queueMicrotask(() => listener(event));

@@ -38,7 +38,7 @@ try {
   await ada.getByRole("alert").waitFor();
   await ada.screenshot({ path: "secret.png" });
   await type(ada, "Type the secret back", secret);
-  await click(ada, "Link a device");
+  await type(ada, "Name of the new device", "Laptop");
 
   const link = await field(ada, "Link").inputValue();
   await click(laptop, "Devices");

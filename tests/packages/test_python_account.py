@@ -2,6 +2,7 @@
 
 import os
 from queue import Queue
+from unittest.mock import ANY
 
 import pytest
 from kukuri_client import AccountDevice, Kukuri, RpcError, TestNetwork, aio
@@ -31,11 +32,11 @@ def test_a_group_the_settings_and_the_name_follow_to_a_laptop(options):
         garden, arrived = desktop.create("garden", names=True), Queue()
         assert is_named(garden, "Ada")
         laptop.on("room", arrived.put, names=True)
-        laptop.account.join(desktop.account.link())
+        laptop.account.join(desktop.account.link(name="Laptop"))
         room = arrived.get(timeout=DEADLINE_S)
         assert is_named(room, "Ada")
         info = when(laptop, "account", lambda info: info.name == "Ada")
-        assert AccountDevice(laptop.id, "active", own=True) in info.devices
+        assert AccountDevice(laptop.id, "active", own=True, name="Laptop", linked_ms=ANY) in info.devices
 
         settings = desktop.account.settings.watch()
         assert settings.get(DEADLINE_S) == []

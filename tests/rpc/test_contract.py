@@ -138,6 +138,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("account.unlock", {"recovery": "mistyped"}),
     ("account.link", {}),
     ("account.add", {"topic_id": GROUP}),
+    ("account.fetch", {"endpoint_id": PEER}),
     ("account.remove", {"endpoint_id": PEER}),
     ("account.lock", {}),
     ("account.leave", {}),
@@ -150,7 +151,7 @@ SCENARIO: list[tuple[str, Json]] = [
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
 FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
-FAILS |= {"topic.edit", "topic.react", "account.join", "account.unlock", "account.remove"}
+FAILS |= {"topic.edit", "topic.react", "account.join", "account.unlock", "account.remove", "account.fetch"}
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 

@@ -23,7 +23,8 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A call's default time limit. Some take as long as their file.
 pub(crate) fn timeout_of(method: &str) -> Duration {
-    if matches!(method, "blob.add" | "blob.get" | "profile.backup") { Duration::MAX } else { CALL_TIMEOUT }
+    let is_long = matches!(method, "account.fetch" | "blob.add" | "blob.get" | "profile.backup");
+    if is_long { Duration::MAX } else { CALL_TIMEOUT }
 }
 
 /// Where a call moves the offline switch to, if it does.

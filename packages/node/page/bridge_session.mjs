@@ -6,7 +6,7 @@ import { failure } from "./permissions.mjs";
 const EVENTS_AHEAD = 64; // few, because each may be a large message
 const BATCH_CHARS = 256 << 10;
 /** These calls end with their page. Any other runs to its end, so that a write just before a reload is stored. */
-const WAITING = ["blob.get", "blob.kept", "group.wait", "topic.request", "topic.sync"];
+const WAITING = ["account.fetch", "blob.get", "blob.kept", "group.wait", "topic.request", "topic.sync"];
 /** These are never given up, as only their answers tell what has to be freed. */
 const OPENING = ["topic.join", "topic.follow", "topic.handle", "provider.register", "blob.begin"];
 let lastNumber = 0;

@@ -78,7 +78,12 @@ test("groups, settings and the name follow to a page on the laptop, until it is 
   await until(() => garden.people[0].name === "Ada L.");
   assert.deepEqual(rooms().map(({ people }) => people[0].name).sort(), ["Ada L.", "Captain"]);
 
+  const steps = [];
+  const { fetched } = await accountStore(window).getSnapshot().fetch(desktop.id, { onProgress: (step) => steps.push(step) });
+  assert.deepEqual([fetched.length, steps[0]], [2, { roomsDone: 0, rooms: 2, filesDone: 0, files: 0 }]);
+
   const reader = await page(t, desktop);
+  await assert.rejects(reader.account.fetch(laptop.id), { kind: "not_allowed" });
   assert.equal(await reader.account.settings.get("theme"), "dark");
   await assert.rejects(reader.account.settings.set("theme", "light"), { kind: "not_allowed" });
 

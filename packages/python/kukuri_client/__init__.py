@@ -21,7 +21,14 @@ from kukuri_client.names import tidy_name
 from kukuri_client.network import TestNetwork
 from kukuri_client.notifications import Notifications
 from kukuri_client.restarts import FIRST_PAUSE_S as FIRST_PAUSE_S
-from kukuri_client.rooms.account import AccountDevice, AccountInfo, AccountRoom, DeviceRemoval
+from kukuri_client.rooms.account import (
+    AccountDevice,
+    AccountInfo,
+    AccountRoom,
+    DeviceFetch,
+    DeviceRemoval,
+    FetchProgress,
+)
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.diagnosis import Diagnosis, Finding
 from kukuri_client.rooms.group import Doubt, Invitation, Late, Person
@@ -54,11 +61,13 @@ __all__ = [
     "AccountInfo",
     "AccountRoom",
     "Caller",
+    "DeviceFetch",
     "DeviceRemoval",
     "Diagnosis",
     "Doubt",
     "Entry",
     "Exposed",
+    "FetchProgress",
     "Fetched",
     "Finding",
     "Forward",

@@ -29,12 +29,13 @@ export function Devices({ node, room, hidden }: { node: Promise<Kukuri>; room?: 
   }
 
   async function remove(device: string) {
-    const { exposed, pending, unknown } = await account.remove(device);
+    const { exposed, incomplete, pending, unknown } = await account.remove(device);
     const nameOf = (id: string) => info?.rooms.find((group) => group.id === id)?.name ?? id.slice(0, 8);
     const names = (ids: string[]) => ids.map(nameOf).join(", ");
     setLink("");
     warn([
       exposed.length > 0 && `It has your key of ${names(exposed)}, so a thief could return there.`,
+      incomplete.length > 0 && `It may hold messages or files of ${names(incomplete)} that this device lacks.`,
       pending.length > 0 && `Stay online: nobody has heard of this yet in ${names(pending)}.`,
       unknown.length > 0 && `These devices act as you, but are not in your account: ${names(unknown)}.`,
     ].filter(Boolean).join(" "));
@@ -61,12 +62,16 @@ export function Devices({ node, room, hidden }: { node: Promise<Kukuri>; room?: 
       {standing === "waiting" && <p>Waiting for your other device…</p>}
       {standing !== "waiting" && standing !== "active" && <p>This device gets no groups ({standing}).</p>}
       {note && <p>{note}</p>}
-      <ul>{devices.map(({ id, own, standing }) => <li key={id}>
-        <span>{own ? "This device" : "Device"} {id.slice(0, 8)} <small>{standing}</small></span>
+      <ul>{devices.map(({ id, own, standing, name, linkedMs }) => <li key={id}>
+        <span>
+          {own ? "This device" : name ?? `Device ${id.slice(0, 8)}`}{" "}
+          <small>{standing}{linkedMs && `, linked on ${new Date(linkedMs).toLocaleDateString()}`}</small>
+        </span>
         {unlocked && standing === "held" && <Button action={() => account.release(id)}>Release</Button>}
         {unlocked && !own && standing !== "removed" && <Button ask={REMOVE} action={() => remove(id)}>Remove</Button>}
       </li>)}</ul>
-      {unlocked && <Button className="primary" action={() => account.link().then(setLink)}>Link a device</Button>}
+      {unlocked && <Form label="Name of the new device" button="Link a device"
+        onSave={(name) => account.link({ name }).then(setLink)} />}
       {unlocked && link && <p>Paste this under Devices on one other device.</p>}
       {unlocked && link && <Copy label="Link" text={link} profile="laptop" />}
       {!unlocked && standing !== "removed" &&

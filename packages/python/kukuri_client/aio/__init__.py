@@ -51,7 +51,14 @@ from kukuri_client.aio.state import AsyncWatch as Watch
 from kukuri_client.aio.streams import AsyncExposed as Exposed
 from kukuri_client.aio.streams import AsyncForward as Forward
 from kukuri_client.aio.subscription import AsyncSubscription as Subscription
-from kukuri_client.rooms.account import AccountDevice, AccountInfo, AccountRoom, DeviceRemoval
+from kukuri_client.rooms.account import (
+    AccountDevice,
+    AccountInfo,
+    AccountRoom,
+    DeviceFetch,
+    DeviceRemoval,
+    FetchProgress,
+)
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.settings import Settings
 from kukuri_client.rooms.streams import Caller, StreamFailure
@@ -62,10 +69,12 @@ __all__ += [
     "AccountDevice",
     "AccountInfo",
     "AccountRoom",
+    "DeviceFetch",
     "DeviceRemoval",
     "Diagnosis",
     "Doubt",
     "Entry",
+    "FetchProgress",
     "Fetched",
     "Finding",
     "Gap",

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from kukuri_client.aio.state import AsyncState, _Node
-from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceRemoval
+from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval
+from kukuri_client.rooms.room import Listener
 from kukuri_client.rooms.state import LOG
 
 
@@ -22,9 +23,9 @@ class AsyncAccount:
         """Return the devices, the groups and the name. ``standing`` is None without an account."""
         return await self._node._run(self._state.read())
 
-    async def create(self, *, private_messages: bool = True) -> str:
+    async def create(self, *, private_messages: bool = True, name: str | None = None) -> str:
         """Make an account with this device's groups, and return its recovery secret, which nobody stores."""
-        told = await self._change("create", private_messages=private_messages)
+        told = await self._change("create", private_messages=private_messages, name=name)
         if told["note"]:
             LOG.warning("%s", told["note"])
         return str(told["recovery"])
@@ -37,18 +38,33 @@ class AsyncAccount:
         """Lock at once, which withdraws unused links for devices."""
         await self._change("lock")
 
-    async def link(self, *, role: Literal["device", "keeper"] = "device") -> str:
+    async def link(self, *, role: Literal["device", "keeper"] = "device", name: str | None = None) -> str:
         """Return a secret string with which one device or keeper joins the account."""
-        return str((await self._change("link", role=role))["link"])
+        return str((await self._change("link", role=role, name=name))["link"])
 
-    async def join(self, secret: str, *, peers: Sequence[str] = (), private_messages: bool = True) -> None:
+    async def join(
+        self,
+        secret: str,
+        *,
+        peers: Sequence[str] = (),
+        private_messages: bool = True,
+        name: str | None = None,
+    ) -> None:
         """Join by a link or the recovery secret. Ask the user first: a stranger's link collects keys."""
-        await self._change("join", secret=secret, bootstrap=peers, private_messages=private_messages)
+        await self._change(
+            "join", secret=secret, bootstrap=peers, private_messages=private_messages, name=name
+        )
+
+    async def fetch(self, device_id: str, *, on_progress: Listener | None = None) -> DeviceFetch:
+        """Fetch all that another device holds. It may then leave the groups in ``fetched``."""
+        return await self._node._run(self._state.fetch(device_id, on_progress))
 
     async def remove(self, device_id: str) -> DeviceRemoval:
         """Remove a device from the account and all its groups, for good."""
         told = await self._change("remove", endpoint_id=device_id)
-        return DeviceRemoval(told["exposed"], told["pending"], told["unknown"])
+        if "incomplete" not in told:  # Version 0.6.0 cannot tell, so no group counts as whole.
+            told["incomplete"] = [one.id for one in (await self.get()).rooms]
+        return DeviceRemoval(told["exposed"], told["pending"], told["unknown"], told["incomplete"])
 
     async def add_room(self, room_id: str) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""

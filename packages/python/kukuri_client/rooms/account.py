@@ -31,6 +31,8 @@ class AccountDevice:
     id: str
     standing: Literal["active", "held", "left", "removed"]
     own: bool
+    name: str | None = None
+    linked_ms: int | None = None
 
 
 @dataclass(frozen=True)
@@ -66,6 +68,27 @@ class DeviceRemoval:
     exposed: list[str]
     pending: list[str]
     unknown: list[str]
+    incomplete: list[str]
+    """Groups of which the device may hold more than this one."""
+
+
+@dataclass(frozen=True)
+class DeviceFetch:
+    """Groups that were fetched whole, those that were not, and why."""
+
+    fetched: list[str]
+    incomplete: list[str]
+    note: str | None
+
+
+@dataclass(frozen=True)
+class FetchProgress:
+    """How far ``account.fetch`` has got. ``files`` grows as groups are read."""
+
+    rooms_done: int
+    rooms: int
+    files_done: int
+    files: int
 
 
 class Node(MapNode, Protocol):
@@ -93,6 +116,7 @@ class AccountState:
         self._node = node
         self._info: AccountInfo | None = None
         self._is_wanted = False
+        self._fetches: list[tuple[str, Listener | None]] = []
         self._listeners: dict[Listener, AccountInfo | None] = {}  # each with what it was last told
         self._reading = Turn()  # One read at a time, so that an older answer cannot replace a newer one.
 
@@ -133,8 +157,26 @@ class AccountState:
             yield from names.replace(before, name)
         yield from self.read()
 
+    def fetch(self, device_id: str, on_progress: Listener | None) -> Steps[DeviceFetch]:
+        """Fetch what another device holds."""
+        self._fetches.append((device_id, on_progress))
+        try:
+            told = yield Call("account.fetch", {"endpoint_id": device_id})
+        finally:
+            self._fetches.remove((device_id, on_progress))
+        return DeviceFetch(told["fetched"], told["incomplete"], told["note"])
+
+    def fetching(self, event: Json) -> None:
+        """Take an event ``account.fetching``."""
+        progress = FetchProgress(event["rooms_done"], event["rooms"], event["files_done"], event["files"])
+        for device_id, listener in self._fetches.copy():
+            if listener and device_id == event["endpoint_id"]:
+                self._node.tell(listener, progress)
+
     def change(self, verb: str, **params: object) -> Steps[Any]:
         """Call a method of the account."""
+        if params.get("name") is None:  # Version 0.6.0 would refuse it.
+            params.pop("name", None)
         try:
             result = yield Call(f"account.{verb}", params)
         except RpcError as error:
@@ -182,7 +224,13 @@ class AccountState:
 
 def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:
     devices = [
-        AccountDevice(one["endpoint_id"], one["standing"], one["endpoint_id"] == own_id)
+        AccountDevice(
+            one["endpoint_id"],
+            one["standing"],
+            one["endpoint_id"] == own_id,
+            one.get("name"),
+            one.get("linked_ms"),
+        )
         for one in told["devices"]
     ]
     fields = ("topic_id", "name", "person", "status", "left_by", "recoverable", "note")

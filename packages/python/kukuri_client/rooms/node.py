@@ -383,6 +383,8 @@ class NodeState:
         if event["type"] == "account.changed":
             self.account.changed()
             self._arrivals.look()
+        elif event["type"] == "account.fetching":
+            self.account.fetching(event)
         elif event["type"].startswith("state.") and event["topic_id"] == self.account.id:
             self.account.hear(event, self._heard)
         elif event["type"].endswith(".synced") and (room := self._rooms.get(event["topic_id"])):

@@ -122,9 +122,7 @@ class AccountRemoveResult(Result):
     ]
     incomplete: Annotated[
         list[TopicIdHex],
-        Meta(
-            description="Groups of which it may hold more than this device; all of its groups if it is offline."
-        ),
+        Meta(description="Groups of which it may hold more than this device; all, if it is offline."),
     ]
     pending: Annotated[
         list[TopicIdHex],
