@@ -23,6 +23,8 @@ export interface AccountChangedEvent {
 export interface AccountCreateParams {
   /** true: this device hands its earlier private conversations to the other devices. Default: true. */
   private_messages?: boolean;
+  /** A name for this device. Default: null. */
+  name?: string | null;
 }
 
 /** Result of `account.create`. */
@@ -39,6 +41,41 @@ export interface AccountDevice {
   endpoint_id: string;
   /** A `held` device may be stolen, and gets no groups: release or remove it. */
   standing: "active" | "held" | "left" | "removed";
+  /** The name that it was given when it came. */
+  name: string | null;
+  /** When it came, in Unix ms; null: not known. */
+  linked_ms: number | null;
+}
+
+/** Params of `account.fetch`. */
+export interface AccountFetchParams {
+  /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
+  endpoint_id: string;
+}
+
+/** Result of `account.fetch`. */
+export interface AccountFetchResult {
+  /** Groups that were fetched whole. The other device may leave these. */
+  fetched: Array<string>;
+  /** Groups of which something may be missing. */
+  incomplete: Array<string>;
+  /** Why something is missing, in English; null: nothing is. */
+  note: string | null;
+}
+
+/** Progress of `account.fetch`. `topic.syncing` and `blob.progress` report on each group and file. */
+export interface AccountFetchingEvent {
+  type: "account.fetching";
+  /** An endpoint id: the public key of a node, as 64 lower-case hex digits. */
+  endpoint_id: string;
+  /** The groups that are finished, whole or not. */
+  rooms_done: number;
+  /** The groups that the other device is in. */
+  rooms: number;
+  /** The files that this device has by now. */
+  files_done: number;
+  /** The files that have been found so far. */
+  files: number;
 }
 
 /** Params of `account.join`. */
@@ -49,6 +86,8 @@ export interface AccountJoinParams {
   bootstrap?: Array<string>;
   /** true: this device hands its earlier private conversations to the other devices. Default: true. */
   private_messages?: boolean;
+  /** A name for this device. With a link, only the link's name counts. Default: null. */
+  name?: string | null;
 }
 
 /** Result of `account.leave`. */
@@ -61,6 +100,8 @@ export interface AccountLeaveResult {
 export interface AccountLinkParams {
   /** Whom the link is for. Default: "device". */
   role?: "device" | "keeper";
+  /** A name for the new device, which it cannot change. Default: null. */
+  name?: string | null;
 }
 
 /** Result of `account.link`. */
@@ -79,6 +120,8 @@ export interface AccountRemoveParams {
 export interface AccountRemoveResult {
   /** Groups whose person's key the device stored, so a thief has it. */
   exposed: Array<string>;
+  /** Groups of which it may hold more than this device; all, if it is offline. */
+  incomplete: Array<string>;
   /** Groups in which nobody else has heard of it yet, or which this device is not in. */
   pending: Array<string>;
   /** The person's devices outside the account. */
@@ -1093,6 +1136,8 @@ export interface GroupMembersResult {
   is_last_admin: boolean;
   /** Linked devices to which this node has yet to send earlier private messages' keys. */
   pending_handovers: Array<string>;
+  /** Those who have no device here, but can return by their key until `group.remove`. The owner, and a person whose last device was removed, are in `people` too. */
+  away: Array<Person>;
 }
 
 /** Params of the methods that need only the group. */
@@ -3384,7 +3429,7 @@ export interface TopicUnfollowResult {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | AccountChangedEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
 /** The `details` of an error, by its kind. */
 export interface ErrorDetails {
@@ -3583,6 +3628,8 @@ export interface Methods {
   "account.lock": { params: NoParams; result: AccountResult };
   /** Make a link for one device or keeper. A device's link works while this one is unlocked and online. */
   "account.link": { params: AccountLinkParams; result: AccountLinkResult };
+  /** Fetch another device's sealed keys, messages, state and private messages, and the files that they name. */
+  "account.fetch": { params: AccountFetchParams; result: AccountFetchResult };
   /** Remove a device from the account and all its groups, for good. This device must be unlocked. */
   "account.remove": { params: AccountRemoveParams; result: AccountRemoveResult };
   /** Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device. */

@@ -41,6 +41,8 @@ class AccountCreateParams(TypedDict, total=False):
     """Params of `account.create`."""
     private_messages: bool
     """true: this device hands its earlier private conversations to the other devices."""
+    name: str | None
+    """A name for this device."""
 
 class AccountCreateResult(TypedDict, total=False):
     """Result of `account.create`."""
@@ -55,6 +57,38 @@ class AccountDevice(TypedDict, total=False):
     """An endpoint id: the public key of a node, as 64 lower-case hex digits."""
     standing: Required[Literal["active", "held", "left", "removed"]]
     """A `held` device may be stolen, and gets no groups: release or remove it."""
+    name: Required[str | None]
+    """The name that it was given when it came."""
+    linked_ms: Required[int | None]
+    """When it came, in Unix ms; null: not known."""
+
+class AccountFetchParams(TypedDict, total=False):
+    """Params of `account.fetch`."""
+    endpoint_id: Required[str]
+    """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
+
+class AccountFetchResult(TypedDict, total=False):
+    """Result of `account.fetch`."""
+    fetched: Required[list[str]]
+    """Groups that were fetched whole. The other device may leave these."""
+    incomplete: Required[list[str]]
+    """Groups of which something may be missing."""
+    note: Required[str | None]
+    """Why something is missing, in English; null: nothing is."""
+
+class AccountFetchingEvent(EventHeader, total=False):
+    """Progress of `account.fetch`. `topic.syncing` and `blob.progress` report on each group and file."""
+    type: Required[Literal["account.fetching"]]
+    endpoint_id: Required[str]
+    """An endpoint id: the public key of a node, as 64 lower-case hex digits."""
+    rooms_done: Required[int]
+    """The groups that are finished, whole or not."""
+    rooms: Required[int]
+    """The groups that the other device is in."""
+    files_done: Required[int]
+    """The files that this device has by now."""
+    files: Required[int]
+    """The files that have been found so far."""
 
 class AccountJoinParams(TypedDict, total=False):
     """Params of `account.join`."""
@@ -64,6 +98,8 @@ class AccountJoinParams(TypedDict, total=False):
     """The keeper or other devices, as in `topic.join`."""
     private_messages: bool
     """true: this device hands its earlier private conversations to the other devices."""
+    name: str | None
+    """A name for this device. With a link, only the link's name counts."""
 
 class AccountLeaveResult(TypedDict, total=False):
     """Result of `account.leave`."""
@@ -74,6 +110,8 @@ class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
     role: Literal["device", "keeper"]
     """Whom the link is for."""
+    name: str | None
+    """A name for the new device, which it cannot change."""
 
 class AccountLinkResult(TypedDict, total=False):
     """Result of `account.link`."""
@@ -89,6 +127,8 @@ class AccountRemoveResult(TypedDict, total=False):
     """Result of `account.remove`."""
     exposed: Required[list[str]]
     """Groups whose person's key the device stored, so a thief has it."""
+    incomplete: Required[list[str]]
+    """Groups of which it may hold more than this device; all, if it is offline."""
     pending: Required[list[str]]
     """Groups in which nobody else has heard of it yet, or which this device is not in."""
     unknown: Required[list[str]]
@@ -1011,6 +1051,8 @@ class GroupMembersResult(TypedDict, total=False):
     """true: if this node leaves, no device can invite or remove. Ask the user before leaving."""
     pending_handovers: Required[list[str]]
     """Linked devices to which this node has yet to send earlier private messages' keys."""
+    away: Required[list[Person]]
+    """Those who have no device here, but can return by their key until `group.remove`. The owner, and a person whose last device was removed, are in `people` too."""
 
 class GroupParams(TypedDict, total=False):
     """Params of the methods that need only the group."""
@@ -3128,7 +3170,7 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
 
-AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, AccountChangedEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
+AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
     @overload
@@ -3431,6 +3473,11 @@ class Call(Protocol):
         self, method: Literal["account.link"], /, *, timeout_s: float = ..., **params: Unpack[AccountLinkParams]
     ) -> AccountLinkResult:
         """Make a link for one device or keeper. A device's link works while this one is unlocked and online."""
+    @overload
+    def __call__(
+        self, method: Literal["account.fetch"], /, *, timeout_s: float = ..., **params: Unpack[AccountFetchParams]
+    ) -> AccountFetchResult:
+        """Fetch another device's sealed keys, messages, state and private messages, and the files that they name."""
     @overload
     def __call__(
         self, method: Literal["account.remove"], /, *, timeout_s: float = ..., **params: Unpack[AccountRemoveParams]
@@ -3888,6 +3935,11 @@ class AsyncCall(Protocol):
         self, method: Literal["account.link"], /, *, timeout_s: float = ..., **params: Unpack[AccountLinkParams]
     ) -> AccountLinkResult:
         """Make a link for one device or keeper. A device's link works while this one is unlocked and online."""
+    @overload
+    async def __call__(
+        self, method: Literal["account.fetch"], /, *, timeout_s: float = ..., **params: Unpack[AccountFetchParams]
+    ) -> AccountFetchResult:
+        """Fetch another device's sealed keys, messages, state and private messages, and the files that they name."""
     @overload
     async def __call__(
         self, method: Literal["account.remove"], /, *, timeout_s: float = ..., **params: Unpack[AccountRemoveParams]

@@ -104,6 +104,7 @@ export const SETS = {
     "methods": [
       "account.add",
       "account.create",
+      "account.fetch",
       "account.join",
       "account.leave",
       "account.link",

@@ -6,7 +6,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Literal
 
-from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceRemoval
+from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval
+from kukuri_client.rooms.room import Listener
 from kukuri_client.rooms.state import LOG
 from kukuri_client.state import State, _Node
 
@@ -23,9 +24,9 @@ class Account:
         """Return the devices, the groups and the name. ``standing`` is None without an account."""
         return self._node._run(self._state.read())
 
-    def create(self, *, private_messages: bool = True) -> str:
+    def create(self, *, private_messages: bool = True, name: str | None = None) -> str:
         """Make an account with this device's groups, and return its recovery secret, which nobody stores."""
-        told = self._change("create", private_messages=private_messages)
+        told = self._change("create", private_messages=private_messages, name=name)
         if told["note"]:
             LOG.warning("%s", told["note"])
         return str(told["recovery"])
@@ -38,18 +39,31 @@ class Account:
         """Lock at once, which withdraws unused links for devices."""
         self._change("lock")
 
-    def link(self, *, role: Literal["device", "keeper"] = "device") -> str:
+    def link(self, *, role: Literal["device", "keeper"] = "device", name: str | None = None) -> str:
         """Return a secret string with which one device or keeper joins the account."""
-        return str((self._change("link", role=role))["link"])
+        return str((self._change("link", role=role, name=name))["link"])
 
-    def join(self, secret: str, *, peers: Sequence[str] = (), private_messages: bool = True) -> None:
+    def join(
+        self,
+        secret: str,
+        *,
+        peers: Sequence[str] = (),
+        private_messages: bool = True,
+        name: str | None = None,
+    ) -> None:
         """Join by a link or the recovery secret. Ask the user first: a stranger's link collects keys."""
-        self._change("join", secret=secret, bootstrap=peers, private_messages=private_messages)
+        self._change("join", secret=secret, bootstrap=peers, private_messages=private_messages, name=name)
+
+    def fetch(self, device_id: str, *, on_progress: Listener | None = None) -> DeviceFetch:
+        """Fetch all that another device holds. It may then leave the groups in ``fetched``."""
+        return self._node._run(self._state.fetch(device_id, on_progress))
 
     def remove(self, device_id: str) -> DeviceRemoval:
         """Remove a device from the account and all its groups, for good."""
         told = self._change("remove", endpoint_id=device_id)
-        return DeviceRemoval(told["exposed"], told["pending"], told["unknown"])
+        if "incomplete" not in told:  # Version 0.6.0 cannot tell, so no group counts as whole.
+            told["incomplete"] = [one.id for one in (self.get()).rooms]
+        return DeviceRemoval(told["exposed"], told["pending"], told["unknown"], told["incomplete"])
 
     def add_room(self, room_id: str) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
