@@ -140,10 +140,11 @@ async def test_a_removal_says_what_may_be_left_behind(town, case):
             await new.call("account.fetch", endpoint_id=device.id)
 
 
-@pytest.mark.parametrize("hands_over", [True, False])
+@pytest.mark.parametrize("case", ["allowed", "switched off", "held"])
 @in_town
-async def test_a_private_message_from_after_the_handover_comes_only_if_allowed(town, hands_over):
-    old, new, topic, _ = await diary(town, 0, private_messages=hands_over)
+async def test_a_private_message_from_after_the_handover_comes_only_if_allowed(town, case):
+    hands_over = case == "allowed"
+    old, new, topic, secret = await diary(town, 0, private_messages=case != "switched off")
     ben, ada = await befriend(town, old, topic)
     await ben.call("topic.leave", topic_id=topic, forget=False)
     await link(old, new)
@@ -154,6 +155,9 @@ async def test_a_private_message_from_after_the_handover_comes_only_if_allowed(t
     await say(ben, topic, "psst", person=ada)
     await gather(old.start(), new.start())
     await until(lambda: private(old, topic), ["psst"])
+    if case == "held":
+        await (await start(town)).call("account.join", secret=secret, bootstrap=[old.id])
+        await until(lambda: get(new, "standing"), "held")
     await fetch(new, old, topic, None if hands_over else "not handed over")
     assert await private(new, topic) == (["psst"] if hands_over else [])
 
@@ -174,8 +178,9 @@ async def test_only_the_old_computer_can_tell_that_a_private_message_is_for_othe
         ("paused", "resume"),
         ("left", "not in the group"),
         ("file", "a file"),
-        ("limit", "limits"),
-        ("clock", "clocks"),
+        ("history", "limits"),
+        ("state", "limits"),
+        ("disk", "health.get"),
     ],
 )
 @in_town
@@ -187,17 +192,16 @@ async def test_an_obstacle_is_named(town, case, why):
         await old.call("topic.leave", topic_id=topic, forget=False)
     elif case == "left":
         await new.call("topic.leave", topic_id=topic)
-    elif case == "limit":
-        await new.call("topic.join", topic_id=topic, history={"max_messages": 2})
-    elif case == "clock":
-        await new.quit()
-        old.ahead_s += 30 * 86_400
-        await old.call("state.set", topic_id=topic, key="from the future", value_b64="")
-        old.ahead_s -= 30 * 86_400
-        await new.start()
+    elif case in ("history", "state"):
+        await new.call("topic.join", topic_id=topic, **{case: {"max_bytes": 4096}})
+        for key in "abc":
+            await old.call("state.set", topic_id=topic, key=key, value_b64=b64(bytes(3000)))
+            await say(old, topic, key * 3000)
+    elif case == "disk":
+        old.sidecar.node.history.open[bytes.fromhex(topic)].store.is_readable = False
     else:
         await say(old, topic, await add(old, topic, b"photo"))
-        await old.call("blob.clear")
+        await old.call("blob.clear", topic_id=topic)
     await fetch(new, old, topic, why)
 
 

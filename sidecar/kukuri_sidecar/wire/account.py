@@ -58,7 +58,6 @@ class Answer(Struct, frozen=True, array_like=True):
     has_handed: bool
     opened: int  # How many private messages it can read.
     digest: Id  # of their positions
-    newest: tuple[int, ...]  # The latest times in its history and its state.
 
 
 class Ledger(Struct):

@@ -34,7 +34,7 @@ ASK_AGAIN_S = 2.0
 AWAY = "the other device was not reached: keep both online, and resume the group where it is paused"
 OUTSIDE = "this device is not in the group as the same person: see account.get"
 NO_KEY = "the person's key has not reached the account: export it on the other device"
-LACKING = "some messages or values did not arrive: check both clocks, and this device's limits for the group"
+LACKING = "some messages or values did not arrive: check this device's limits for the group, and health.get"
 UNSOUND = "some messages or values cannot be read or saved: see health.get on both devices"
 UNANSWERED = "the other device has not said what it holds: keep it online, and update it"
 WITHHELD = (
@@ -124,9 +124,6 @@ class Fetch:
         if answer is None:
             if must_answer or ours.unopened:
                 raise _Incomplete(UNANSWERED)
-        # A comparison leaves out what lies in the future by our clock.
-        elif any(own < theirs for own, theirs in zip(ours.newest, answer.newest, strict=False)):
-            raise _Incomplete(LACKING)
         elif (
             ours.unopened
             and ours.digest != answer.digest

@@ -51,7 +51,7 @@ class Giving:
             self._rules().require_writer()
             is_sound = await ours.update()
             has_handed = not question.endswith(ours.digest) and await self._hand_over(ours, device)
-            answer = Answer(is_sound, has_handed, len(ours.opened), ours.digest, ours.newest)
+            answer = Answer(is_sound, has_handed, len(ours.opened), ours.digest)
             self._rules().require_writer()
             await self._driver.carry_out(Plan(entries={name: question + encode_answer(answer)}), {})
         self._busy.discard(name)

@@ -7,10 +7,9 @@ import anyio
 from kukuri_sidecar.node.groups.membership import Membership
 from kukuri_sidecar.node.room_files.scanner import Scanner
 from kukuri_sidecar.node.room_files.service import RoomFiles
-from kukuri_sidecar.proto.history.store import END
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.hashes import content_hash
-from kukuri_sidecar.wire.history import position_of, time_of
+from kukuri_sidecar.wire.history import position_of
 from kukuri_sidecar.wire.private_files import Lock, locks_in
 
 POLL_S = 0.1
@@ -31,15 +30,6 @@ class Inventory(Scanner):
     def digest(self) -> bytes:
         """Equal on two devices that can read the same private messages."""
         return content_hash(b"".join(sorted(self.opened)))
-
-    @property
-    def newest(self) -> tuple[int, ...]:
-        """The times of the latest entries in the history and in the state."""
-        tops = (
-            [time_of(at) for kind in one.exchange.KINDS for at, _ in one.store.sizes(kind, b"", END, 1)]
-            for one in self.copies.values()
-        )
-        return tuple(max(times, default=0) for times in tops)
 
     async def update(self) -> bool:
         """Read on to the end, and return whether all could be read."""
