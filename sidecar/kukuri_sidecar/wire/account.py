@@ -21,6 +21,8 @@ QUESTION_BYTES = 64
 _NAME = re.compile(
     rb"(room|label|former)/([0-9a-f]{64})|(key|copy|link|release)/([0-9a-f]{64})/([0-9a-f]{64})"
 )
+
+KNOWN_BYTES = 8  # Ours: a false match only makes a removal report one more group as pending.
 _ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
 
 
@@ -40,6 +42,7 @@ class Report(Struct, frozen=True, array_like=True):
     has_key: bool = False  # Whether the device has ever stored the person's key.
     directions: Directions = Directions()
     lineup: OptionalId = b""  # A hash of the members at the time of ``directions``.
+    known: bytes | None = None  # Once it has left: the start of the id of each device that it knew by then.
 
 
 class SealedKey(Struct, frozen=True, array_like=True):
