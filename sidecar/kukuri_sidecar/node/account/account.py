@@ -214,14 +214,6 @@ class Account:
         self._checked().add(room)
         await self._work()
 
-    async def decline(self, room: TopicId) -> bool:
-        """Stop waiting for a group that is not joined; return whether we were. Raises StorageError."""
-        async with self._working:
-            if is_declined := not self._is_closed and self._rules.decline(room):
-                self.wake()
-                await self._driver.save_ledger()
-            return is_declined
-
     async def fetch(
         self, device: EndpointId, request_id: RequestId
     ) -> tuple[list[bytes], list[bytes], str | None]:
@@ -229,6 +221,14 @@ class Account:
         async with self._fetching:
             fetch = Fetch(self._driver, self._checked, self._files, self.completeness, device, request_id)
             return await fetch.run(self._work)
+
+    async def decline(self, room: TopicId) -> bool:
+        """Stop waiting for a group that is not joined; return whether we were. Raises StorageError."""
+        async with self._working:
+            if is_declined := not self._is_closed and self._rules.decline(room):
+                self.wake()
+                await self._driver.save_ledger()
+            return is_declined
 
     async def release(self, device: bytes) -> None:
         """Let a held device get groups."""
