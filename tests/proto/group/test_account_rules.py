@@ -514,3 +514,44 @@ def test_the_account_does_not_hear_of_a_local_group_that_is_left(life):
     new.erase(diary)
     tell(new, phone)
     assert [one.topic_id for one in phone.account.status().rooms] == list(life.rooms)
+
+
+def test_a_device_that_a_group_has_removed_returns_only_while_it_is_unlocked(life):
+    phone, laptop, _ = life.devices
+    group = life.friend.open[room := club(life, phone)]
+    life.settle()
+    group.end([group.find(phone.id)[0].person])
+    life.settle()
+    life.invite(life.friend, phone, room, "member")
+    laptop.write({wire.encode_name("room", room): wire.encode_report(wire.Report("waiting"))})
+    meet(laptop, phone, [life.home])
+    tell(phone, laptop)
+    assert not phone.open[room].open_links(phone.open[room].own.person)
+    for stays_unlocked in (False, True):
+        laptop.enter_secret()
+        laptop.account.add(room)
+        laptop.work()
+        if not stays_unlocked:
+            laptop.account.lock()
+            laptop.enter_secret()
+        life.settle()
+        assert (laptop.id in group.roster.active) == stays_unlocked
+
+
+def test_a_restored_owner_waits_for_a_member_if_the_group_has_one(life):
+    phone, laptop, _ = life.devices
+    alone, shared = life.found_room(phone), life.found_room(phone)
+    life.invite(phone, life.friend, shared, "member")
+    life.settle()
+    copy = restored(laptop)
+    for _ in range(3):
+        life.now_ms += TURN_MS
+        copy.work()
+    assert (copy.open[alone].is_in, copy.open[shared].is_in) == (True, False)
+
+
+def test_a_device_cannot_say_that_a_group_was_left_before_it_came(life):
+    (phone, laptop, _), room = life.devices, club(life)
+    laptop.write({wire.encode_name("room", room): wire.encode_report(wire.Report("left", known=b""))})
+    meet(phone, laptop)
+    assert remove(phone, laptop).pending == [room]

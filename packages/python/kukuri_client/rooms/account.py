@@ -69,6 +69,7 @@ class DeviceRemoval:
     pending: list[str]
     unknown: list[str]
     incomplete: list[str]
+    note: str | None = None
     """Groups of which the device may hold more than this one."""
 
 

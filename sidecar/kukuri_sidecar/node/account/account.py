@@ -197,17 +197,20 @@ class Account:
         # It names no expiry, as the other clock may be off by more than these few minutes.
         return ACCOUNT_PREFIX + invite_to_group(home.topic, *around, "member", seed, 0).removeprefix(PREFIX)
 
-    async def remove(self, device: bytes) -> Removal:
+    async def remove(self, device: bytes) -> tuple[Removal, str | None]:
         """Catch up, remove a device everywhere, and wait for those who can hear of it now."""
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
         self._checked().remove(device)
+        warnings = self._warnings(device)
         self.completeness.removing(device)
         await self._work()
         await _wait(
             HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
         )
-        return self._checked().removal(device)
+        status = self._checked().status()
+        notes = (f"in {_names(status, rooms)}: {text}" for text, rooms in warnings.items())
+        return self._checked().removal(device), "; ".join(notes) or None
 
     async def add_room(self, room: TopicId) -> None:
         """Share a local group, or enter an offered one."""
@@ -284,6 +287,16 @@ class Account:
             self._told = now
             self._context.emit(AccountChangedEvent(now["standing"], now["unlocked"]))
             self.wake()  # After a call of the host, ``run`` may have something to retry.
+
+    def _warnings(self, device: bytes) -> dict[str, list[bytes]]:
+        """Return what `group.remove` would warn of, each with its groups."""
+        found: dict[str, list[bytes]] = {}
+        for room, group in self._driver.groups().items():
+            grant = group.roster.active.get(device)
+            if grant and group.own and grant.person is group.own.person:
+                for text in of_removal(self._groups.open[TopicId(room)], [grant]):
+                    found.setdefault(text, []).append(room)
+        return found
 
     def _is_catching_up(self, room: TopicId) -> bool:
         topic = self._groups.open[room].topic
