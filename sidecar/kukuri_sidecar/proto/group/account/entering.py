@@ -100,11 +100,7 @@ def _original(group: Group) -> SecretKey | None:
 
 def _admit_owner(group: Group) -> None:
     """Have the original admit this device by the owner's key, as there may be nobody else to do it."""
-    if (
-        (original := _original(group))
-        and group.keys.is_saved
-        and not group.log.devices_with(group.device.endpoint_id)
-    ):
+    if (original := _original(group)) and not group.log.devices_with(group.device.endpoint_id):
         old = Group(group.keys, original, group.rng, group.wall_ms, group.log)
         old.keyring.former, old.wrote = group.keyring.former, group.wrote
         old.keyring.update()
