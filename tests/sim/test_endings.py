@@ -5,8 +5,9 @@ from shutil import copytree
 
 import pytest
 
-from kits.account_kit import family, get, group, link, members, restart, shows, start
+from kits.account_kit import family, get, group, link, members, restart, sees, shows, start
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.node.persistence.saved_topics import SavedTopics
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S
 from kukuri_sidecar.node.room_files.answers import Answers
 from kukuri_sidecar.node.storage.profile import Profile
@@ -123,6 +124,24 @@ async def test_the_next_start_finishes_a_leave_that_was_killed(town, what):
         else:
             assert (await get(ada, "standing"), await members(ada, topic, "standing")) == (None, "active")
         assert stores() == after
+
+
+@in_town
+async def test_a_leave_that_is_cancelled_too_late_is_finished(town, monkeypatch):
+    ada, ben, topic = await pair(town)
+    write = SavedTopics.write
+
+    async def cancel_once(files):
+        monkeypatch.undo()
+        await write(files)
+        leaving.cancel()
+        await sleep(0)
+
+    monkeypatch.setattr(SavedTopics, "write", cancel_once)
+    leaving = create_task(ben.call("topic.leave", topic_id=topic))
+    await sees(ada, topic, [ada])
+    assert leaving.cancelled()
+    assert (await ben.call("topic.list"))["topics"] == []
 
 
 @in_town

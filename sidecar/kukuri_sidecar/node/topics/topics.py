@@ -249,23 +249,12 @@ class Topics(Service):
             topic = self.find(topic_id) or (forget and self._traced(topic_id)) or self.require(topic_id)
             is_handed_over = not forget or await self._hand_over(topic)
             state, topic.is_left = TopicState.LEFT if forget else TopicState.PAUSED, forget
-            if forget and topic.access.has_persons:  # Half of a leave would look like a removal.
-                topic.is_leaving = True
-                with anyio.CancelScope(shield=True):
+            try:
+                if forget and topic.access.has_persons:  # After a kill, half a leave would show as a removal.
+                    topic.is_leaving = True
                     await topic.save()
-            if topic.is_open:
-                self._close(topic, state)
-                self._let_go()
-            elif forget and topic_id in self._paused:
-                del self._paused[topic_id]
-                self._context.emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
-            if forget:
-                topic.on_member(None)
-                self.traces.forget(topic_id, is_private=topic.keys is not None)
-                await topic.erase()
-            else:
-                self._paused[topic_id] = topic
-                await topic.save()
+            finally:  # It is too late to cancel, as the disk may already say that we have left.
+                await self._end(topic, state)
             return Left(state, is_handed_over)
 
     async def hand_over(self, topic_id: TopicId) -> bool:
@@ -559,6 +548,22 @@ class Topics(Service):
             self._turns.close(topic.topic_id)
             return await topic.hand_over()
         return False
+
+    async def _end(self, topic: Topic, state: TopicState) -> None:
+        topic_id, forget = topic.topic_id, topic.is_left
+        if topic.is_open:
+            self._close(topic, state)
+            self._let_go()
+        elif forget and topic_id in self._paused:
+            del self._paused[topic_id]
+            self._context.emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
+        if forget:
+            topic.on_member(None)
+            self.traces.forget(topic_id, is_private=topic.keys is not None)
+            await topic.erase()
+        else:
+            self._paused[topic_id] = topic
+            await topic.save()
 
     def _close(self, topic: Topic, state: TopicState) -> None:
         self.swarm.pump()  # The last batch needs the topic's size limit and its neighbours.
