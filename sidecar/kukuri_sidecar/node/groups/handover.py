@@ -1,4 +1,4 @@
-"""Gives the secrets of our private messages to a device that has come by a link which promised them."""
+"""Gives the secrets of our private messages to a device to which a link or an account has promised them."""
 
 from __future__ import annotations
 
@@ -33,6 +33,10 @@ class Handover:
     def start(self, device: Grant) -> None:
         """Begin, unless a handover is under way."""
         self._work.start(self._attempt(device), lambda has_all: self._done(device.id) if has_all else None)
+
+    def stop(self) -> None:
+        """Give up."""
+        self._work.stop()
 
     def _attempt(self, device: Grant) -> Steps[bool]:
         try:
