@@ -173,7 +173,7 @@ export class Account {
   async remove(id) {
     const result = await this.#change("remove", { endpoint_id: id });
     // Version 0.6.0 cannot tell, so no group counts as whole.
-    return { ...result, incomplete: result.incomplete ?? (await this.get()).rooms.map((room) => room.id) };
+    return { ...result, note: result.note ?? null, incomplete: result.incomplete ?? (await this.get()).rooms.map((room) => room.id) };
   }
 
   /** @param {string} id */

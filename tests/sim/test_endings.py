@@ -1,5 +1,6 @@
 """Removals, leaves and kills that come in the middle of something else."""
 
+import json
 from asyncio import create_task, gather, sleep
 from shutil import copytree
 
@@ -38,16 +39,21 @@ async def pair(town):
     return ada, ben, await group(ada, "club", ben)
 
 
-@pytest.mark.parametrize("source", ["member", "paused member", "keeper"])
+@pytest.mark.parametrize(
+    ("source", "slow"), [("member", "up"), ("member", "down"), ("paused member", "up"), ("keeper", "down")]
+)
 @in_town
-async def test_a_removal_cuts_an_upload(town, source):
+async def test_a_removal_cuts_an_upload(town, source, slow):
     ada, eve, topic = await pair(town)
     sender = await keeper_of(town, ada, topic) if source == "keeper" else ada
     ticket = await post_file(town, ada, topic)
     await sleep(10)
     if source == "keeper":
         await ada.call("blob.clear", topic_id=topic)
-    await sender.call("config.set", patch=SLOW)
+    # With a slow receiver, the whole file already waits in the sender's buffer.
+    await (sender if slow == "up" else eve).call(
+        "config.set", patch={"bandwidth": {f"{slow}_bytes_per_s": 20_000}}
+    )
     getting = create_task(eve.call("blob.get", topic_id=topic, ticket=ticket))
     await sleep(8)
     assert not getting.done()
@@ -124,6 +130,16 @@ async def test_the_next_start_finishes_a_leave_that_was_killed(town, what):
         else:
             assert (await get(ada, "standing"), await members(ada, topic, "standing")) == (None, "active")
         assert stores() == after
+
+
+@in_town
+async def test_a_killed_leave_does_not_erase_a_group_that_an_older_version_has_resumed(town):
+    ada, _, topic = await pair(town)
+    await ada.quit()
+    saved = json.loads((path := ada._profile / "groups.json").read_text())
+    saved["topics"][0]["is_left"] = True
+    path.write_text(json.dumps(saved))
+    assert await members(await ada.start(), topic, "standing") == "active"
 
 
 @in_town

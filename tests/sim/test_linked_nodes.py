@@ -113,6 +113,10 @@ async def test_a_removal_reaches_every_group(town):
         await ada.call("group.export", topic_id=choir)
     result = await ada.call("account.remove", endpoint_id=laptop.id)
     assert paused in result.pop("incomplete")
+    note = result.pop("note")
+    assert all(
+        one in note for one in ("paused group", "has not caught up", "in 'choir': this device may hold")
+    )
     assert result == {"exposed": [choir], "pending": [paused], "unknown": []}
     await restart(ada)
     assert (await ada.call("health.get"))["topics"]["paused"] == 1

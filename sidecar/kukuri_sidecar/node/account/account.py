@@ -197,17 +197,18 @@ class Account:
         # It names no expiry, as the other clock may be off by more than these few minutes.
         return ACCOUNT_PREFIX + invite_to_group(home.topic, *around, "member", seed, 0).removeprefix(PREFIX)
 
-    async def remove(self, device: bytes) -> Removal:
+    async def remove(self, device: bytes) -> tuple[Removal, str | None]:
         """Catch up, remove a device everywhere, and wait for those who can hear of it now."""
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
         self._checked().remove(device)
+        note = of_removal_from_all(self._groups.open.values(), device)
         self.completeness.removing(device)
         await self._work()
         await _wait(
             HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
         )
-        return self._checked().removal(device)
+        return self._checked().removal(device), note
 
     async def add_room(self, room: TopicId) -> None:
         """Share a local group, or enter an offered one."""

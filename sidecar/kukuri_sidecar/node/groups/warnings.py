@@ -22,7 +22,7 @@ RECOVERY_KEY = (
 )
 SAME_LINK = "these devices came by the same link and stay in the group, so check whose they are: {}"
 UNHEARD = "no member is online{}: until one has heard of it, members write to the removed one"
-PAUSED = "the group is paused here: until it is resumed and a member has heard, the removed one reads on"
+PAUSED = UNHEARD.format(" for this device until the paused group is resumed")
 BEHIND = (
     "this device has not caught up with the group, so what it has missed of the removed device is undone: "
     "members whom that let in are in doubt until group.confirm, and messages that it took back for others "
@@ -48,7 +48,9 @@ def of_link(group: Group, offer: GroupKeys) -> str | None:
     return None if any(one.person.key == own.person.key for one in links) else OTHER_PERSON
 
 
-def of_removal(membership: Membership, targets: Sequence[Grant]) -> Iterator[str]:
+def of_removal(
+    membership: Membership, targets: Sequence[Grant], *, names_siblings: bool = True
+) -> Iterator[str]:
     """Yield the warnings for a removal that is about to be made."""
     group, neighbors = membership.group, membership.topic.join.neighbors
     own, active = group.own, group.roster.active.values()
@@ -58,7 +60,7 @@ def of_removal(membership: Membership, targets: Sequence[Grant]) -> Iterator[str
     if any(_link_of(group, one) is None for one in devices):
         yield HOLDS_KEY
     links = {_link_of(group, one) for one in removed} - {None}
-    if siblings := [one for one in staying if _link_of(group, one) in links]:
+    if names_siblings and (siblings := [one for one in staying if _link_of(group, one) in links]):
         yield SAME_LINK.format(_ids(siblings))
     counted = group.roster.counted
     if not all(
@@ -72,6 +74,19 @@ def of_removal(membership: Membership, targets: Sequence[Grant]) -> Iterator[str
         yield BEHIND
     if removed:
         yield RECOVERY_KEY
+
+
+def of_removal_from_all(memberships: Iterable[Membership], device: bytes) -> str | None:
+    """Return the warnings for an account's removal that is about to be made, each with its groups."""
+    names: dict[str, list[str]] = {}
+    for membership in memberships:
+        group, topic = membership.group, membership.topic
+        grant = group.roster.active.get(device)
+        if grant and group.own and grant.person is group.own.person:
+            # An account also removes the strangers that came by the same link.
+            for warning in of_removal(membership, [grant], names_siblings=False):
+                names.setdefault(warning, []).append(repr(topic.settings.name or topic.topic_id.hex()))
+    return "; ".join(f"in {', '.join(some)}: {warning}" for warning, some in names.items()) or None
 
 
 class Departure:

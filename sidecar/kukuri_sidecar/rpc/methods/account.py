@@ -129,6 +129,7 @@ class AccountRemoveResult(Result):
         Meta(description="Groups in which nobody else has heard of it yet, or which this device is not in."),
     ]
     unknown: Annotated[list[EndpointIdHex], Meta(description="The person's devices outside the account.")]
+    note: Annotated[str | None, Meta(description="The warnings of `group.remove`, from the first call only.")]
 
 
 class AccountAddParams(Params):
@@ -262,9 +263,10 @@ async def account_remove(call: Call, params: AccountRemoveParams) -> AccountRemo
     The call waits a few seconds at most for others to hear of it. Repeat it to see what is still `pending`.
     """
     account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
-    removal = await account.remove(device)
+    removal, note = await account.remove(device)
     lists = removal.exposed, await account.completeness.incomplete(device), removal.pending, removal.unknown
-    return AccountRemoveResult(*([one.hex() for one in ids] for ids in lists))
+    exposed, incomplete, pending, unknown = ([one.hex() for one in ids] for ids in lists)
+    return AccountRemoveResult(exposed, incomplete, pending, unknown, note)
 
 
 @rpc("account.add", errors=(*_ERRORS, UnknownTopic, UnknownMember))
