@@ -126,6 +126,8 @@ export interface AccountRemoveResult {
   pending: Array<string>;
   /** The person's devices outside the account. */
   unknown: Array<string>;
+  /** The warnings of `group.remove`, from the first call only. */
+  note: string | null;
 }
 
 /** The account, by what this device knows. */

@@ -133,6 +133,8 @@ class AccountRemoveResult(TypedDict, total=False):
     """Groups in which nobody else has heard of it yet, or which this device is not in."""
     unknown: Required[list[str]]
     """The person's devices outside the account."""
+    note: Required[str | None]
+    """The warnings of `group.remove`, from the first call only."""
 
 class AccountResult(TypedDict, total=False):
     """The account, by what this device knows."""

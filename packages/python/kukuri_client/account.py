@@ -63,7 +63,9 @@ class Account:
         told = self._change("remove", endpoint_id=device_id)
         if "incomplete" not in told:  # Version 0.6.0 cannot tell, so no group counts as whole.
             told["incomplete"] = [one.id for one in (self.get()).rooms]
-        return DeviceRemoval(told["exposed"], told["pending"], told["unknown"], told["incomplete"])
+        return DeviceRemoval(
+            told["exposed"], told["pending"], told["unknown"], told["incomplete"], told.get("note")
+        )
 
     def add_room(self, room_id: str) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
