@@ -21,6 +21,7 @@ from kukuri_sidecar.node.account.fetching import Fetch
 from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
+from kukuri_sidecar.node.groups.warnings import of_removal_from_all
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
 from kukuri_sidecar.node.topics.inviting import invite_to_group
