@@ -126,7 +126,7 @@ export interface AccountRemoveResult {
   pending: Array<string>;
   /** The person's devices outside the account. */
   unknown: Array<string>;
-  /** The warnings of `group.remove`, each with its groups. */
+  /** The warnings of `group.remove`, from the first call only. */
   note: string | null;
 }
 

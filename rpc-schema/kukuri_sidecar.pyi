@@ -134,7 +134,7 @@ class AccountRemoveResult(TypedDict, total=False):
     unknown: Required[list[str]]
     """The person's devices outside the account."""
     note: Required[str | None]
-    """The warnings of `group.remove`, each with its groups."""
+    """The warnings of `group.remove`, from the first call only."""
 
 class AccountResult(TypedDict, total=False):
     """The account, by what this device knows."""

@@ -1,12 +1,14 @@
 """Removals, leaves and kills that come in the middle of something else."""
 
+import json
 from asyncio import create_task, gather, sleep
 from shutil import copytree
 
 import pytest
 
-from kits.account_kit import family, get, group, link, members, restart, shows, start
+from kits.account_kit import family, get, group, link, members, restart, sees, shows, start
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.node.persistence.saved_topics import SavedTopics
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S
 from kukuri_sidecar.node.room_files.answers import Answers
 from kukuri_sidecar.node.storage.profile import Profile
@@ -37,16 +39,21 @@ async def pair(town):
     return ada, ben, await group(ada, "club", ben)
 
 
-@pytest.mark.parametrize("source", ["member", "paused member", "keeper"])
+@pytest.mark.parametrize(
+    ("source", "slow"), [("member", "up"), ("member", "down"), ("paused member", "up"), ("keeper", "down")]
+)
 @in_town
-async def test_a_removal_cuts_an_upload(town, source):
+async def test_a_removal_cuts_an_upload(town, source, slow):
     ada, eve, topic = await pair(town)
     sender = await keeper_of(town, ada, topic) if source == "keeper" else ada
     ticket = await post_file(town, ada, topic)
     await sleep(10)
     if source == "keeper":
         await ada.call("blob.clear", topic_id=topic)
-    await sender.call("config.set", patch=SLOW)
+    # With a slow receiver, the whole file already waits in the sender's buffer.
+    await (sender if slow == "up" else eve).call(
+        "config.set", patch={"bandwidth": {f"{slow}_bytes_per_s": 20_000}}
+    )
     getting = create_task(eve.call("blob.get", topic_id=topic, ticket=ticket))
     await sleep(8)
     assert not getting.done()
@@ -123,6 +130,34 @@ async def test_the_next_start_finishes_a_leave_that_was_killed(town, what):
         else:
             assert (await get(ada, "standing"), await members(ada, topic, "standing")) == (None, "active")
         assert stores() == after
+
+
+@in_town
+async def test_a_killed_leave_does_not_erase_a_group_that_an_older_version_has_resumed(town):
+    ada, _, topic = await pair(town)
+    await ada.quit()
+    saved = json.loads((path := ada._profile / "groups.json").read_text())
+    saved["topics"][0]["is_left"] = True
+    path.write_text(json.dumps(saved))
+    assert await members(await ada.start(), topic, "standing") == "active"
+
+
+@in_town
+async def test_a_leave_that_is_cancelled_too_late_is_finished(town, monkeypatch):
+    ada, ben, topic = await pair(town)
+    write = SavedTopics.write
+
+    async def cancel_once(files):
+        monkeypatch.undo()
+        await write(files)
+        leaving.cancel()
+        await sleep(0)
+
+    monkeypatch.setattr(SavedTopics, "write", cancel_once)
+    leaving = create_task(ben.call("topic.leave", topic_id=topic))
+    await sees(ada, topic, [ada])
+    assert leaving.cancelled()
+    assert (await ben.call("topic.list"))["topics"] == []
 
 
 @in_town

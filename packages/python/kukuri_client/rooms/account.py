@@ -71,6 +71,8 @@ class DeviceRemoval:
     incomplete: list[str]
     note: str | None = None
     """Groups of which the device may hold more than this one."""
+    note: str | None = None
+    """Warnings in English, each with the groups that it concerns."""
 
 
 @dataclass(frozen=True)

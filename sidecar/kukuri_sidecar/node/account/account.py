@@ -21,6 +21,7 @@ from kukuri_sidecar.node.account.fetching import Fetch
 from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
+from kukuri_sidecar.node.groups.warnings import of_removal_from_all
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
 from kukuri_sidecar.node.topics.inviting import invite_to_group
@@ -202,15 +203,13 @@ class Account:
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
         self._checked().remove(device)
-        warnings = self._warnings(device)
+        note = of_removal_from_all(self._groups.open.values(), device)
         self.completeness.removing(device)
         await self._work()
         await _wait(
             HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
         )
-        status = self._checked().status()
-        notes = (f"in {_names(status, rooms)}: {text}" for text, rooms in warnings.items())
-        return self._checked().removal(device), "; ".join(notes) or None
+        return self._checked().removal(device), note
 
     async def add_room(self, room: TopicId) -> None:
         """Share a local group, or enter an offered one."""
@@ -287,16 +286,6 @@ class Account:
             self._told = now
             self._context.emit(AccountChangedEvent(now["standing"], now["unlocked"]))
             self.wake()  # After a call of the host, ``run`` may have something to retry.
-
-    def _warnings(self, device: bytes) -> dict[str, list[bytes]]:
-        """Return what `group.remove` would warn of, each with its groups."""
-        found: dict[str, list[bytes]] = {}
-        for room, group in self._driver.groups().items():
-            grant = group.roster.active.get(device)
-            if grant and group.own and grant.person is group.own.person:
-                for text in of_removal(self._groups.open[TopicId(room)], [grant]):
-                    found.setdefault(text, []).append(room)
-        return found
 
     def _is_catching_up(self, room: TopicId) -> bool:
         topic = self._groups.open[room].topic

@@ -129,7 +129,7 @@ class AccountRemoveResult(Result):
         Meta(description="Groups in which nobody else has heard of it yet, or which this device is not in."),
     ]
     unknown: Annotated[list[EndpointIdHex], Meta(description="The person's devices outside the account.")]
-    note: Annotated[str | None, Meta(description="The warnings of `group.remove`, each with its groups.")]
+    note: Annotated[str | None, Meta(description="The warnings of `group.remove`, from the first call only.")]
 
 
 class AccountAddParams(Params):
