@@ -555,3 +555,15 @@ def test_a_device_cannot_say_that_a_group_was_left_before_it_came(life):
     laptop.write({wire.encode_name("room", room): wire.encode_report(wire.Report("left", known=b""))})
     meet(phone, laptop)
     assert remove(phone, laptop).pending == [room]
+
+
+def test_a_device_that_had_the_key_of_a_group_cannot_hide_it_by_erasing_its_report(life):
+    (phone, laptop, tablet), room = life.devices, club(life)
+    name = wire.encode_name("room", room)
+    tablet.write({name: wire.encode_report(wire.Report("left", known=b""))})
+    meet(phone, tablet)
+    for value in (wire.encode_report(wire.Report("left", has_key=True)), None):
+        laptop.write({name: value})
+        meet(phone, laptop)
+        phone.work()
+    assert remove(phone, laptop).pending == [room]

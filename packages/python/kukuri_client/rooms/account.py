@@ -69,9 +69,7 @@ class DeviceRemoval:
     pending: list[str]
     unknown: list[str]
     incomplete: list[str]
-    note: str | None = None
     """Groups of which the device may hold more than this one."""
-    note: str | None = None
     """Warnings in English, each with the groups that it concerns."""
 
 
