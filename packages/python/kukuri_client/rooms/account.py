@@ -70,6 +70,7 @@ class DeviceRemoval:
     unknown: list[str]
     incomplete: list[str]
     """Groups of which the device may hold more than this one."""
+    note: str | None = None
     """Warnings in English, each with the groups that it concerns."""
 
 
