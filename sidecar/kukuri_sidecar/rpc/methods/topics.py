@@ -169,14 +169,16 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     counts towards `limits.topics`. If it was joined with `remember`, it is still paused after a restart.
 
     Unless you only pause, the call erases the topic's key and history before it returns. That also works for
-    a private topic or a history of an earlier run that is not joined now.
+    a private topic or a history of an earlier run that is not joined now, and it declines a group of the
+    account that is `waiting`.
 
     Before that it waits, for at most 20 s, until a neighbour holds what this device has written to the
     history and the state. If none does, it leaves all the same, and `note` says so.
 
     In a group, this device stops being a member. If it was its person's last device, the person leaves too,
-    unless that is the owner or has an open link. The wait includes the `pending_handovers` of
-    `group.members`, and `note` names those that have not finished.
+    unless that is the owner, has an open link or an account with other devices, or this device lacks the
+    person's key; `group.members` then lists the person as `away`. The wait includes the `pending_handovers`,
+    and `note` names those that have not finished.
     """
     from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 
@@ -192,6 +194,16 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
         from kukuri_sidecar.node.groups.warnings import Departure
 
         departure = Departure(membership)
+    account = call.server.node.accounts.current
+    if (
+        params.forget
+        and account
+        and not call.server.node.topics.find(topic_id)
+        and await account.decline(topic_id)
+    ):
+        with suppress(UnknownTopic):  # Only a group that was lost to damage has something to erase.
+            await call.server.node.topics.leave(topic_id)
+        return TopicLeaveResult(state="left")
     left = await call.server.node.topics.leave(topic_id, forget=params.forget)
     notes = list(departure.warnings(is_handed_over=left.is_handed_over)) if departure else []
     if not left.is_handed_over:

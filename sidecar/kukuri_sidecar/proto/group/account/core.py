@@ -107,7 +107,9 @@ class Account:
             for entry in found(secret, home.device, home.rng, home.wall_ms, is_new=False).log.entries:
                 home.log.add(encode_record(entry.record), is_trusted=True)
             home.wrote()
-        self._paper = self._paper or Paper(home, homes.paper_key(secret))
+        self._paper = self._paper or Paper(home, homes.paper_key(secret), self.ledger.labels)
+        if standing is None:
+            self._paper.label(home.device.endpoint_id, "")
         self._tidy()
 
     def lock(self) -> None:
@@ -117,14 +119,15 @@ class Account:
             with self._signing() as paper, suppress(LimitReached):
                 paper.withdraw_links()
         self._paper = None
+        self._entering.returning.clear()
         for group in self._driver.groups().values():
             group.lent_key = group.lent_request = None
 
-    def link(self, role: Literal["device", "keeper"], expires_ms: int) -> tuple[bytes, bytes]:
+    def link(self, role: Literal["device", "keeper"], expires_ms: int, name: str = "") -> tuple[bytes, bytes]:
         """Return the id and seed of an invitation to the home. Raises NotPermitted while locked."""
         with self._signing() as paper:
             self.require_writer()
-            return paper.link(role, expires_ms)
+            return paper.link(role, expires_ms, name)
 
     def remove(self, device: bytes) -> None:
         """Have ``work`` remove a device or a keeper. Raises NotPermitted or UnknownMember."""
@@ -170,7 +173,10 @@ class Account:
         if survey.is_split(room):
             raise NotPermitted(status.SPLIT, needs="nobody")
         if group and has_removed(group, survey.own_id):
-            raise Removed(status.SHUT_OUT)
+            if not survey.later_keys(room):
+                raise Removed(status.SHUT_OUT)
+            with self._signing():  # Only the secret proves that the user asks, and not a thief.
+                self._entering.returning[room] = group.keys
         self.ledger.local.discard(room)
         self._leaving.pop(room, None)
         self._set_state(survey, room, "waiting")
@@ -180,7 +186,16 @@ class Account:
         survey, room = self._survey(), bytes(room)
         if room in survey.groups and (room in self.ledger.rooms or room in survey.reports):
             self._leaving[room] = survey.groups[room]
+            self._entering.returning.pop(room, None)
             self._set_state(survey, room, "left")
+
+    def decline(self, room: bytes) -> bool:
+        """Stop waiting for a group that this device has not joined; return whether it was waiting."""
+        survey, room = self._survey(), bytes(room)
+        if is_waiting := room not in survey.groups and survey.is_wanted(room):
+            self._set_state(survey, room, "left")
+            self.obstacles.pop(room, None)
+        return is_waiting
 
     def leave(self) -> tuple[Plan, list[bytes]]:
         """Return the last plan before the home is left, and the groups whose key this device will lack."""
@@ -203,10 +218,11 @@ class Account:
         survey = Survey(self._driver, self.home, self.ledger, paper)
         self._leaving = {room: one for room, one in self._leaving.items() if survey.groups.get(room) is one}
         if survey.is_member:
-            sharing.note_groups(survey, self._leaving)
+            sharing.note_groups(survey, self._leaving, self._entering.returning)
+        active = {one for one, standing in survey.devices.items() if standing == "active"}
         for room, group in survey.groups.items():
-            # Even with no other device in sight: one may have been linked without our knowledge.
-            group.keeps_person = room in self.ledger.rooms
+            group.keeps_person = room in self.ledger.rooms and bool(survey.present - {survey.own_id})
+            group.kin = active if self.ledger.private_messages and survey.is_member else set()
             for key in survey.keys.get(room, ()):
                 if (
                     paper
@@ -219,7 +235,8 @@ class Account:
 
     def _set_state(self, survey: Survey, room: bytes, state: Literal["waiting", "left"]) -> None:
         report = self.ledger.rooms.get(room) or replace(survey.best_report(room), has_key=False)
-        self.ledger.rooms[room] = replace(report, state=state)
+        report = replace(report, state=state, known=None)
+        self.ledger.rooms[room] = replace(report, known=sharing.known(survey, room, report))
 
     @contextmanager
     def _signing(self) -> Iterator[Paper]:
