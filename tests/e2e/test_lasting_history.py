@@ -70,7 +70,13 @@ async def test_a_newcomer_gets_more_than_released_limits_hold_and_is_told_the_en
             "forever": True,
         }
         synced = await ben.call("topic.sync", topic_id=topic)
-        assert synced == {"state": "synced", "complete": True, "older": False, "messages": len(said)}
+        assert synced == {
+            "state": "synced",
+            "complete": True,
+            "older": False,
+            "messages": len(said),
+            "unsent": False,
+        }
         await ben.wait("topic.synced", complete=True, older=False)
         assert (await ben.wait("topic.syncing"))["expected"] > 10_000
         assert await ben.wait_messages(topic, len(said)) == said[::-1]

@@ -14,7 +14,7 @@ from kukuri_sidecar.common_types import hex_or_none
 from kukuri_sidecar.events import TopicRetractedEvent
 from kukuri_sidecar.net.soon import loop_time
 from kukuri_sidecar.node.disk import Disk
-from kukuri_sidecar.node.history.files import DUE, HAS_EDITED, MAX_UNSAVED_BYTES
+from kukuri_sidecar.node.history.files import DUE, HAS_EDITED, MAX_UNSAVED_BYTES, SENT
 from kukuri_sidecar.node.history.folding import attachment_of
 from kukuri_sidecar.node.history.ledger import ALONE, HEARD, LATE, OURS, PRIVATE, SORTED
 from kukuri_sidecar.node.history.marks import Marks
@@ -26,6 +26,7 @@ from kukuri_sidecar.node.replication.local_copy import BACKLOG_BYTES, POLL_S, Lo
 from kukuri_sidecar.node.replication.saver import Saver
 from kukuri_sidecar.node.replication.stream import HistorySender
 from kukuri_sidecar.node.replication.two_cores import all_pass
+from kukuri_sidecar.node.replication.unsent import OwnRows, Unsent
 from kukuri_sidecar.node.topics.delivery import Delivery
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.node.topics.topic import Topic
@@ -111,6 +112,8 @@ class TopicHistory(LocalCopy):
         self.marks = Marks(topic, store, self.exchange, sender.send, self.wake, self._save_soon)
         self.exchange.claimed = partial(store.without_unacked, context.secret.endpoint_id)
         self.exchange.on_shown = self.marks.lookout.found
+        sent = int.from_bytes(store.notes.get(SENT) or b"")
+        self.unsent = Unsent(self, sent, lambda peer, survey: sender.send(peer, encode_reconcile(survey)))
         self.watcher: Watcher | None = None
         self.index: FieldIndex | None = None
         self.opener: Opener | None = None
@@ -285,6 +288,19 @@ class TopicHistory(LocalCopy):
         self._context.emit(TopicRetractedEvent(self.topic.topic_id.hex(), name.hex(), *author))
 
     # --- neighbours ----------------------------------------------------------------------------------------
+
+    def own_rows(self, after: int, limit: int) -> OwnRows:
+        """Look for our messages and retractions, unless they are too old to be served."""
+        stubs, start = self.store.stubs(after, self.store.last, limit), self.store.start()
+        own = [
+            (at, one) for at, _, one in stubs if one.startswith(self.own_devices, TIME_BYTES) and one >= start
+        ]
+        return own, stubs[-1][0] if stubs else self.store.last
+
+    def save_sent(self, arrival: int) -> None:
+        """Put the number into the next commit."""
+        self.store.notes.unsaved[SENT] = arrival.to_bytes(8)
+        self._save_soon()
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Start or restart exchanging history with a neighbour."""

@@ -11,6 +11,7 @@ from kukuri_sidecar.node.replication.catch_up import CatchUp
 from kukuri_sidecar.node.replication.saver import Saver
 from kukuri_sidecar.node.replication.sql_store import SqlStore
 from kukuri_sidecar.node.replication.stream import HistorySender, TopicLines
+from kukuri_sidecar.node.replication.unsent import OwnRows, Unsent
 from kukuri_sidecar.node.topics.comparison import Comparison
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import HistoryExchange, HistoryMessage, Synced
@@ -27,6 +28,7 @@ class LocalCopy(ABC):
     SETTING: str  # The param of a join that asks for this copy.
     exchange: HistoryExchange
     catch_up: CatchUp
+    unsent: Unsent
 
     def __init__(
         self, topic: Topic, store: SqlStore, saver: Saver | None, sender: HistorySender, disk: Disk
@@ -49,6 +51,19 @@ class LocalCopy(ABC):
     def takes_pages(self) -> bool:
         """Whether the disk keeps up with what the neighbours send."""
 
+    @property
+    def is_writing(self) -> bool:
+        """Whether a write of the host has yet to reach the store."""
+        return False
+
+    @abstractmethod
+    def own_rows(self, after: int, limit: int) -> OwnRows:
+        """Look for what this device has written, except read marks, among the next entries by arrival."""
+
+    @abstractmethod
+    def save_sent(self, arrival: int) -> None:
+        """Remember that our entries up to this arrival number are elsewhere."""
+
     @abstractmethod
     def receive(self, peer: EndpointId, message: HistoryMessage) -> None:
         """Handle a neighbour's frame. Raises DecodeError if it is false."""
@@ -64,6 +79,7 @@ class LocalCopy(ABC):
         """Start or restart the exchange with a neighbour."""
         self.exchange.neighbor_up(peer, anyio.current_time())
         self.catch_up.synced = None
+        self.unsent.look_anew()
         self.wake()
 
     def neighbor_down(self, peer: EndpointId) -> None:
@@ -80,6 +96,7 @@ class LocalCopy(ABC):
 
     def changed(self) -> None:
         """Have the file flushed within a second."""
+        self.unsent.look()
         self._disk.on_change()
         self._disk.book(self._flush_booked)
 
@@ -96,6 +113,8 @@ class LocalCopy(ABC):
                 return
             imports, was_ready = saver.imports, self.is_whole and self.store.is_writable
             await saver.save(keeps_log=keeps_log)
+        if saver.imports != imports:
+            self.unsent.forget()
         if saver.imports != imports or (not was_ready and self.is_whole and self.store.is_writable):
             self._recovered(has_imported=saver.imports != imports)
         if saver.is_due:
@@ -104,7 +123,7 @@ class LocalCopy(ABC):
     async def close(self) -> None:
         """Stop the timers and close the file. What has not been handed to the storage thread is dropped."""
         self.is_closed = True
-        for key in (self, self.store):
+        for key in (self, self.store, self.unsent):
             self._context.timer_queue.cancel(key)
         self.catch_up.release()
         async with self._lock:

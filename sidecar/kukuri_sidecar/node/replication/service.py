@@ -159,7 +159,7 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
         try:
             message = self._decode(body)
-            if message and (copy := self.open.get(message.topic_id)):
+            if message and (copy := self.open.get(message.topic_id)) and not copy.unsent.take(peer, message):
                 copy.receive(peer, message)
         except DecodeError:
             self._peers.reputation.report(peer, Fault.FALSE_HISTORY)

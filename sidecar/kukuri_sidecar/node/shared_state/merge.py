@@ -47,6 +47,7 @@ class Totals(Struct):
     size_bytes: int = 0
     last: int = 0
     gone: GoneTotals | None = None
+    sent: int = 0  # Other devices hold all writes of ours up to this arrival number.
 
 
 class Opened(NamedTuple):
@@ -153,7 +154,7 @@ class Merge:
                 self._tables.forget(number)
                 self.has_replaced = True
 
-    def close(self) -> None:
+    def close(self, sent: int = 0) -> None:
         """Write the rows and the summaries."""
         sql, rows = self._sql, self._rows.values()
         dead = [(row.arrival,) for row in rows if row.live <= 0]
@@ -169,7 +170,8 @@ class Merge:
         before, self.totals.gone = self.totals.gone, self._tables.close() if self._tables else None
         if self._changes:
             update_blocks(self._sql, self._changes)
-        if self._changes or before != self.totals.gone:
+        if self._changes or before != self.totals.gone or sent > self.totals.sent:
+            self.totals.sent = max(sent, self.totals.sent)
             self._sql.execute("UPDATE totals SET json = ?", (msgspec.json.encode(self.totals),))
 
     def _add(self, opened: Opened, batch: Batch) -> Merged:

@@ -20,6 +20,7 @@ from kukuri_sidecar.node.replication.local_copy import BACKLOG_BYTES, POLL_S, Lo
 from kukuri_sidecar.node.replication.saver import Saver
 from kukuri_sidecar.node.replication.stream import HistorySender
 from kukuri_sidecar.node.replication.two_cores import all_pass
+from kukuri_sidecar.node.replication.unsent import OwnRows, Unsent
 from kukuri_sidecar.node.shared_state import files, host_calls
 from kukuri_sidecar.node.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM
 from kukuri_sidecar.node.shared_state.gone import Gone
@@ -34,6 +35,7 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.reconcile import encode_reconcile
+from kukuri_sidecar.wire.state import fault_of
 
 # Others' writes may fill this much of the limit, as members that are apart each write up to the limit.
 SLACK = 9 / 8
@@ -73,6 +75,11 @@ class Replica(LocalCopy):
         self.on_hidden: Callable[[], None] | None = None  # Our person has written keys that no host sees.
         self.catch_up = CatchUp(topic.topic_id.hex(), self._report, self._caught_up)
         self.exchange = StateExchange(topic.access, store, topic.context.rng, self._lines, all_pass=all_pass)
+        self.unsent = Unsent(
+            self,
+            store.totals.sent,
+            lambda peer, survey: sender.send(peer, encode_reconcile(survey), STATE_STREAM),
+        )
         self._backlogged = backlogged
         self._calls: deque[HostCall] = deque()  # They stay here until they have ended.
         self._pages: list[_Page] = []
@@ -120,6 +127,20 @@ class Replica(LocalCopy):
     def is_pushing(self) -> bool:
         """Whether a write still waits to be sent to a neighbour."""
         return any(one.contents for one in self.exchange.outboxes.values())
+
+    @property
+    def is_writing(self) -> bool:
+        """Whether a write of the host waits for its commit."""
+        return any(not fault_of(key) for call in self._calls for key in call.changes)
+
+    def own_rows(self, after: int, limit: int) -> OwnRows:
+        """Look for our values and deletions."""
+        return self.store.written_by(self._context.secret.endpoint_id, after, limit)
+
+    def save_sent(self, arrival: int) -> None:
+        """Have the number committed."""
+        self.store.sent = arrival
+        self.forget(())
 
     def hidden(self, owner: bytes, key: bytes) -> bytes | None:
         """Return the value of a key that no host sees."""

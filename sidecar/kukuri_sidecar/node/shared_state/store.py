@@ -13,7 +13,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.replication import sums
 from kukuri_sidecar.node.replication.sql_store import BYTES_PER_WORK, READ_BYTES, WORK_PER_QUERY, SqlStore
-from kukuri_sidecar.node.shared_state.gone import NOBODY, Gone
+from kukuri_sidecar.node.shared_state.gone import NOBODY, Gone, author_of
 from kukuri_sidecar.node.shared_state.layouts import Layouts, Picked
 from kukuri_sidecar.node.shared_state.merge import (
     WRITE_OF,
@@ -34,6 +34,7 @@ from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.history import SeqRange, time_of
 from kukuri_sidecar.wire.state import (
     MAX_VALUES_BYTES,
+    TAG_BYTES,
     Write,
     last_stamp,
     open_item,
@@ -94,6 +95,7 @@ class StateStore(SqlStore):
         self.totals = Totals()
         self.version = 0  # Counts the events that have told the host of changes.
         self.is_merging = False
+        self.sent = 0  # The next commit saves it in the totals.
         self.on_locked: Callable[[], None] = lambda: None  # A read has left out what we lack the secret of.
         self._access = access
         self._layouts = layouts
@@ -219,6 +221,26 @@ class StateStore(SqlStore):
             self._fail(exc)
         return rows
 
+    def written_by(self, author: bytes, after: int, limit: int) -> tuple[list[tuple[int, bytes]], int]:
+        """Return arrival and position of an author's next writes that a host sees, and how far we looked."""
+        read = "SELECT arrival, substr(write, 1, 40) FROM entries WHERE arrival > ? ORDER BY 1 LIMIT ?"
+        heads = [one for one in self._query(read, (after, limit)) if one[0] <= self.last]
+        first = next((at for at, head in heads if author_of(head) == author), None)
+        if first is None:
+            return [], heads[-1][0] if heads else self.last
+        writes = [(at, one) for at, one in self.arrived(first - 1, limit) if at <= self.last]
+        own = [
+            (at, one.position) for at, one in writes if one.envelope.author == author and self._is_shown(one)
+        ]
+        return own, writes[-1][0] if writes else self.last
+
+    def _is_shown(self, write: Write) -> bool:
+        """Hidden keys are personal ones, are never deleted, and have writes of their own."""
+        if any(len(one.slot) == TAG_BYTES or not one.has_value for one in write.items):
+            return True
+        values = (open_item(self._access, write.envelope, one) for one in write.items if one.body)
+        return self._access.is_locked(write.envelope) or next(values, None) is not None
+
     def replaced(self, whose: bytes, after: int, limit: int) -> tuple[list[Replaced], int | None]:
         """Return kept values that fit into one write, and ``after`` for the next page if there is one."""
         read = (
@@ -287,12 +309,13 @@ class StateStore(SqlStore):
     ) -> None:
         """Commit what the writes change, and ``forget`` kept values. ``done`` gets None if the disk fails."""
         totals, access, file = copy(self.totals), self._access, self.database.file
+        sent = min(self.sent, totals.last)
 
         def change(sql: sqlite3.Connection) -> list[list[Merged]]:
             merge = Merge(sql, totals, access, gone)
             merge.forget(forget)
             results = merge.add(batches)
-            merge.close()
+            merge.close(sent)
             if merge.has_replaced:
                 file.erased()
             else:

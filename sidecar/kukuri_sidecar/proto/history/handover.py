@@ -27,14 +27,21 @@ class Handover:
     """Goes through our store newest first, and stays at an entry of ours until the neighbour has it."""
 
     def __init__(
-        self, store: Store, kinds: tuple[int, ...], is_own: Callable[[Row], bool], number: int
+        self,
+        store: Store,
+        kinds: tuple[int, ...],
+        is_own: Callable[[Row], bool],
+        number: int,
+        bounds: tuple[bytes, bytes] = (b"", END),
     ) -> None:
         self.due_at = self.progress_at = -inf
         self.is_lacking = False
+        self.repeats = False  # Whether the next step asks again for what we have not got.
         self._store, self._is_own = store, is_own
         self._number = number
         self._their_bytes = 0
-        self._todo = [_Range(kind, store.start(), END) for kind in kinds]
+        low, high = max(store.start(), bounds[0]), bounds[1]
+        self._todo = [_Range(kind, low, high) for kind in kinds if low < high]
 
     @property
     def is_done(self) -> bool:
@@ -46,11 +53,12 @@ class Handover:
         kind, low, high, theirs = self._todo[-1]
         if theirs is None:
             self.due_at = now + patience_s(ASK_AGAIN_S, rtt_s, 2)
+            self.repeats = True
             return Survey(topic_id, self._number, kind, low, high)
         self._todo.pop()
         rows = self._store.rows(kind, low, high, STEP_ROWS)
         lacking = next((row for row in rows if row.position not in theirs and self._is_own(row)), None)
-        self.is_lacking = lacking is not None
+        self.is_lacking = self.repeats = lacking is not None
         if lacking:
             self._todo.append(_Range(kind, low, lacking.position + b"\0"))
             self.due_at = now + LOOK_AGAIN_S
@@ -68,7 +76,7 @@ class Handover:
         bounds = [*(part.low for part in parts), high]
         if parts and not (low <= parts[0].low and parts[-1].low < high):
             return False
-        self._number, self.due_at = self._number + 1, now
+        self._number, self.due_at, self.repeats = self._number + 1, now, False
         if outline.size_bytes > self._their_bytes:
             self._their_bytes, self.progress_at = outline.size_bytes, now
         # Below its first part the neighbour has nothing.

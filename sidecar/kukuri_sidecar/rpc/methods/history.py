@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.history.steps import Steps
     from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.node.node import Node
-    from kukuri_sidecar.node.replication.catch_up import CatchUp
+    from kukuri_sidecar.node.replication.local_copy import LocalCopy
     from kukuri_sidecar.wire.ids import TopicId
 
 PAGE_MESSAGES = 64
@@ -196,6 +196,7 @@ class TopicSyncParams(Params):
     timeout_ms: Annotated[
         int, Meta(ge=0, le=MAX_TIMEOUT_MS, description="How long to wait, in milliseconds.")
     ] = 30_000
+    sent: Annotated[bool, Meta(description="true: also wait until `unsent` is false.")] = False
 
 
 class TopicSyncResult(Result):
@@ -214,6 +215,13 @@ class TopicSyncResult(Result):
     ]
     older: Annotated[bool, Meta(description="As in `topic.synced`.")]
     messages: Annotated[int, Meta(description="Number of messages in this node's history.")]
+    unsent: Annotated[
+        bool,
+        Meta(
+            description="true unless another device or a keeper is known to hold every stored message and "
+            "value that this device has written. Read marks do not count."
+        ),
+    ]
 
 
 class TopicRetractParams(Params):
@@ -344,7 +352,8 @@ async def topic_sync(call: Call, params: TopicSyncParams) -> TopicSyncResult:
     """Wait until this node has caught up with its neighbours' history and state, which it does by itself.
 
     If the node has already caught up, the call returns at once. An empty room has `state` `synced` and no
-    `messages`; one in which nobody is online has `alone`.
+    `messages`; one in which nobody is online has `alone`. Catching up says nothing about this node's own
+    writes: see `unsent`.
     """
     import anyio
 
@@ -353,25 +362,44 @@ async def topic_sync(call: Call, params: TopicSyncParams) -> TopicSyncResult:
 
     topic_id, node = read_topic_id(params.topic_id, "topic_id"), call.server.node
     with anyio.move_on_after(params.timeout_ms / MS_PER_S):
-        while behind := [one for one in _catching_up(node, topic_id) if one.synced is None]:
-            await behind[0].changed()
-    ends, count, older = [one.synced for one in _catching_up(node, topic_id)], 0, False
+        await _wait_for_sync(node, topic_id, sent=params.sent)
+    unsent = any([await one.unsent.exists() for one in _copies(node, topic_id)])
+    ends, count, older = [one.catch_up.synced for one in _copies(node, topic_id)], 0, False
     if history := node.history.open.get(topic_id):
         count = history.store.sums(Kind.MESSAGE, [history.store.start(), END])[0][0]
         older = bool(history.catch_up.synced and history.catch_up.synced.older)
     if all(ends):
-        return TopicSyncResult("synced", all(one and one.complete for one in ends), older, count)
+        return TopicSyncResult("synced", all(one and one.complete for one in ends), older, count, unsent)
     return TopicSyncResult(
-        "syncing" if node.topics.require(topic_id).join.neighbors else "alone", False, False, count
+        "syncing" if node.topics.require(topic_id).join.neighbors else "alone", False, False, count, unsent
     )
 
 
-def _catching_up(node: Node, topic_id: TopicId) -> list[CatchUp]:
+async def _wait_for_sync(node: Node, topic_id: TopicId, *, sent: bool) -> None:
+    import anyio
+
+    from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S
+
+    while copies := _copies(node, topic_id):
+        if behind := [one.catch_up for one in copies if one.catch_up.synced is None]:
+            await behind[0].changed()
+        elif unsent := [one.unsent for one in copies if sent and await one.unsent.exists()]:
+            for one in unsent:
+                one.hurry()
+            await anyio.sleep(LOOK_AGAIN_S)
+        else:
+            for copy in copies if sent else ():
+                await copy.settle()  # The answer must also hold after a kill.
+            if all(copy.catch_up.synced for copy in copies):
+                return
+
+
+def _copies(node: Node, topic_id: TopicId) -> list[LocalCopy]:
     """Return what a topic catches up with. Raises UnknownTopic, or ModeMismatch if there is nothing."""
     state = node.shared_states.open.get(topic_id)
     if state and topic_id not in node.history.open:
-        return [state.catch_up]
-    return [node.history.of(topic_id).catch_up, *([state.catch_up] if state else ())]
+        return [state]
+    return [node.history.of(topic_id), *([state] if state else ())]
 
 
 @rpc(

@@ -1,0 +1,175 @@
+"""Knows whether other devices hold all that this one has written to a history or a state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from math import inf
+from typing import Protocol
+
+import anyio
+
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
+from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S, Handover
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.reconcile import Outline, Survey
+
+QUIET_S = 2.0  # Unless the host waits, one comparison covers the writes of this long.
+NEXT_PEER_S = 0.5  # One neighbour's answer is enough, so each further one is asked this much later.
+STEP_ROWS, STEP_S = 256, 0.002
+MAX_COMPARED = 16_384  # One comparison holds about this many positions in memory.
+SAVED_ROWS = 4_096  # Reading fewer rows of others again after a restart is cheaper than a commit.
+
+OwnRows = tuple[list[tuple[int, bytes]], int]
+"""The arrival numbers and positions of our entries, and the number up to which the store was read."""
+
+
+class Copy(Protocol):
+    """What is needed of ``LocalCopy``, which describes the members."""
+
+    topic: Topic
+    exchange: HistoryExchange
+    is_closed: bool
+
+    @property
+    def is_whole(self) -> bool: ...  # noqa: D102
+    @property
+    def is_writing(self) -> bool: ...  # noqa: D102
+    def own_rows(self, after: int, limit: int) -> OwnRows: ...  # noqa: D102
+    def save_sent(self, arrival: int) -> None: ...  # noqa: D102
+    def wake(self) -> None: ...  # noqa: D102
+
+
+class Unsent:
+    """Compares in the background, as the neighbours may be gone by the time that the host asks."""
+
+    def __init__(self, copy: Copy, sent: int, ask: Callable[[EndpointId, Survey], None]) -> None:
+        """Every entry of ours with an arrival number up to ``sent`` is known to be elsewhere."""
+        self._copy, self._context, self._ask = copy, copy.topic.context, ask
+        self._sent, self._read_rows = sent, 0
+        self._steps: Iterator[float] | None = None
+        self._handovers: dict[EndpointId, Handover] = {}
+        self._began_at = self._awaited_until = -inf
+
+    async def exists(self) -> bool:
+        """Return whether an entry of ours may be on this device alone."""
+        copy = self._copy
+        if copy.topic.access.name == "keeper":
+            return False
+        while copy.is_whole and not copy.is_writing:
+            if self._sent >= copy.exchange.store.last:
+                return False
+            own, until = self._read(self._sent)
+            self._advance(own[0][0] - 1 if own else until)
+            if own:
+                break
+            if until < copy.exchange.store.last:
+                await anyio.lowlevel.checkpoint()
+        return True
+
+    def look(self) -> None:
+        """Compare soon, as the store has changed."""
+        copy = self._copy
+        if not self._steps and copy.exchange.partners and copy.topic.access.name != "keeper":
+            self._steps = self._work()
+            self._book(QUIET_S)
+
+    def look_anew(self) -> None:
+        """End the long pauses, as there is a new neighbour."""
+        self._began_at = anyio.current_time()
+        self.look()
+        self._book(NEXT_PEER_S)
+
+    def hurry(self) -> None:
+        """Compare without long pauses for a moment, as the host waits."""
+        self._awaited_until = anyio.current_time() + REPEAT_S
+        self.look()
+        self._book(0.0)
+
+    def take(self, peer: EndpointId, message: HistoryMessage) -> bool:
+        """Return whether a frame is the answer to a question of ours."""
+        handover, now = self._handovers.get(peer), anyio.current_time()
+        if handover and isinstance(message, Outline) and handover.on_outline(message, now):
+            self._book(0.0)
+            return True
+        return False
+
+    def forget(self) -> None:
+        """Begin anew, as a repair has added rows under any numbers."""
+        self._sent, self._steps, self._handovers = 0, None, {}
+        self._copy.save_sent(0)
+
+    def _read(self, after: int) -> OwnRows:
+        own, until = self._copy.own_rows(after, STEP_ROWS)
+        self._read_rows += min(STEP_ROWS, until - after)
+        return own, until
+
+    def _advance(self, arrival: int, *, is_news: bool = False) -> None:
+        if self._copy.is_whole and arrival > self._sent:  # A read that has failed finds no rows.
+            self._sent = arrival
+            if is_news or self._read_rows >= SAVED_ROWS:
+                self._read_rows = 0
+                self._copy.save_sent(self._sent)
+
+    def _book(self, wait_s: float) -> None:
+        if not self._copy.is_closed:
+            self._context.timer_queue.set(self, anyio.current_time() + wait_s, self._step)
+
+    def _step(self, _: float) -> None:
+        copy = self._copy
+        can_work = copy.exchange.partners and copy.is_whole
+        wait_s = next(self._steps, None) if self._steps and can_work else None
+        if wait_s is None or not copy.is_whole:
+            self._steps, self._handovers = None, {}
+        else:
+            self._book(wait_s)
+
+    def _work(self) -> Iterator[float]:
+        store = self._copy.exchange.store
+        while (until := self._sent) < (last := store.last):
+            positions = set[bytes]()
+            while until < last and len(positions) < MAX_COMPARED:
+                own, until = self._read(until)
+                positions.update(position for _, position in own)
+                yield STEP_S
+            if positions:
+                yield from self._compare(positions, until)
+            self._advance(until, is_news=bool(positions))
+            self._handovers = {}
+            yield STEP_S if until < last else QUIET_S
+
+    def _compare(self, positions: set[bytes], until: int) -> Iterator[float]:
+        """Go on until one neighbour has shown those of these entries that we still have."""
+        exchange, bounds = self._copy.exchange, (min(positions), max(positions) + b"\0")
+        self._began_at, stepped_at = anyio.current_time(), dict[EndpointId, float]()
+
+        def begin() -> Handover:
+            number = 7 << 29 | self._context.rng.getrandbits(28)  # All other questions have lower ones.
+            return Handover(
+                exchange.store, exchange.KINDS, lambda row: row.position in positions, number, bounds
+            )
+
+        while self._sent < until and not any(one.is_done for one in self._handovers.values()):
+            now, peers = (
+                anyio.current_time(),
+                [peer for peer, one in exchange.partners.items() if one.reconciles],
+            )
+            self._handovers = {peer: self._handovers.get(peer) or begin() for peer in peers}
+            stepped_at = {peer: stepped_at.get(peer, -inf) for peer in peers}
+            # A neighbour with lower limits may never take an entry, so repeats come ever later.
+            is_awaited, age_s = now < self._awaited_until, now - self._began_at
+            wait_s = pause_s = min(max(LOOK_AGAIN_S, age_s / 4), REPEAT_S if is_awaited else REFRESH_S)
+            for rank, (peer, handover) in enumerate(self._handovers.items()):
+                due_at = max(handover.due_at, stepped_at[peer] + pause_s * handover.repeats)
+                if (
+                    now >= due_at
+                    and age_s >= rank * NEXT_PEER_S
+                    and exchange.lines.may_send(peer, is_asked=True)
+                ):
+                    stepped_at[peer], wait_s = now, STEP_S
+                    if survey := handover.step(self._copy.topic.topic_id, now, exchange.lines.rtt_s(peer)):
+                        self._ask(peer, survey)
+                    if handover.is_lacking and is_awaited and age_s >= REPEAT_S:
+                        exchange.offer_again(now)
+                        self._copy.wake()
+            yield wait_s

@@ -1,0 +1,126 @@
+"""`topic.sync` tells whether what a device has written is on another one."""
+
+from asyncio import create_task, gather, sleep
+
+import pytest
+
+from kukuri_sidecar.node.replication import unsent as unsent_module
+from peers import released
+from sim.family import count, founder, guest, send, start
+from sim.town.system import OURS, released_program
+from sim.town.town import in_town
+
+
+async def put(device, key="key", value="AA=="):
+    await device.call("state.set", entries=[{"key": key, "value_b64": value}])
+
+
+async def unsent(device):
+    return (await device.call("topic.sync", timeout_ms=0))["unsent"]
+
+
+async def restart(device):
+    await device.laptop.kill()
+    await device.laptop.start()
+
+
+async def write_offline(device, number):
+    await device.laptop.call("node.set_offline", offline=True)
+    for at in range(number):
+        await put(device, str(at))
+        await send(device, at)
+    assert (await device.call("topic.sync", sent=True, timeout_ms=100))["unsent"]
+    await device.laptop.call("node.set_offline", offline=False)
+
+
+async def holdings(device):
+    return await count(device), len((await device.call("state.list", limit=1000))["entries"])
+
+
+@pytest.mark.parametrize("release", [None, pytest.param(released.EIGHTH, marks=pytest.mark.long)])
+@in_town
+async def test_whoever_waits_until_all_is_sent_can_quit(town, monkeypatch, release):
+    monkeypatch.setattr(unsent_module, "STEP_ROWS", 50)
+    monkeypatch.setattr(unsent_module, "MAX_COMPARED", 100)
+    ben = await founder(town)
+    ada = await guest(town, ben, program=released_program(release) if release else OURS)
+    await write_offline(ben, 201)
+    impatient = ben.call("topic.sync", sent=True, timeout_ms=1)
+    results = await gather(impatient, *(ben.call("topic.sync", sent=True) for _ in range(2)))
+    await ben.laptop.kill()
+    assert [one["unsent"] for one in results] == [True, False, False]
+    assert await holdings(ada) == (201, 201)
+    await ada.laptop.quit()
+    await ben.laptop.start()
+    assert not await unsent(ben)
+
+
+CHANGES = {
+    "message": lambda ada, _: send(ada, {}),
+    "retraction": lambda ada, name: ada.call("topic.retract", message_id=name),
+    "value": lambda ada, _: put(ada),
+    "personal value": lambda ada, _: put(ada, f"~{ada.who}/key"),
+    "deletion": lambda ada, _: put(ada, f"~{ada.who}/key", None),
+}
+
+
+@in_town
+async def test_the_answer_survives_a_restart_although_nobody_has_asked(town):
+    ada = await founder(town)
+    assert not await unsent(ada)
+    name, ben = await send(ada, {}), await guest(town, ada)
+    for what, change in CHANGES.items():
+        await put(ben, "his")
+        await sleep(15)
+        await ben.laptop.quit()
+        await restart(ada)
+        assert not await unsent(ada), what
+        await change(ada, name)
+        assert await unsent(ada), what
+        await restart(ada)
+        assert await unsent(ada), what
+        await ben.laptop.start()
+
+
+@in_town
+async def test_read_marks_do_not_count(town):
+    ada = await founder(town)
+    phone, ben = await guest(town, ada, "device"), await guest(town, ada)
+    await send(ben, {})
+    await sleep(2)
+    await gather(phone.laptop.kill(), ben.laptop.kill())
+    await ada.call("topic.mark_read")
+    await sleep(2)
+    assert ada.laptop.sidecar.node.shared_states.open[bytes.fromhex(ada.topic_id)].store.size_bytes
+    assert not await unsent(ada)
+
+
+@in_town
+async def test_a_neighbour_that_keeps_too_little_does_not_count_but_the_next_one_does(town):
+    ada, ben = await founder(town, is_group=False), await start(town)
+    for at in range(5):
+        await send(ada, at)
+    invitation = (await ada.call("topic.invite"))["invitation"]
+    await ben.laptop.join(invitation=invitation, history={"max_messages": 2})
+    result = await ada.call("topic.sync", sent=True)
+    assert (result["state"], result["unsent"]) == ("synced", True)
+    await sleep(300)
+    await (await start(town)).laptop.join(invitation=invitation, history={"forever": True})
+    await sleep(10)
+    assert not await unsent(ada)
+
+
+@in_town
+async def test_a_wait_hinders_neither_writes_nor_a_leave(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    await write_offline(ben, 100)
+    assert (await ben.call("topic.sync"))["unsent"]
+    waits = [create_task(ben.call("topic.sync", sent=True, timeout_ms=ms)) for ms in (30, 30_000)]
+    await sleep(0.01)
+    await put(ben)
+    assert "note" not in await ben.call("topic.leave")
+    assert await holdings(ada) == (100, 101)
+    await sleep(1)
+    assert all(one.done() for one in waits)
+    await gather(*waits, return_exceptions=True)
