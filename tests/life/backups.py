@@ -24,6 +24,7 @@ _EVERYDAY = (
     "of the stored files are gone",
     "of the state has been deleted",
     "their own paths",
+    "has not fetched them",
 )
 
 

@@ -1,9 +1,12 @@
 """`topic.sync` tells whether what a device has written is on another one."""
 
+import re
 from asyncio import create_task, gather, sleep
+from base64 import b64encode
 
 import pytest
 
+from kukuri_sidecar.node.backup import unfetched
 from kukuri_sidecar.node.replication import unsent as unsent_module
 from peers import released
 from sim.family import count, founder, guest, send, start
@@ -124,3 +127,29 @@ async def test_a_wait_hinders_neither_writes_nor_a_leave(town):
     await sleep(1)
     assert all(one.done() for one in waits)
     await gather(*waits, return_exceptions=True)
+
+
+@in_town
+async def test_a_backup_warns_of_named_files_until_they_are_fetched(town, tmp_path, monkeypatch):
+    async def counted(files=True):
+        made = await ada.laptop.call("profile.backup", path=str(next(paths)), files=files)
+        return re.findall(r"not fetched them: ([^.]+)", " ".join(made["warnings"]))
+
+    ada, paths = await founder(town), (tmp_path / f"{at}.backup" for at in range(9))
+    ben = await guest(town, ada)
+    tickets = [(await ben.call("blob.add", data_b64=one * 4))["ticket"] for one in "ABCD"]
+    for _ in range(2):
+        await send(ben, tickets[0])
+    await send(ben, tickets[1], person=ada.who)
+    await ben.call("topic.retract", message_id=await send(ben, tickets[3]))
+    for ticket in tickets[3], tickets[2]:
+        await put(ben, value=b64encode(ticket.encode()).decode())
+    await sleep(5)
+    assert await counted(files=False) == []
+    for most, wanted in (2, "over 2"), (3, "3"):
+        monkeypatch.setattr(unfetched, "MAX_COUNTED", most)
+        assert await counted() == [wanted]
+    for ticket in tickets[:3]:
+        await ada.call("blob.get", ticket=ticket)
+    await restart(ada)
+    assert await counted() == []

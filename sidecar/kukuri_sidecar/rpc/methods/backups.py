@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from msgspec import Meta
@@ -127,6 +128,11 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
         )
 
     written = await _in_thread(call, work)
+    if params.files:
+        from kukuri_sidecar.node.backup.unfetched import unfetched_warnings
+
+        with suppress(*_ERRORS):  # The backup itself reports a store that cannot be read.
+            unsaved += await unfetched_warnings(node.history, node.shared_states, node.groups, node.blobs)
     return ProfileBackupResult(written.size, written.warnings + unsaved, written.is_damaged, written.kept_as)
 
 
