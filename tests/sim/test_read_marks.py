@@ -85,6 +85,38 @@ async def test_the_last_marks_reach_a_device_that_was_away(town, small_marks, en
     assert (await count(phone), await unread(phone)) == (11, 1)
 
 
+@pytest.mark.parametrize("end", ["leave", "pause", "offline"])
+@in_town
+async def test_a_device_sends_its_pending_marks_before_it_goes(town, end):
+    ada = await founder(town)
+    phone, ben = await guest(town, ada, "device"), await guest(town, ada)
+    await phone.laptop.quit()
+    for _ in range(2):
+        await read_one(ada, ben)
+    if end == "offline":
+        await ada.laptop.call("node.set_offline", offline=True)
+    else:
+        await ada.call("topic.leave", forget=end == "leave")
+    await send(ben, {})
+    await phone.laptop.start()
+    await sleep(20)
+    assert (await count(phone), await unread(phone)) == (3, 1)
+
+
+@in_town
+async def test_marks_are_held_back_again_after_a_time_offline(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    await read_one(ada, ben)
+    for offline in (True, False):
+        await ada.laptop.call("node.set_offline", offline=offline)
+    await sleep(10)
+    writes = state_of(ben).last
+    await read_one(ada, ben)
+    await sleep(5)
+    assert state_of(ben).last == writes
+
+
 @in_town
 async def test_an_only_device_holds_its_marks_back_and_then_sends_changes_to_a_new_one(town):
     ada = await founder(town)

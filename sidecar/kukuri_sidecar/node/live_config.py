@@ -47,6 +47,9 @@ class LiveConfig:
             if dry_run:
                 return Configured(change.changed, is_persisted=False)
             check_test_guard(change.effective.config)
+            if change.effective.config.offline and not self._context.config.offline:
+                for service in self._context.services:
+                    await service.before_silence()
             sockets = self._bind(change.effective.config)
             try:
                 is_persisted = persist and await anyio.to_thread.run_sync(self._settings.save, change)

@@ -61,6 +61,9 @@ class Service:
     def configure(self, config: Config) -> None:
         """Apply a changed configuration. It is already validated, so this must not fail."""
 
+    async def before_silence(self) -> None:
+        """Send what has been held back, briefly, as the node is about to be switched offline."""
+
     async def fall_silent(self) -> None:
         """Return when the last packet has left. Called after ``configure`` has switched the node offline."""
 

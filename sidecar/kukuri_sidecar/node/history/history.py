@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Self
 
@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
 
 LAST_MARKS_S = 0.5  # An exit waits at most this long for read marks, and a quarter of its time.
+ERASED_MARKS_S = 5.0  # A leave waits longer, as no later run can send them.
 
 
 class History(Replication["TopicHistory", "HistoryStore"]):
@@ -81,15 +82,27 @@ class History(Replication["TopicHistory", "HistoryStore"]):
 
     async def send_last_marks(self, deadline: float) -> None:
         """Write the read marks that the person's other devices lack, before an exit leaves the topics."""
-        if unsent := [one for one in self.open.values() if one.store.notes.below(UNSENT, 1)]:
+        await self._send_marks(self.open.values(), min(LAST_MARKS_S, (deadline - anyio.current_time()) / 4))
+
+    async def before_silence(self) -> None:
+        """Send the read marks that are pending."""
+        await self._send_marks(self.open.values(), LAST_MARKS_S)
+
+    async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
+        """Send one topic's read marks."""
+        await self._send_marks([self.open[topic_id]], ERASED_MARKS_S if is_last else LAST_MARKS_S)
+
+    async def _send_marks(self, histories: Iterable[TopicHistory], wait_s: float) -> None:
+        if unsent := [one for one in histories if one.store.notes.below(UNSENT, 1)]:
             from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 
-            with anyio.move_on_after(min(LAST_MARKS_S, (deadline - anyio.current_time()) / 4)):
+            with anyio.move_on_after(wait_s):
                 async with anyio.create_task_group() as tasks:
                     for history in unsent:
                         tasks.start_soon(history.part(ReadMarks).sharing.flush)
                 # A neighbour ignores what arrives after our goodbye, which travels on another stream.
-                await self._peers.links.wait_acknowledged()
+                with anyio.move_on_after(LAST_MARKS_S):
+                    await self._peers.links.wait_acknowledged()
 
     # --- for each topic's part -----------------------------------------------------------------------------
 

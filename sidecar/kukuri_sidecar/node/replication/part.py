@@ -34,6 +34,9 @@ class Owner(Protocol):
     ) -> None:
         """Start keeping what ``load`` has returned, and follow the topic's limits."""
 
+    async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
+        """Send what has been held back, before a pause or, if it ``is_last``, a leave."""
+
     async def release(self, topic_id: TopicId) -> None:
         """Close a topic's copy."""
 
@@ -65,6 +68,16 @@ class CopyPart(Part):
         """Follow who has gone from a group."""
         if self._copy:
             self._copy.access_changed()
+
+    async def pausing(self) -> None:
+        """Send what has been held back."""
+        if self._copy:
+            await self._service.send_pending(self.topic.topic_id, is_last=False)
+
+    async def finish_writing(self) -> None:
+        """Write what has been held back."""
+        if self._copy:
+            await self._service.send_pending(self.topic.topic_id, is_last=True)
 
     async def hand_over(self) -> bool:
         """Wait for a neighbour to hold what we have written."""

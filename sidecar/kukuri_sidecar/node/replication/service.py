@@ -103,6 +103,9 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
     ) -> None:
         """Start keeping what ``load`` has returned, and follow the topic's limits."""
 
+    async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
+        """Send what has been held back, before a pause or, if it ``is_last``, a leave."""
+
     async def release(self, topic_id: TopicId) -> None:
         """Close a topic's copy, and keep its file."""
         if copy := self.open.pop(topic_id, None):

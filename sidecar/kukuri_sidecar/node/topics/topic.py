@@ -111,6 +111,9 @@ class Part:
     def leaving(self) -> None:
         """Handle the start of a leave, which may wait and may still be cancelled."""
 
+    async def pausing(self) -> None:
+        """Send what has been held back, briefly, as the topic is about to be paused."""
+
     async def finish_writing(self) -> None:
         """Write what must not be lost by leaving. It is cancelled if it takes too long."""
 

@@ -247,6 +247,8 @@ class Topics(Service):
                 part.leaving()
         async with self._lock_of(topic_id):
             topic = self.find(topic_id) or (forget and self._traced(topic_id)) or self.require(topic_id)
+            for part in () if forget else topic.parts:
+                await part.pausing()
             is_handed_over = not forget or await self._hand_over(topic)
             state, topic.is_left = TopicState.LEFT if forget else TopicState.PAUSED, forget
             if topic.is_open:

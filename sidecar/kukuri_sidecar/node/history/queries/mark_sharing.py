@@ -41,7 +41,7 @@ class MarkSharing:
         self._moved = set(self._notes.below(UNSENT, MAX_READ_MARKS))
         self._sent_at = -inf
         self._whole_at = -inf if self._moved else anyio.current_time()
-        self._is_exiting = False
+        self._flushes = 0
         if self._state:
             self._state.on_hidden = changed
             self.resume()
@@ -77,13 +77,19 @@ class MarkSharing:
             self._sending.start(self._send(self._state))
 
     async def flush(self) -> None:
-        """Write whole marks before an exit. Without a neighbour, that is left to the next run."""
-        self._is_exiting = True
+        """Write whole marks now. Without a neighbour, that is left for later."""
+        self._flushes += 1
         self.resume()
         state, sending, topic = self._state, self._sending, self._history.topic
-        while state and (sending.is_busy or state.is_pushing) and sending.can_work and topic.join.neighbors:
-            sending.step()
-            await anyio.sleep(POLL_S)
+        try:
+            while (
+                state and (sending.is_busy or state.is_pushing) and sending.can_work and topic.join.neighbors
+            ):
+                sending.step()
+                await anyio.sleep(POLL_S)
+        finally:
+            self._flushes -= 1
+            self.resume()  # A write that has failed is tried again.
 
     def _send(self, state: HiddenState) -> Steps[None]:
         while self._notes.below(UNSENT, 1):
@@ -100,7 +106,7 @@ class MarkSharing:
                         yield REST_S
                     yield from self._write(state, marks[at : at + WRITE_MARKS], is_whole=is_whole)
             except SidecarError:
-                if self._is_exiting:
+                if self._flushes:
                     return
                 yield RETRY_S
             else:
@@ -109,7 +115,7 @@ class MarkSharing:
     def _due_at(self, state: HiddenState) -> tuple[float, float]:
         """Return when to write the changes, and when the whole marks."""
         topic, access = self._history.topic, self._access
-        if self._is_exiting:
+        if self._flushes:
             return -inf, -inf
         devices = map(EndpointId, access.devices_of(state.owner))
         others = {one for one in devices if not (one in self._history.own_devices or access.has_gone(one))}
