@@ -3335,6 +3335,8 @@ export interface TopicSyncParams {
   topic_id: string;
   /** How long to wait, in milliseconds. Default: 30000. */
   timeout_ms?: number;
+  /** true: also wait until `unsent` is false. Default: false. */
+  sent?: boolean;
 }
 
 /** Result of `topic.sync`. */
@@ -3347,6 +3349,8 @@ export interface TopicSyncResult {
   older: boolean;
   /** Number of messages in this node's history. */
   messages: number;
+  /** true unless another device or a keeper is known to hold every stored message and value that this device has written. Read marks do not count. */
+  unsent: boolean;
 }
 
 /** Catching up with the neighbours' histories has ended. Sent after the node reconnects, after each fetch that brought new messages, and when a field changes. */

@@ -3086,6 +3086,8 @@ class TopicSyncParams(TypedDict, total=False):
     """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     timeout_ms: int
     """How long to wait, in milliseconds."""
+    sent: bool
+    """true: also wait until `unsent` is false."""
 
 class TopicSyncResult(TypedDict, total=False):
     """Result of `topic.sync`."""
@@ -3097,6 +3099,8 @@ class TopicSyncResult(TypedDict, total=False):
     """As in `topic.synced`."""
     messages: Required[int]
     """Number of messages in this node's history."""
+    unsent: Required[bool]
+    """true unless another device or a keeper is known to hold every stored message and value that this device has written. Read marks do not count."""
 
 class TopicSyncedEvent(EventHeader, total=False):
     """Catching up with the neighbours' histories has ended. Sent after the node reconnects, after each fetch that brought new messages, and when a field changes."""
