@@ -10,6 +10,10 @@ import { checkOptions } from "./warnings.mjs";
 const FILTERS = ["where", "notFrom"];
 const SYNC_MS = 3000; // Read marks take a few round trips, but a whole history can take minutes.
 const SYNC_AGAIN_MS = 30_000;
+// A device holds its marks back while the person's others are away, and sends them about a second after one returns.
+const MARKS_MS = 2500;
+const LIVE_MS = 1000; // A younger message has hardly been read elsewhere. Waits are also this far apart, so that they cannot stall the loop.
+const MAX_MARK_CHARS = 256;
 
 export class Notifications {
   /** @type {Map<Source, { joined: Joined, hasHistory: boolean }>} */
@@ -17,7 +21,10 @@ export class Notifications {
   #reader = new Reader((/** @type {{ joined: Joined, message: RoomMessage }} */ { joined, message }) => !joined.error && !joined.inside.loops.isRetracted(message.id));
   /** @type {WeakMap<Room, number>} when we began to wait for each room that has not caught up */
   #waits = new WeakMap();
+  /** @type {WeakMap<Room, number>} by when the marks for each room's delayed messages should have come */
+  #marksAt = new WeakMap();
   #isOver = false;
+  #by;
   #call;
   #filter;
   #mark;
@@ -25,12 +32,14 @@ export class Notifications {
 
   /** @param {NotificationOptions} options @param {(method: string, params: object) => Promise<any>} call @param {() => void} onEnd */
   constructor(options, call, onEnd) {
-    checkOptions("notifications", options, ["mark", ...FILTERS]);
-    const { mark = "" } = options;
+    checkOptions("notifications", options, ["mark", "by", ...FILTERS]);
+    const { mark = "", by } = options;
+    if (by !== undefined && typeof by !== "string") throw new TypeError(`by must be the name of a field, such as "channel"`);
     if (typeof mark !== "string") throw new TypeError(`mark must be the name of a read mark, such as "" or a channel's`);
     const filters = Object.fromEntries(Object.entries(options).filter(([name]) => FILTERS.includes(name)));
     this.#filter = paramsOf(filtersOf("notifications", filters, []));
     this.#mark = mark;
+    this.#by = by;
     this.#call = call;
     this.#onEnd = onEnd;
     requireWellFormed({ ...this.#filter, mark });
@@ -45,7 +54,7 @@ export class Notifications {
         const { joined, message } = value;
         // If the sidecar cannot tell just now, one notification too many is better than a lost one.
         const isUnread = !joined.hasHistory || (await this.#isStillUnread(joined.room, message).catch(() => true));
-        if (isUnread && !this.#isOver) return { value: { room: joined.room, message }, done };
+        if (isUnread && !this.#isOver && !joined.error) return { value: { room: joined.room, message }, done };
       }
     };
     return iterate({ next }, () => {
@@ -65,8 +74,12 @@ export class Notifications {
     }
     const since = Date.now();
     // `late` does not tell the backlog: a short outage makes news late, and a queued old message goes out live.
-    const accepts = (/** @type {import("./schema.d.cts").TopicEntryEvent} */ entry) => !entry.own && entry.keep && (entry.author_time_ms ?? since) >= since;
-    const ordinary = { ...this.#filter, ...(hasHistory && { folded: true, unread: this.#mark }) };
+    const accepts = (/** @type {import("./schema.d.cts").TopicEntryEvent} */ entry) => {
+      const isNews = !entry.own && entry.keep && (entry.author_time_ms ?? since) >= since;
+      if (isNews && (entry.late || Date.now() - (entry.author_time_ms ?? Infinity) > LIVE_MS)) this.#expectMarks(room);
+      return isNews;
+    };
+    const ordinary = { ...this.#filter, ...(hasHistory && { folded: true, ...(this.#by === undefined && { unread: this.#mark }) }) };
     for (const filter of room.standing ? [ordinary, { ...ordinary, with_person: true }] : [ordinary]) {
       const source = /** @type {Source} */ (joined.inside.loops.openAside(filter, accepts));
       this.#sources.set(source, { joined, hasHistory });
@@ -82,8 +95,21 @@ export class Notifications {
     this.#onEnd();
   }
 
+  /** @param {Room} room */
+  #expectMarks(room) {
+    const now = performance.now();
+    if (now > (this.#marksAt.get(room) ?? -Infinity) + LIVE_MS) this.#marksAt.set(room, now + MARKS_MS);
+  }
+
+  /** Any member chooses the value, so it may be one that no mark can be named after. @param {any} data */
+  #markOf(data) {
+    const value = this.#by === undefined ? undefined : data?.[this.#by];
+    if (typeof value === "number" || typeof value === "boolean") return String(value);
+    return typeof value === "string" && Array.from(value).length <= MAX_MARK_CHARS && !/\p{Surrogate}/u.test(value) ? value : this.#mark;
+  }
+
   /** After an outage, messages can overtake the marks of the person's other devices. @param {Room} room @param {RoomMessage} message */
-  async #isStillUnread(room, { id, toPerson }) {
+  async #isStillUnread(room, { id, toPerson, data }) {
     if (this.#isOver) return false;
     const [topic_id, now] = [room.id, performance.now()];
     if (room.standing && !toPerson) {
@@ -91,8 +117,10 @@ export class Notifications {
       if (now - began > SYNC_AGAIN_MS) this.#waits.set(room, (began = now));
       const { state } = await this.#call("topic.sync", { topic_id, timeout_ms: Math.max(0, Math.round(began + SYNC_MS - now)) });
       if (state === "synced") this.#waits.delete(room);
+      const leftMs = (this.#marksAt.get(room) ?? 0) - performance.now();
+      if (leftMs > 0 && room.people.some(({ person, devices }) => person === room.person && devices.length > 1)) await new Promise((resolve) => setTimeout(resolve, leftMs));
     }
-    const { messages } = await this.#call("topic.history", { topic_id, around: id, limit: 1, unread: this.#mark, ...(toPerson && { with_person: true }) });
+    const { messages } = await this.#call("topic.history", { topic_id, around: id, limit: 1, unread: this.#markOf(data), ...(toPerson && { with_person: true }) });
     return messages[0]?.message_id === id;
   }
 

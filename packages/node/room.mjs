@@ -315,15 +315,15 @@ export class Room {
   }
 
   async synced(options = {}) {
-    checkOptions("synced", options, ["timeoutMs", "onProgress"]);
-    const { timeoutMs = 30_000, onProgress } = options;
+    checkOptions("synced", options, ["sent", "timeoutMs", "onProgress"]);
+    const { sent, timeoutMs = 30_000, onProgress } = options;
     const hear = (progress) => this.#syncing.has(hear) && onProgress?.(progress);
     this.#syncing.add(hear);
     try {
       for (let leftMs = Math.ceil(timeoutMs); ; leftMs -= LONGEST_SYNC_MS) {
         const timeout_ms = Math.min(leftMs, LONGEST_SYNC_MS);
-        const result = await this.#node.inTopic("topic.sync", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
-        if (result.state === "synced" || leftMs <= LONGEST_SYNC_MS) return result;
+        const result = await this.#node.inTopic("topic.sync", { timeout_ms, ...(sent && { sent }) }, { timeoutMs: timeout_ms + ANSWER_MS }).catch(explainOlder);
+        if ((result.state === "synced" && !(sent && result.unsent)) || leftMs <= LONGEST_SYNC_MS) return { unsent: true, ...result };
       }
     } finally {
       this.#syncing.delete(hear);

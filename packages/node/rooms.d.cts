@@ -260,6 +260,8 @@ export interface HistoryPage<Data = any, Message = RoomMessage<Data>> {
 }
 
 export interface SyncedOptions {
+  /** Also wait until `unsent` is false. */
+  sent?: boolean;
   /** Default 30000; may be `Infinity`. */
   timeoutMs?: number;
   /** Up to four times a second while messages are fetched; `expected` is an estimate. */
@@ -275,6 +277,8 @@ export interface Synced {
   older: boolean;
   /** How many are stored. */
   messages: number;
+  /** True unless another device or a keeper is known to hold every stored message and value that this device has written. */
+  unsent: boolean;
 }
 
 export interface SharedFile {
@@ -666,6 +670,8 @@ export interface Account<Value = any> {
 export interface NotificationOptions extends Pick<MessageFilters, "where" | "notFrom"> {
   /** The name of the read mark. The default is `""`. */
   mark?: string;
+  /** A field, such as `channel`, whose value names each message's mark. `mark` is for the messages without it. */
+  by?: string;
 }
 
 /** What a `Kukuri` can do in Node and in a page of Tauri alike. */

@@ -204,10 +204,10 @@ export function nameStore(given, person) {
 export function syncStore(given) {
   return storeOf(given, "sync", { data: /** @type {Api.SyncInfo | undefined} */ (undefined) }, async ({ get, set, signal }, room) => {
     const show = (/** @type {Api.SyncInfo} */ info) => set({ data: reuse(get().data, info) });
-    const onProgress = (/** @type {Api.SyncInfo["progress"]} */ progress) => show({ state: "syncing", complete: false, older: false, progress });
+    const onProgress = (/** @type {Api.SyncInfo["progress"]} */ progress) => show({ state: "syncing", complete: false, older: false, unsent: get().data?.unsent ?? true, progress });
     for (let timeoutMs = 0; !signal.aborted; timeoutMs = SYNC_POLL_MS) {
-      const { state, complete, older } = await patiently(signal, () => room.synced({ timeoutMs, onProgress }));
-      show({ state, complete, older, progress: (state === "syncing" && get().data?.progress) || null });
+      const { state, complete, older, unsent } = await patiently(signal, () => room.synced({ timeoutMs, onProgress }));
+      show({ state, complete, older, unsent, progress: (state === "syncing" && get().data?.progress) || null });
       if (state === "synced") await pause(SYNC_POLL_MS, signal);
     }
   });

@@ -19,6 +19,7 @@ const says = (text) => page.getByRole("alert").getByText(text).waitFor();
 const hasTitle = (title) => page.waitForFunction((wanted) => document.title === wanted, title);
 const takeRendered = () => page.evaluate(() => globalThis.rendered.splice(0).map(({ id }) => id));
 const setHidden = (value) => page.evaluate((value) => Object.defineProperty(document, "hidden", { value, configurable: true }).dispatchEvent(new Event("visibilitychange")), value);
+const setFocus = (has) => page.evaluate((has) => Object.assign(document, { hasFocus: () => has }).defaultView.dispatchEvent(new Event(has ? "focus" : "blur")), has);
 const originals = new Map();
 
 async function edit(file, from, to) {
@@ -86,7 +87,10 @@ try {
   await post("Still there?");
   await ben.send({ text: 7 }); // It has no row, and must not stay unread.
   await staysUnread(2);
+  await setFocus(false);
   await setHidden(false);
+  await staysUnread(2);
+  await setFocus(true);
   await hasTitle("Garden");
 
   await click("Delete");

@@ -122,10 +122,13 @@ def test_a_retraction_is_told_once_also_to_a_program_that_was_away(open_node, tm
     node = open_node()
     ada = node.join("retract", key=KEY, history="forever")
     own, sent = told(ada, "retracted"), ada.send("oops")
-    assert ada.synced(timeout_s=0.05) == Synced("alone", complete=False, older=False, messages=1)
+    assert ada.synced(timeout_s=0.05) == Synced("alone", complete=False, older=False, messages=1, unsent=True)
     with open_node(data_dir=tmp_path) as other:
         ben = other.join(ada.invite())
-        assert ben.synced(timeout_s=3600) == Synced("synced", complete=True, older=False, messages=1)
+        assert ben.synced(timeout_s=3600) == Synced(
+            "synced", complete=True, older=False, messages=1, unsent=False
+        )
+        assert ada.synced(sent=True).unsent is False
         heard, theirs = ben.messages(), told(ben, "retracted")
         position = heard.get(DEADLINE_S).position
         ada.retract(sent.id)
@@ -153,7 +156,9 @@ def test_the_async_client_catches_up_pages_and_retracts(open_node, options):
             room, is_retracted = await node.join(invitation), anyio.Event()
             room.on("retracted", lambda _: is_retracted.set())
             with anyio.fail_after(3 * DEADLINE_S):
-                assert await room.synced() == Synced("synced", complete=True, older=False, messages=3)
+                assert await room.synced() == Synced(
+                    "synced", complete=True, older=False, messages=3, unsent=False
+                )
                 await room.retract((await room.send("oops")).id)
                 await is_retracted.wait()
                 assert [message.data for message in (await room.history()).messages] == [2, 1, 0]

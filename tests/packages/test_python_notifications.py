@@ -141,3 +141,21 @@ def test_a_sidecar_without_read_marks_ends_the_loop_with_the_reason(options):
         node.create("old")
         with pytest.raises(RpcError, match="older than this client"):
             node.notifications().get(DEADLINE_S)
+
+
+def test_a_waking_device_waits_for_the_marks_of_each_channel(nodes):
+    ada, phone, ben = nodes
+    bens = ben.create("waking")
+    room = enter(ada, bens.invite())
+    phones, loop = enter(phone, room.link()), ada.notifications(by="channel")
+    ada.set_offline(True)
+    marks = {"dogs": "dogs", 7: "7", None: "", "x" * 257: "", "cats": ""}
+    for at, (channel, mark) in enumerate(marks.items()):
+        bens.send({"text": channel, "channel": channel})
+        until(lambda at=at: phones.count() == at + 1)
+        phones.mark_read(mark)
+    time.sleep(1.1)  # Younger messages count as live.
+    ada.set_offline(False)
+    assert take(loop) == (room, "cats")
+    with pytest.raises(TypeError, match="name of a field"):
+        ada.notifications(by=1)

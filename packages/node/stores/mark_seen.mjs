@@ -8,6 +8,8 @@ const [SEEN_RATIO, SEEN_PX] = [0.5, 100];
 const THRESHOLDS = [0, 0.01, 0.05, 0.1, 0.25, SEEN_RATIO];
 const NO_ROWS = "useMarkRead and markSeen find no rows: give each the attribute data-message-id";
 
+const isWatched = () => !document.hidden && document.hasFocus();
+
 /** @type {typeof import("../stores.d.mts").markSeen} */
 export function markSeen(list, room, messages, mark = "", filters = {}) {
   const ids = messages.filter(isKept).map(({ id }) => id);
@@ -30,7 +32,7 @@ export function markSeen(list, room, messages, mark = "", filters = {}) {
     (changes) => {
       const seen = changes.filter((row) => row.intersectionRatio >= SEEN_RATIO || row.intersectionRect.height >= SEEN_PX);
       const newest = Math.max(...seen.map(({ target }) => ids.indexOf(target.getAttribute("data-message-id") ?? "")));
-      if (document.hidden || newest <= newestSeen) return;
+      if (!isWatched() || newest <= newestSeen) return;
       newestSeen = newest;
       void save();
     },
@@ -39,7 +41,7 @@ export function markSeen(list, room, messages, mark = "", filters = {}) {
 
   function look() {
     observer.disconnect();
-    if (document.hidden) return;
+    if (!isWatched()) return;
     for (const row of rows) observer.observe(row);
     if (ids.length === 0) void save();
     else if (rows.length === 0) warnOnce(NO_ROWS);
@@ -47,6 +49,7 @@ export function markSeen(list, room, messages, mark = "", filters = {}) {
 
   look();
   document.addEventListener("visibilitychange", look, { signal });
+  window.addEventListener("focus", look, { signal });
   return () => {
     stopping.abort();
     observer.disconnect();

@@ -4,6 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { serve } from "../bridge.mjs";
 import { Kukuri, TestNetwork } from "../client.mjs";
@@ -53,7 +54,7 @@ test("a loop that is left frees its cursors, and the room's first loop still beg
   await loop.return();
   await until(async () => (await cursors()) === before);
   for (const options of [{ folded: true }, {}]) assert.equal((await room.messages(options).next()).value.data, "early");
-  for (const wrong of [{ mark: 1 }, { where: { channel: undefined } }, { notFrom: undefined }]) assert.throws(() => ada.notifications(wrong), TypeError);
+  for (const wrong of [{ mark: 1 }, { by: 1 }, { where: { channel: undefined } }, { notFrom: undefined }]) assert.throws(() => ada.notifications(wrong), TypeError);
 });
 
 for (const place of ["Node", "a page"]) {
@@ -114,6 +115,26 @@ test("a room counts without a history, and once after it has got one", LIMIT, as
     await bens.react((await bens.send({ text })).id, "👍");
     await comes(room, text);
   }
+});
+
+test("a waking device waits for the marks that another has held back, one for each channel", LIMIT, async (t) => {
+  const bens = await ben.create("waking");
+  const room = await enter(ada, bens.invite());
+  const phones = await enter(phone, room.link());
+  const comes = listen(t, ada, { by: "channel" });
+  await ada.setOffline(true);
+  for (const [at, channel] of ["dogs", 7, undefined, "x".repeat(257), "dogs"].entries()) {
+    await bens.send({ text: `read ${at}`, channel });
+    await stores(phones, at + 1);
+    await phones.markRead(["dogs", "7", "", "", "dogs"][at]);
+  }
+  await phones.send({ text: "own", channel: "cats" });
+  await bens.send({ text: "missed", channel: "cats" });
+  await stores(phones, 7);
+  await phones.markRead();
+  await sleep(1100); // Younger messages count as live.
+  await ada.setOffline(false);
+  await comes(room, "missed");
 });
 
 test("after an outage or a crash, what is still unread comes once", LIMIT, async (t) => {

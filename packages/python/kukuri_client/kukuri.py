@@ -159,10 +159,10 @@ class Kukuri:
         return [self._room(room) for room in self._run(self._state.remembered(options))]
 
     def notifications(
-        self, *, mark: str = "", where: Where | None = None, not_from: Senders = ()
+        self, *, mark: str = "", by: str | None = None, where: Where | None = None, not_from: Senders = ()
     ) -> Notifications:
         """Iterate over the new, unread messages of all open rooms, also private ones, each with its room."""
-        loop = NotificationsState(mark, where, not_from)
+        loop = NotificationsState(mark, where, not_from, by)
         self._now(lambda: self._state.notify(loop))
         return Notifications(loop, self)
 

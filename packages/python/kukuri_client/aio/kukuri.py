@@ -161,10 +161,10 @@ class AsyncKukuri:
         return [self._room(room) for room in await self._run(self._state.remembered(options))]
 
     def notifications(
-        self, *, mark: str = "", where: Where | None = None, not_from: Senders = ()
+        self, *, mark: str = "", by: str | None = None, where: Where | None = None, not_from: Senders = ()
     ) -> AsyncNotifications:
         """Iterate over the new, unread messages of all open rooms, also private ones, each with its room."""
-        loop = NotificationsState(mark, where, not_from)
+        loop = NotificationsState(mark, where, not_from, by)
         self._now(lambda: self._state.notify(loop))
         return AsyncNotifications(loop, self)
 

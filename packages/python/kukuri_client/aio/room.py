@@ -272,9 +272,14 @@ class AsyncRoom(RoomBase):
         """
         await self._node._run(self._state.mark_read(mark_params_of(mark, up_to, with_person)))
 
-    async def synced(self, *, timeout_s: float = 30.0, on_progress: Listener | None = None) -> Synced:
-        """Wait until this node has caught up with its neighbours. A time-out is no error: see ``state``."""
-        return await self._node._run(self._state.synced(timeout_s, on_progress))
+    async def synced(
+        self, *, sent: bool = False, timeout_s: float = 30.0, on_progress: Listener | None = None
+    ) -> Synced:
+        """Wait until this node has caught up with its neighbours. A time-out is no error: see ``state``.
+
+        With ``sent``, also wait until ``unsent`` is false.
+        """
+        return await self._node._run(self._state.synced(timeout_s, on_progress, sent))
 
     async def diagnose(self, *, timeout_s: float = 12.0) -> Diagnosis:
         """Say why nobody is found or data does not pass. A healthy room has no ``findings``."""

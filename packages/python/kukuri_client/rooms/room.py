@@ -220,18 +220,22 @@ class RoomState:
             lambda **some: self._count(filters | some, read, others_only), filters.get("where", {}), by
         )
 
-    def synced(self, timeout_s: float, on_progress: Listener | None) -> Steps[Synced]:
+    def synced(self, timeout_s: float, on_progress: Listener | None, sent: bool) -> Steps[Synced]:
         """Wait until this node has caught up with its neighbours."""
         listener = on_progress or (lambda _: None)
         self._on_syncing.append(listener)
         try:
             while True:
                 wait_s = min(timeout_s, LONGEST_SYNC_S)
-                told = yield from self.call(
-                    "topic.sync", timeout_ms=math.ceil(1000 * wait_s), timeout_s=wait_s + TIMEOUT_S
+                params: Json = {"timeout_ms": math.ceil(1000 * wait_s), **({"sent": sent} if sent else {})}
+                told = yield from explaining_older(
+                    self.call("topic.sync", timeout_s=wait_s + TIMEOUT_S, **params)
                 )
-                if told["state"] == "synced" or (timeout_s := timeout_s - wait_s) <= 0:
-                    return Synced(told["state"], told["complete"], told["older"], told["messages"])
+                unsent = told.get("unsent", True)
+                if (told["state"] == "synced" and not (sent and unsent)) or (
+                    timeout_s := timeout_s - wait_s
+                ) <= 0:
+                    return Synced(told["state"], told["complete"], told["older"], told["messages"], unsent)
         finally:
             self._on_syncing.remove(listener)
 

@@ -128,6 +128,8 @@ class Synced:
     """The neighbours have older messages that exceed this node's limits."""
     messages: int | None = None
     """How many are stored; None in the event."""
+    unsent: bool | None = None
+    """True unless others are known to hold all that this device has written; None in the event."""
 
 
 @dataclass(frozen=True)
