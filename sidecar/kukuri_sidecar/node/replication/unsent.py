@@ -28,9 +28,10 @@ class Copy(Protocol):
     """What is needed of ``LocalCopy``, which describes the members."""
 
     topic: Topic
-    exchange: HistoryExchange
     is_closed: bool
 
+    @property
+    def exchange(self) -> HistoryExchange: ...  # noqa: D102
     @property
     def is_whole(self) -> bool: ...  # noqa: D102
     @property
@@ -142,14 +143,13 @@ class Unsent:
         """Go on until one neighbour has shown those of these entries that we still have."""
         exchange, bounds = self._copy.exchange, (min(positions), max(positions) + b"\0")
         self._began_at, stepped_at = anyio.current_time(), dict[EndpointId, float]()
+        kinds = tuple(kind for kind in exchange.KINDS if exchange.store.rows(kind, *bounds, 1))
 
         def begin() -> Handover:
             number = 7 << 29 | self._context.rng.getrandbits(28)  # All other questions have lower ones.
-            return Handover(
-                exchange.store, exchange.KINDS, lambda row: row.position in positions, number, bounds
-            )
+            return Handover(exchange.store, kinds, lambda row: row.position in positions, number, bounds)
 
-        while self._sent < until and not any(one.is_done for one in self._handovers.values()):
+        while self._sent < until:
             now, peers = (
                 anyio.current_time(),
                 [peer for peer, one in exchange.partners.items() if one.reconciles],
@@ -160,6 +160,8 @@ class Unsent:
             is_awaited, age_s = now < self._awaited_until, now - self._began_at
             wait_s = pause_s = min(max(LOOK_AGAIN_S, age_s / 4), REPEAT_S if is_awaited else REFRESH_S)
             for rank, (peer, handover) in enumerate(self._handovers.items()):
+                if handover.is_done:
+                    return
                 due_at = max(handover.due_at, stepped_at[peer] + pause_s * handover.repeats)
                 if (
                     now >= due_at
