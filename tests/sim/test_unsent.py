@@ -86,6 +86,17 @@ async def test_the_answer_survives_a_restart_although_nobody_has_asked(town):
 
 
 @in_town
+async def test_a_write_counts_before_its_commit_and_until_a_keeper_has_it(town):
+    ada = await founder(town)
+    assert await gather(put(ada), unsent(ada)) == [None, True]
+    await send(ada, {})
+    keeper, invitation = await start(town), (await ada.call("topic.invite", role="keeper"))["invitation"]
+    keeper.topic_id = (await keeper.laptop.call("topic.join", invitation=invitation))["topic_id"]
+    assert not (await ada.call("topic.sync", sent=True))["unsent"]
+    assert not await unsent(keeper)
+
+
+@in_town
 async def test_read_marks_do_not_count(town):
     ada = await founder(town)
     phone, ben = await guest(town, ada, "device"), await guest(town, ada)

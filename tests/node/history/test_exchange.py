@@ -115,7 +115,8 @@ async def test_nothing_is_sent_until_history_is_added_and_then_nothing_comes_twi
     await anyio.sleep(5)
     a.publish(b"live")
     await anyio.sleep(5)
-    assert (c.received, c.sent, c.offers, len(a.sent)) == ([b"live"], [], [], sent)
+    # The one frame asks the other talker whether it has stored the message.
+    assert (c.received, c.sent, c.offers, len(a.sent)) == ([b"live"], [], [], sent + 1)
     await c.enter()
     await anyio.sleep(5)
     assert (c.received, c.kept) == ([b"live", *said[::-1]], [*said, b"live"])
