@@ -69,7 +69,7 @@ class Giving:
             with anyio.move_on_after(answer_s(ours)):
                 await done.wait()
             handover.stop()
-        return done.is_set()
+        return done.is_set() and not ours.has_earlier
 
 
 def answer_s(inventory: Inventory) -> float:

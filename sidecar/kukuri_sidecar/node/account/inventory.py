@@ -5,6 +5,7 @@ from __future__ import annotations
 import anyio
 
 from kukuri_sidecar.node.groups.membership import Membership
+from kukuri_sidecar.node.history.steps import PAUSE_S
 from kukuri_sidecar.node.room_files.scanner import Scanner
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.wire.envelope import Envelope
@@ -24,6 +25,7 @@ class Inventory(Scanner):
         self.files: dict[bytes, tuple[str, Lock | None]] = {}  # The tickets, by the files' names.
         self.opened: set[bytes] = set()  # The positions of private messages.
         self.unopened: set[bytes] = set()  # Nothing shows whether these are for us or for others.
+        self.has_earlier = False  # Whether some are of an earlier person, which no handover covers.
         self.attach(files.history.open.get(self.topic.topic_id), files.states.open.get(self.topic.topic_id))
 
     @property
@@ -44,7 +46,7 @@ class Inventory(Scanner):
                 self.files.update(
                     (name, (one, locks.get(name))) for name, one in found.tickets.items() if one
                 )
-            await anyio.lowlevel.checkpoint()
+            await anyio.sleep(PAUSE_S)
         return self.is_sound
 
     def _payload(self, envelope: Envelope) -> bytes:
@@ -54,6 +56,7 @@ class Inventory(Scanner):
         if opened := access.open_private(envelope):
             self.opened.add(position_of(envelope))
             self.unopened.discard(position_of(envelope))
+            self.has_earlier |= access.own_persons[0] not in (envelope.person, opened.to_person)
             return opened.payload
         if (layer := access.layer_of(envelope)) and not layer.handed_over(self.membership.group.device):
             self.unopened.add(position_of(envelope))
