@@ -198,7 +198,9 @@ async def test_an_obstacle_is_named(town, case, why):
             await old.call("state.set", topic_id=topic, key=key, value_b64=b64(bytes(3000)))
             await say(old, topic, key * 3000)
     elif case == "disk":
-        old.sidecar.node.history.open[bytes.fromhex(topic)].store.is_readable = False
+        history = old.sidecar.node.history.open[bytes.fromhex(topic)]
+        await history.flush()
+        history.store.is_readable, history.saver = False, None  # The saver would mend it at once.
     else:
         await say(old, topic, await add(old, topic, b"photo"))
         await old.call("blob.clear", topic_id=topic)

@@ -143,14 +143,14 @@ class Fetch:
         """Wait for a whole pass over the device's store that begins after this call."""
         device, exchange, asked_at = self._device, copy.exchange, -inf
         since = moved_at = anyio.current_time()
-        most_bytes, has_failed = copy.store.size_bytes, False
+        most_bytes, has_failed = exchange.store.size_bytes, False
         while not has_all_of(copy, device, since):
             now, partner = anyio.current_time(), exchange.partners.get(device)
             # Pages for other groups count while we wait our turn, but a full store gets pages for ever.
             has_failed |= bool(partner and partner.result and partner.started_at >= since)
-            if partner and (copy.store.size_bytes > most_bytes or not has_failed):
+            if partner and (exchange.store.size_bytes > most_bytes or not has_failed):
                 moved_at = max(moved_at, exchange.lines.paged_at(device))
-            most_bytes = max(most_bytes, copy.store.size_bytes)
+            most_bytes = max(most_bytes, exchange.store.size_bytes)
             if not copy.topic.is_open or now >= moved_at + SLOW_LINE_S:
                 raise _Incomplete(LACKING if partner and has_failed else AWAY)
             if now >= asked_at + ASK_AGAIN_S and not (partner and partner.is_fetching):
