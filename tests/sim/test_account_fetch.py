@@ -30,7 +30,7 @@ async def say(laptop, topic, text, person=None):
     if person:
         await laptop.call("group.send_private", topic_id=topic, person=person, payload_b64=b64(text.encode()))
     else:
-        await laptop.say(topic, text.encode(), if_isolated="queue")
+        await laptop.say(topic, text.encode(), if_isolated="queue", if_busy="wait")
 
 
 async def private(laptop, topic):

@@ -18,7 +18,7 @@ from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.wire.account import QUESTION_BYTES, Answer, encode_answer, encode_name
 
 PATIENCE_S = 30.0  # Ours: more than the 20 s after which a device tries its next link.
-ROWS_PER_S = 500  # Ours: even a slow computer reads its history faster.
+BYTES_PER_S = 100_000  # Ours: even a slow computer reads its history faster.
 
 
 class Giving:
@@ -74,4 +74,4 @@ class Giving:
 
 def answer_s(inventory: Inventory) -> float:
     """Return how long an answer about a group may take."""
-    return PATIENCE_S + sum(one.store.last for one in inventory.copies.values()) / ROWS_PER_S
+    return PATIENCE_S + sum(one.exchange.store.size_bytes for one in inventory.copies.values()) / BYTES_PER_S
