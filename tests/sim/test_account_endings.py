@@ -17,6 +17,7 @@ from kits.account_kit import (
     sees,
     settings,
     shows,
+    standings,
     start,
     start_with_own_key,
     until,
@@ -308,3 +309,41 @@ async def test_a_device_on_0_6_0_reads_our_reports_and_keeps_our_sealed_keys(tow
     await (await laptop.start()).call("account.join", secret=recovery)
     await laptop.call("account.leave")
     assert await members(laptop, notes, "has_person_key")
+
+
+@pytest.mark.parametrize("case", ["just started", "friend away", "paused"])
+@in_town
+async def test_the_leave_of_one_who_never_wrote_is_heard_or_has_a_note(town, case):
+    ada, ben = await gather(start(town), start(town))
+    club = await group(ben, "club", ada)
+    await sleep(5)
+    await ada.quit()
+    if case == "friend away":
+        await ben.quit()
+    await ada.start()
+    if case == "paused":
+        await ada.call("topic.leave", topic_id=club, forget=False)
+    left = await ada.call("topic.leave", topic_id=club)
+    await ada.quit()
+    if case == "just started":
+        await sees(ben, club, [ben])
+        assert "note" not in left
+    else:
+        assert "go on listing" in left["note"]
+
+
+@pytest.mark.parametrize("case", ["just started", "removed"])
+@in_town
+async def test_leaving_the_account_gives_no_false_alarm(town, case):
+    ada, laptop, notes, _ = await alone(town)
+    await laptop.call("topic.leave", topic_id=notes)
+    if case == "removed":
+        await ada.call("account.remove", endpoint_id=laptop.id)
+        await until(lambda: get(laptop, "standing"), "removed")
+    else:
+        await laptop.quit()
+        await laptop.start()
+    left = await laptop.call("account.leave")
+    await laptop.quit()
+    await until(lambda: standings(ada), {ada.id: "active", laptop.id: case if case == "removed" else "left"})
+    assert left["note"] is None

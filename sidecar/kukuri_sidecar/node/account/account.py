@@ -239,6 +239,7 @@ class Account:
 
     async def leave(self) -> str | None:
         """Store the keys that we can open, close, and return a warning. The caller erases the home."""
+        await self._driver.home.finish_connecting()
         async with self._working:
             status, (plan, keyless) = self._checked().status(), self._rules.leave()
             await self._driver.carry_out(plan, self._rules.obstacles)
@@ -246,7 +247,8 @@ class Account:
         for group in self._driver.groups().values():
             group.keeps_person, group.kin = False, set()
         notes, home = [KEYLESS.format(_names(status, keyless))] if keyless else [], self._driver.home
-        has_others = len(home.group.roster.active) > 2  # The paper device is one.
+        others = home.group.roster.active.keys() - {home.group.device.endpoint_id}
+        has_others = len(others) > 1  # The paper device is one.
         offered = {one.topic_id for one in status.rooms if one.recoverable} - self._driver.groups().keys()
         if offered and not has_others:
             notes.append(LAST_COPY.format(_names(status, offered)))

@@ -97,6 +97,7 @@ class Membership:
     def __init__(self, service: Owner, topic: Topic, group: Group, file: LogFile | None) -> None:
         self.group, self.access = group, _SavedAccess(group)
         self.people = People(group)
+        self.has_said_farewell = False  # True once a neighbour has been sent this device's leave.
         self._histories, self._tell_service = service.history.open, service.changed
         self._retractions = Retractions(topic, group, self.access, service.history, self._swept)
         self.changed = anyio.Event()  # Set, and replaced, after each event for the host.
@@ -179,6 +180,14 @@ class Membership:
         self.group.keys = keys
         self.topic.settings = replace(self.topic.settings, keys=keys)
 
+    async def finish_connecting(self) -> None:
+        """Wait for the first neighbour of a topic that was just joined, as a leave is sent only once."""
+        topic = self.topic
+        while topic.is_open and self.group.is_in and anyio.current_time() < topic.joined_at + CONNECT_S:
+            if topic.join.neighbors or not topic.join.candidates or len(self.group.roster.active) == 1:
+                return
+            await anyio.sleep(POLL_S)
+
     async def finish_handovers(self) -> None:
         """Wait for the promised handovers, as long as somebody is there to take them."""
         conversations, met_at = self.conversations, anyio.current_time()
@@ -199,6 +208,7 @@ class Membership:
                 self._poll(
                     anyio.current_time(), len(self.group.log.entries)
                 )  # The log is about to be erased.
+                self.has_said_farewell = bool(self.topic.join.neighbors)
 
     def close(self) -> None:
         """End all sessions."""

@@ -177,11 +177,12 @@ class GroupPart(Part):
             self._membership.keys_saved()
 
     async def finish_writing(self) -> None:
-        """Hand over the private conversations that links have promised."""
+        """Hand over the private conversations that links have promised, and find somebody to tell."""
         if self._membership:
             if follower := self._service.follower:
                 await follower.leaving(self.topic.topic_id)
             await self._membership.finish_handovers()
+            await self._membership.finish_connecting()
 
     def farewell(self) -> None:
         """Tell the members that this device leaves."""

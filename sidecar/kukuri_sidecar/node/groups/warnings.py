@@ -35,6 +35,7 @@ TAKES_KEY = (
 LEAVES_KEY_TO_ACCOUNT = (
     "this device had the person's key, so the others now link or remove devices here only while unlocked"
 )
+UNTOLD = "no member was connected, so the others go on listing this device until it is removed"
 UNLESS_LINKED = ", unless another device uses or has used the open link"
 UNFINISHED = "the handover of earlier private messages has not finished for these devices: {}"
 OPEN_PROMISE = "a link with private messages is still open, but a device that uses it will not get them"
@@ -93,6 +94,7 @@ class Departure:
     """Create it before this device leaves, and ask for the warnings after the wait."""
 
     def __init__(self, membership: Membership) -> None:
+        self._membership = membership
         self._group, self._conversations = membership.group, membership.conversations
         self._own, self._heirs = self._group.own, self._conversations.heirs()
         self._had_key, self._was_last_admin = bool(self._group.stored_key), self._group.is_last_admin
@@ -111,6 +113,9 @@ class Departure:
             yield UNFINISHED.format(_ids(heirs))
         if self._conversations.has_open_promise:
             yield OPEN_PROMISE
+        has_others = any(key != own.key for key in group.roster.active)
+        if has_others and self._membership.topic.is_left and not self._membership.has_said_farewell:
+            yield UNTOLD
 
 
 def _link_of(group: Group, device: Grant) -> Grant | None:
