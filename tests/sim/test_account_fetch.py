@@ -176,7 +176,8 @@ async def test_only_the_old_computer_can_tell_that_a_private_message_is_for_othe
     ("case", "why"),
     [
         ("paused", "resume"),
-        ("left", "not in the group"),
+        ("left", "account.add"),
+        ("removed", "not in the group"),
         ("file", "a file"),
         ("history", "limits"),
         ("state", "limits"),
@@ -192,6 +193,9 @@ async def test_an_obstacle_is_named(town, case, why):
         await old.call("topic.leave", topic_id=topic, forget=False)
     elif case == "left":
         await new.call("topic.leave", topic_id=topic)
+    elif case == "removed":
+        await old.call("group.remove", topic_id=topic, endpoint_id=new.id, device_only=True)
+        await shows(new, diary="offered")
     elif case in ("history", "state"):
         await new.call("topic.join", topic_id=topic, **{case: {"max_bytes": 4096}})
         for key in "abc":
@@ -227,3 +231,10 @@ async def test_a_device_keeps_the_name_that_it_was_linked_with(town):
             await account._driver.carry_out(Plan(entries=entries), {})
             await sleep(2)
     assert await get(old, "devices") == devices
+
+
+@in_town
+async def test_a_fetch_may_follow_the_join_at_once(town):
+    old, new, topic, _ = await diary(town)
+    await new.call("account.join", secret=(await old.call("account.link"))["link"])
+    await fetch(new, old, topic)

@@ -33,6 +33,7 @@ ASK_AGAIN_S = 2.0
 
 AWAY = "the other device was not reached: keep both online, and resume the group where it is paused"
 OUTSIDE = "this device is not in the group as the same person: see account.get"
+LEFT = "this device has left or declined the group: enter it with account.add"
 NO_KEY = "the person's key has not reached the account: export it on the other device"
 LACKING = "some messages or values did not arrive: check this device's limits for the group, and health.get"
 UNSOUND = "some messages or values cannot be read or saved: see health.get on both devices"
@@ -67,6 +68,9 @@ class Fetch:
 
     async def run(self, work: Callable[[], Awaitable[object]]) -> tuple[list[bytes], list[bytes], str | None]:
         """Return the whole groups, the others, and why. ``work`` has the account save its copies of keys."""
+        with anyio.move_on_after(PATIENCE_S):  # `account.join` returns before this device is let in.
+            while self._driver.home.group.standing == "waiting":  # noqa: ASYNC110
+                await anyio.sleep(POLL_S)
         self._rules().require_writer()
         standing = self._rules().status().devices.get(self._device)
         if standing not in ("active", "held") or self._device == self._files.peers.own_id:
@@ -106,6 +110,9 @@ class Fetch:
         self._tell()
 
     async def _fetch(self, room: TopicId) -> None:
+        report = self._driver.ledger.rooms.get(room)
+        if report and report.state == "left" and room not in self._driver.groups():
+            raise _Incomplete(LEFT)
         with anyio.move_on_after(PATIENCE_S):
             while not self._completeness.shares(room, self._device):  # noqa: ASYNC110
                 await anyio.sleep(POLL_S)

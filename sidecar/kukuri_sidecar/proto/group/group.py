@@ -676,5 +676,6 @@ def _takes_boxes(device: bytes) -> bool:
 
 
 def _needs_key(action: str) -> NotPermitted:
-    text = f"only a device with the person's key can {action}: use the first one, or join with its export"
+    advice = "use the first one, join with its export, or unlock the account if there is one"
+    text = f"only a device with the person's key can {action}: {advice}"
     return NotPermitted(text, needs="person_key")
