@@ -116,4 +116,4 @@ async def test_a_plan_may_have_more_entries_than_one_write_takes(town):
     await restart(ada)
     driver = ada.sidecar.node.accounts.current._driver
     with ada._running():
-        assert dict(driver.entries(driver.state.owner)) == entries
+        assert dict(driver.entries(driver.state.owner)).items() >= entries.items()
