@@ -51,6 +51,14 @@ TEXTS = {  # code: (message, remedy)
         "Ask its owner whether it is full or has blocked this device.",
     ),
     "max_peers_reached": ("This device has as many connections as it may have.", "Raise `max_peers`."),
+    "keeper_full": (
+        "A keeper of this room is full, so new messages may reach only the members who are online.",
+        "Ask its operator to raise its limits, or add another keeper.",
+    ),
+    "keeper_unreachable": (
+        "A keeper of this room does not answer, so new messages may reach only the members who are online.",
+        "Ask its operator whether it is running. If it is gone for good, remove it and add another.",
+    ),
     "peer_not_in_room": ("A device that should be a member answers, but is not in this room.", COMPARE),
     "members_unreachable": (
         "Members are known or have been here lately, but none of them answers.",
