@@ -165,7 +165,7 @@ async def test_on_the_way_out_nothing_new_is_served() -> None:
     [
         ({"bootstrap_peers": [STRANGER, "not-a-peer"]}, "bootstrap_peers", 1),
         ({"bootstrap_peers": [f"{STRANGER}@127.0.0.1:0"]}, "bootstrap_peers", 0),
-        ({"max_peers": 201}, "max_peers", None),
+        ({"max_peers": 2049}, "max_peers", None),
         ({"net": {"bind_v4": "here"}}, "net.bind_v4", None),
         ({"no_such_field": 1}, "no_such_field", None),
     ],

@@ -76,7 +76,7 @@ MISTAKES = [
     (nested(MAX_DEPTH + 1), f", line 1, column {MAX_DEPTH + 5}: nested more than {MAX_DEPTH} levels"),
     (nested(100_000), f", line 1, column {MAX_DEPTH + 5}: nested more than {MAX_DEPTH} levels"),
     ('{"enable_dht": "false"}', ", line 1, column 2: enable_dht: true or false expected, not the string"),
-    ('{"max_peers": 7.0}', ", line 1, column 2: max_peers: a whole number from 1 to 200 expected, not 7.0"),
+    ('{"max_peers": 7.0}', ", line 1, column 2: max_peers: a whole number from 1 to 2048 expected, not 7.0"),
     ("```json\n{}\n```", ", line 1, column 1: a Markdown code fence"),
     ('{"dht": false}', ", line 1, column 2: dht: an object expected"),
     ('{"dns": {"servers": ["x"]}}', ", line 1, column 10: dns.servers[0]: an IP address and a port"),

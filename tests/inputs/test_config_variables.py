@@ -33,7 +33,7 @@ READ = [
 REFUSED = [
     ("ENABLE_DHT", "flase\r", '"flase\\r": enable_dht: true or false expected'),
     ("ENABLE_DHT", "", '"": enable_dht: true or false expected'),
-    ("MAX_PEERS", "201", '"201": max_peers: a whole number from 1 to 200 expected'),
+    ("MAX_PEERS", "2049", '"2049": max_peers: a whole number from 1 to 2048 expected'),
     ("DHT__MODE", "\udc92", '"\\udc92": dht.mode: one of auto, server, client expected'),
     ("RENDEZVOUS__SCHEMES", "dht", '"dht": rendezvous.schemes[0]: one of announce, tracker, provider'),
     ("NET__BIND_V4", "localhost:0", '"localhost:0": net.bind_v4: not an IP address'),

@@ -234,11 +234,11 @@ def test_any_bytes_of_a_file_give_a_configuration_or_name_the_problem(data: byte
 # --- refused values and their errors ------------------------------------------------------------------------
 
 REFUSED: list[tuple[str, object, int | None, str]] = [
-    ("max_peers", "5", None, "max_peers: a whole number from 1 to 200 expected (host)"),
-    ("max_peers", True, None, "max_peers: a whole number from 1 to 200 expected (host)"),
-    ("max_peers", 5.0, None, "max_peers: a whole number from 1 to 200 expected (host)"),
-    ("max_peers", None, None, "max_peers: a whole number from 1 to 200 expected (host)"),
-    ("max_peers", {}, None, "max_peers: a whole number from 1 to 200 expected (host)"),
+    ("max_peers", "5", None, "max_peers: a whole number from 1 to 2048 expected (host)"),
+    ("max_peers", True, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
+    ("max_peers", 5.0, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
+    ("max_peers", None, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
+    ("max_peers", {}, None, "max_peers: a whole number from 1 to 2048 expected (host)"),
     ("net", 5, None, "net: an object expected (host)"),
     ("net", None, None, "net: an object expected (host)"),
     ("log.level", "loud", None, "log.level: one of debug, info, warning, error expected (host)"),
@@ -367,10 +367,10 @@ def test_variables_become_a_layer() -> None:
     }
 
 
-@pytest.mark.parametrize("text", ["", "x", "5.0", "0x5", "+5", "٥", "0", "201", "9" * 19, "9" * 5000, "null"])
+@pytest.mark.parametrize("text", ["", "x", "5.0", "0x5", "+5", "٥", "0", "2049", "9" * 19, "9" * 5000, "null"])
 def test_a_value_that_does_not_parse_names_what_is_allowed(text: str) -> None:
     layer = from_environment({"KUKURI_SIDECAR_MAX_PEERS": text}).values
-    assert _refusal(layer, "env").message == "max_peers: a whole number from 1 to 200 expected (env)"
+    assert _refusal(layer, "env").message == "max_peers: a whole number from 1 to 2048 expected (env)"
 
 
 def _variable(field: str) -> str:

@@ -574,7 +574,7 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             "topics joined with `remember`. Their members and peers connected with `persist` do not expire."
         ),
     ] = True
-    max_peers: Annotated[int, Meta(ge=1, le=200, description="Maximum number of connected peers.")] = 50
+    max_peers: Annotated[int, Meta(ge=1, le=2048, description="Maximum number of connected peers.")] = 50
     net: NetConfig = NetConfig()
     connect: ConnectConfig = ConnectConfig()
     dht: DhtConfig = DhtConfig()
