@@ -364,6 +364,7 @@ class Membership:
         self._book(wait_s if self._is_saving else min(wait_s, self._exchange.deadline() - now))
         if not self.group.is_in:
             self._meet_until = inf
+        self.topic.part(Joining).follow(self.group.roster.active)
         opened = self._adjust_gate()
         if not self._is_saving:
             self._tell_parts()

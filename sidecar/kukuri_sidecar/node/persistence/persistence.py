@@ -65,8 +65,9 @@ class _SavingHints(Part):
         self._expects_member = False
 
     def access_changed(self) -> None:
-        self._expects_member = True
-        self._keeper.hurry()
+        if not self.topic.is_passive:
+            self._expects_member = True
+            self._keeper.hurry()
 
     def neighbor_up(self, peer: EndpointId) -> None:
         if self._expects_member:  # Its relay is saved only once it has been a neighbour.

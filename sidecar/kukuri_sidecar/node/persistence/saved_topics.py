@@ -91,6 +91,8 @@ class Saving(Part):
             )
         else:
             is_changed = topic.is_forgotten and files.drop(topic)
+        if topic.is_passive:  # The file has the traces of all groups, so it waits for the periodic save.
+            self._trace = trace
         if is_changed or trace != self._trace or topic.unsaved:
             error = await files.try_write()
             self._trace, topic.unsaved = trace, trouble_of(error).value if error else None

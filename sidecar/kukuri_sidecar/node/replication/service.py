@@ -155,8 +155,8 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
         return copy is None or (copy.takes_pages and self._host_has_room(topic_id))
 
     def _restart(self, peer: EndpointId) -> None:
-        for topic_id, copy in self.open.items():
-            if self._topics.knows(topic_id, peer):
+        for topic_id in self._topics.topics_of(peer):
+            if copy := self.open.get(topic_id):
                 copy.neighbor_up(peer)
 
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:

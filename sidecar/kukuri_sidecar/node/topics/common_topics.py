@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import anyio
 
@@ -24,7 +24,7 @@ class CommonTopics(StreamHandler):
         self,
         context: NodeContext,
         peers: PeerPool,
-        topics: Callable[[], Sequence[Topic]],
+        topics: Callable[[EndpointId], Sequence[Topic]],
         heard: Callable[[EndpointId], None],
     ) -> None:
         self._context = context
@@ -32,7 +32,7 @@ class CommonTopics(StreamHandler):
         self._topics = topics
         self._heard = heard
         self._lists: dict[EndpointId, bytes] = {}
-        self._is_due = False
+        self._due: dict[EndpointId, None] = {}
         peers.links.serve(TAGS_STREAM, self)
 
     def has_shown(self, peer: EndpointId, topic: Topic) -> bool:
@@ -42,17 +42,17 @@ class CommonTopics(StreamHandler):
             secret is None and any(link.reads(topic_id) for link in self._peers.links.of(peer))
         )
 
-    def changed(self) -> None:
-        """Send all peers our list soon."""
+    def changed(self, peers: Iterable[EndpointId]) -> None:
+        """Send these connected peers their lists soon."""
 
         def send(_: float) -> None:
-            self._is_due = False
-            for peer in self._peers.links.peers:
+            due, self._due = self._due, {}
+            for peer in due:
                 self._send(peer)
 
-        if not self._is_due:
-            self._is_due = True
+        if not self._due:
             self._context.timer_queue.set(self, anyio.current_time() + GATHER_S, send)
+        self._due |= dict.fromkeys(peers)
 
     def max_frame_bytes(self, header: TopicId) -> int:
         """Return the size of the longest list."""
@@ -74,7 +74,7 @@ class CommonTopics(StreamHandler):
             self._lists.pop(link.peer, None)
 
     def _send(self, peer: EndpointId) -> None:
-        link, topics = self._peers.links.get(peer), self._topics()
+        link, topics = self._peers.links.get(peer), self._topics(peer)
         is_wanted = topics and self._context.config.gossip.announce_capabilities
         if is_wanted and link and not (link.connection.is_iroh or link.is_finishing):
             link.write(TAGS_STREAM, encode_tags(topics, self._peers.own_id, peer, self._random_bytes))

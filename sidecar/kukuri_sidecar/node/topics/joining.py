@@ -63,6 +63,7 @@ class Joining(Part):
         self._finders = finders
         self._peers, self._swarm = finders.peers, finders.swarm
         self._context = topic.context
+        self._circles = finders.swarm.streams.circles
         self._shown: tuple[TopicState, int] | None = None  # The state and neighbour count last reported.
         self._inviters_until = -inf
 
@@ -71,6 +72,7 @@ class Joining(Part):
         topic, settings = self.topic, self.topic.settings
         before, topic.join = topic.join, JoinSupervisor(self._peers.own_id, self._context.rng)
         topic.join.recall(before.likeliest(MAX_CANDIDATES)[::-1], before.named, anyio.current_time())
+        self._circles.open(topic.topic_id, is_passive=topic.is_passive)
         for peer in topic.join.candidates:
             self._peers.absences.end(peer)
         topic.last_error = self._shown = None
@@ -95,15 +97,31 @@ class Joining(Part):
             topic.expect()
         if is_new and not topic.access.is_admitted:
             self._inviters_until = now + INVITERS_FIRST_S
+        if topic.is_passive:
+            topic.join.add((hint.endpoint_id for hint in named), now, by_host=True)
+            self.follow(self._circles.peers_of(topic.topic_id))
+            self.supervise(now)
+            return
         self.extend((*named, *(bootstrap_peers(self._context.config) if is_new else ())), now)
         if is_new or is_new_plan:
-            self._finders.common.changed()
+            self._finders.common.changed(self._peers.links.peers)
             self._consider(self._peers.links.peers, now)
         self.supervise(now)
         if is_new or named:
             self._book_roll_call(now)
         if is_new or is_new_plan:
             self.search()
+
+    def follow(self, devices: Iterable[bytes]) -> None:
+        """Take the devices of a group, which are all that a passive topic attends to."""
+        topic = self.topic
+        if not (topic.is_passive and topic.is_open):
+            return
+        circle = (*map(EndpointId, devices), *(() if topic.access.is_admitted else topic.bootstrap))
+        if fresh := [*filter(self._peers.connection, self._circles.draw(topic.topic_id, circle))]:
+            self._finders.common.changed(fresh)
+            self._consider(fresh, anyio.current_time())
+            self._book_attempt()
 
     def close(self) -> None:
         """Leave the swarm."""
@@ -112,6 +130,7 @@ class Joining(Part):
             self._finders.rendezvous.withdraw(topic.topic_id)
         self._swarm.handle(QuitTopic(topic.topic_id))
         self._swarm.streams.close(topic.topic_id)
+        self._circles.close(topic.topic_id)
         self._context.timer_queue.cancel(self)
         self._context.timer_queue.cancel((self, "roll call"))
         for peer in list(topic.join.neighbors):  # They are the members seen last.
@@ -145,8 +164,8 @@ class Joining(Part):
             # Gossip is asking those whom the peer has named. Each request of ours would evict somebody else.
             if reason == "evicted_us" and any(other != peer for other in known):
                 topic.join.rest(now)
-            self._consider([other for other in self._peers.links.peers if other != peer], now)
-        elif reason in ("left", "connection_lost") and not self._can_be_found():
+            self._consider([other for other in self._connected() if other != peer], now)
+        elif reason in ("left", "connection_lost") and not (topic.is_passive or self._can_be_found()):
             self._peers.absences.wait_for(peer, None, may_call=False)
         link = self._peers.links.get(peer)
         if reason == "connection_lost" and link and not link.connection.is_closed:
@@ -201,7 +220,7 @@ class Joining(Part):
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Record a failed dial, if the peer is a candidate."""
         topic = self.topic
-        if peer in topic.join.candidates:
+        if peer in topic.join.candidates and not topic.is_passive:
             topic.last_error = error.kind
             self._peers.absences.wait_for(peer, error, may_call=self._can_be_found())
             topic.join.unreachable(peer, anyio.current_time())
@@ -221,7 +240,7 @@ class Joining(Part):
     def search(self) -> None:
         """Start searching for the topic's members, or restart the search if its configuration changed."""
         topic, rendezvous = self.topic, self._finders.rendezvous
-        if rendezvous is None:
+        if rendezvous is None or topic.is_passive:
             return
         settings = topic.settings
         schemes = (settings.rendezvous or self._context.config.rendezvous).schemes
@@ -277,13 +296,20 @@ class Joining(Part):
 
     def _book_roll_call(self, now: float) -> None:
         def call(_: float) -> None:
-            if not self.topic.join.neighbors:
+            if not (self.topic.join.neighbors or self.topic.is_passive):
                 self._peers.roll_call(self.topic.join.likeliest(MAX_CANDIDATES))
 
         self._context.timer_queue.set((self, "roll call"), now + ROLL_CALL_AFTER_S, call)
 
     def _book_attempt(self) -> None:
-        self._context.timer_queue.set(self, self.topic.join.deadline, self.supervise)
+        is_idle = self.topic.is_passive and not self._connected()
+        self._context.timer_queue.set(self, inf if is_idle else self.topic.join.deadline, self.supervise)
+
+    def _connected(self) -> Sequence[EndpointId]:
+        """Return the connected peers that may be members."""
+        if self.topic.is_passive:
+            return [*filter(self._peers.connection, self._circles.peers_of(self.topic.topic_id))]
+        return self._peers.links.peers
 
     def _show(self, now: float, reason: str | None) -> None:
         """Emit a TopicStateEvent if the state or the number of neighbours has changed."""

@@ -55,7 +55,7 @@ class Reunion(Part):
         """Wait for a neighbour that fell silent, which nobody dials while we have others."""
         if reason == "connection_lost" and not self._peers.connection(peer):
             _note(self._lost, peer)
-            if self.topic.join.neighbors:
+            if self.topic.join.neighbors and not self.topic.is_passive:
                 self._peers.absences.wait_for(peer, None, most_s=WAIT_S)
 
     def found(self, peer: EndpointId) -> None:

@@ -90,6 +90,9 @@ class JoinRequest(Struct, frozen=True):
     invited: TopicSettings | None = None
     access: Access | None = None  # What the host expects.
     index: tuple[str, ...] | None = None
+    # For a keeper's first join of a group: it runs no rendezvous, dials nobody, and lists the group only to
+    # its devices. Until it is admitted, it asks those of ``bootstrap`` that are connected.
+    is_passive: bool = False
 
 
 _OPTIONS = (

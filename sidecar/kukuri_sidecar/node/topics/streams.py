@@ -12,6 +12,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.link import MAX_BACKLOG_BYTES, Frame, Link
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.topics.circles import Circles
 from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.waiting_frames import WaitingFrames
 from kukuri_sidecar.proto.buckets import TokenBucket
@@ -61,7 +62,8 @@ class TopicStreams:
 
     def __init__(self, peers: PeerPool, config: Config) -> None:
         self.counters = StreamCounters()
-        self.is_corked = False
+        self.circles = Circles()
+        self.is_corked = self.is_stopping = False
         self._peers = peers
         self._links = peers.links
         self.rtt_s = peers.links.rtt_s
@@ -187,7 +189,7 @@ class TopicStreams:
 
     def give_up_proofs(self, peer: EndpointId) -> None:
         """Drop the frames that wait for the peer to prove a key."""
-        for gate in self._gates.values():
+        for gate in filter(None, map(self._gates.get, self.circles.topics_for(peer))):
             gate.waiting.take(peer)
 
     def finish(self, peer: EndpointId, topic_id: TopicId, now: float) -> None:
@@ -199,8 +201,8 @@ class TopicStreams:
             link.finish_topic(topic_id)
 
     def _prove_again(self, link: Link, shared: Container[TopicId]) -> None:
-        for topic_id, gate in self._gates.items():
-            if link.peer in gate.waiting or topic_id in shared:
+        for topic_id in self.circles.topics_for(link.peer):
+            if (gate := self._gates.get(topic_id)) and (link.peer in gate.waiting or topic_id in shared):
                 gate.prove(link)
 
     # --- receiving -------------------------------------------------------------------------------------
@@ -279,7 +281,10 @@ class TopicStreams:
         """Queue a gossip frame and dial if needed; return False if the peer is blocked or in backoff."""
         link = self._links.get(peer)
         if link is None:
-            return self._wait_for(peer, item)
+            return not self.circles.is_passive(item.topic_id) and self._wait_for(peer, item)
+        # We will not call after a restart, and members call only a neighbour that has gone without a goodbye.
+        if self.is_stopping and self.circles.is_passive(item.topic_id):
+            return True
         # The peer may have joined only now, or have left and forgotten our proof.
         gate = self._gates.get(item.topic_id) if is_greeting else None
         if gate and (link in gate.proven or peer in gate.waiting):

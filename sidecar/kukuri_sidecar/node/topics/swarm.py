@@ -280,7 +280,7 @@ class Swarm(StreamHandler):
 
     def topics_with(self, peer: EndpointId) -> list[TopicId]:
         """Return the topics in which the peer is our neighbour."""
-        return [topic_id for topic_id in self._core.topics() if peer in self._core.neighbors(topic_id)]
+        return [one for one in self.streams.circles.topics_for(peer) if peer in self._core.neighbors(one)]
 
     def send_probe(self, peer: EndpointId, topic_id: TopicId) -> None:
         """Probe the peer with a Shuffle of TTL 0, which every implementation answers rather than forwards."""
@@ -383,7 +383,7 @@ class Swarm(StreamHandler):
             if self.streams.send(peer, item, is_greeting=is_greeting, is_own_signed=is_own_signed):
                 if may_need_peer and self._core.needs(peer):
                     self._peers.leases.hold(peer, self)
-            elif is_greeting:
+            elif is_greeting or self.streams.circles.is_passive(effect.topic_id):
                 # Each topic keeps greeting an absent peer, so telling all of them would take quadratic time.
                 self._inbox.append(PeerDisconnected(peer, effect.topic_id))
             else:

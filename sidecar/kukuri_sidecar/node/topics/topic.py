@@ -161,6 +161,7 @@ class Topic:
         self.access = access_to(settings.topic_id, settings.keys)
         self.new_gate: Callable[[], Gate] | None = None  # Replaces the gate of a private topic.
         self.is_open = False
+        self.is_passive = False  # As in ``JoinRequest``.
         self.joined_at = 0.0  # The time of the latest join.
         self.opened_at = 0.0  # The time of the join that began or resumed the topic.
         self.is_leaving = False  # True while we hand over what we have written, and so write no more.

@@ -137,6 +137,7 @@ class Topics(Service):
             streams.takes_copies,
             peers.shares,
             peers.expected_rtt_s,
+            streams.circles.topics_for,
         )
         self.swarm = swarm = Swarm(core, peers, streams, self, config)
         self._receipts = receipts = Receipts(
@@ -175,6 +176,7 @@ class Topics(Service):
         with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S - LEAVE_S):
             while not self._is_settled():  # noqa: ASYNC110 - a neighbour also gets stuck by time
                 await anyio.sleep(SETTLE_POLL_S)
+        self.streams.is_stopping = True
         for topic in list(self._topics.values()):
             self._close(topic, TopicState.LEFT)
         self._let_go()
@@ -198,6 +200,8 @@ class Topics(Service):
                 joined_at_ms = trace.joined_at_ms if trace else self._context.wall_ms()
                 settings = replace(settings, joined_at_ms=joined_at_ms)
             topic = await self._load(known, settings)
+            if known is None:
+                topic.is_passive = request.is_passive
             topic.is_forgotten = request.remember is False
             self._open(topic, settings, request.bootstrap, is_new_plan=request.rendezvous is not None)
             if on_open:
@@ -325,7 +329,8 @@ class Topics(Service):
 
     def roles_of(self, peer: EndpointId) -> dict[str, Role]:
         """Return what a peer has proved to be in our private topics, by topic id in hex."""
-        return {topic.topic_id.hex(): topic.roles[peer] for topic in self._shown() if peer in topic.roles}
+        shown = (topic for topic in self._concerning(peer) if not topic.settings.account)
+        return {topic.topic_id.hex(): topic.roles[peer] for topic in shown if peer in topic.roles}
 
     def observable(self) -> Sequence[str]:
         """Say what private topics do not hide and what presence shows, if we use them."""
@@ -354,7 +359,7 @@ class Topics(Service):
 
     def topics_of(self, endpoint_id: EndpointId) -> tuple[TopicId, ...]:
         """Return the topics in which the peer is our neighbour."""
-        return tuple(t.topic_id for t in self._topics.values() if endpoint_id in t.join.neighbors)
+        return self._peers.shares.rooms_of(endpoint_id)
 
     def network_changed(self, change: NetworkChange) -> None:
         """After a network change, gossip our new addresses and try to reach lost topic members again."""
@@ -464,7 +469,7 @@ class Topics(Service):
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Record a failed dial in the topics that are trying to join through this peer."""
-        for topic in self._topics.values():
+        for topic in self._concerning(peer):
             topic.part(Joining).unreachable(peer, error)
 
     def met(self, topic_id: TopicId, peer: EndpointId) -> None:
@@ -474,7 +479,7 @@ class Topics(Service):
 
     def on_join_timeout(self, peer: EndpointId) -> None:
         """Remove a discovered peer from the join candidates, because it did not answer our Join."""
-        for topic in self._topics.values():
+        for topic in self._concerning(peer):
             topic.join.dismiss(peer)
 
     def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:
@@ -486,6 +491,9 @@ class Topics(Service):
 
     def _shown(self) -> Sequence[Topic]:
         return [topic for topic in self._topics.values() if not topic.settings.account]
+
+    def _concerning(self, peer: EndpointId) -> Sequence[Topic]:
+        return [*filter(None, map(self._topics.get, self.streams.circles.topics_for(peer)))]
 
     def _lock_of(self, topic_id: TopicId) -> anyio.Lock:
         """Return what keeps the joins and leaves of one topic in the order of the calls."""
@@ -555,7 +563,8 @@ class Topics(Service):
         topic_id, forget = topic.topic_id, topic.is_left
         if topic.is_open:
             self._close(topic, state)
-            self._let_go()
+            if not topic.is_passive:
+                self._let_go()
         elif forget and topic_id in self._paused:
             del self._paused[topic_id]
             self._context.emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
@@ -590,13 +599,12 @@ class Topics(Service):
         return all(topic.part(Delivery).driver.core.is_settled(now) for topic in self._topics.values())
 
     def _known_in(self, peer: EndpointId) -> Sequence[TopicId]:
-        topics = self._topics.values()
-        return [topic.topic_id for topic in topics if topic.join.has_candidate(peer)]
+        return [topic.topic_id for topic in self._concerning(peer) if topic.join.has_candidate(peer)]
 
     def _is_proven(self, peer: EndpointId) -> bool:
         return any(
             peer in topic.roles or (topic.keys and topic.keys.is_group and topic.access.lets_in(peer))
-            for topic in self._topics.values()
+            for topic in self._concerning(peer)
         )
 
     def _is_only_in_groups(self, peer: EndpointId) -> bool:
@@ -605,7 +613,7 @@ class Topics(Service):
 
     def _call_back(self, peer: EndpointId) -> None:
         waiting = [self._topics[one] for one in self._known_in(peer) if self._peers.shares.takes(one, peer)]
-        if waiting:
+        if any(not topic.is_passive for topic in waiting):
             self._peers.want(peer)
         elif peer not in self._peers.waiters:
             self._peers.absences.nudges.stop(peer)
@@ -613,11 +621,11 @@ class Topics(Service):
             topic.part(Joining).met(peer)
 
     def _offer_lonely(self, peer: EndpointId) -> None:
-        for topic in self._topics.values():
+        for topic in self._concerning(peer):
             topic.part(Joining).offer(peer)
 
-    def _listed(self) -> Sequence[tuple[TopicId, bytes | None]]:
-        return [(topic.topic_id, topic.settings.rendezvous_secret) for topic in self._topics.values()]
+    def _listed(self, peer: EndpointId) -> Sequence[tuple[TopicId, bytes | None]]:
+        return [(topic.topic_id, topic.settings.rendezvous_secret) for topic in self._concerning(peer)]
 
     def _info(self, topic: Topic, now: float) -> TopicStatus:
         connections = filter(None, map(self._peers.connection, topic.join.neighbors))

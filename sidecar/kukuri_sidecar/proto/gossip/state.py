@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from heapq import heapify, heappop, heappush
 from math import inf
 from typing import assert_never
@@ -84,6 +84,7 @@ class GossipCore:
         "_rng",
         "_seen_before",
         "_topics",
+        "_topics_for",
         "_trees",
         "ignored",
     )
@@ -98,12 +99,13 @@ class GossipCore:
         takes_copies: TakesCopies | None = None,
         places: Places | None = None,
         rtt_s: Callable[[EndpointId], float] = lambda _peer: 0.0,
+        topics_for: Callable[[EndpointId], Iterable[TopicId]] | None = None,
     ) -> None:
         """Create the gossip state machine of one node.
 
         ``digest`` computes a message id (BLAKE3-256). ``accept`` filters incoming messages; by default all
         pass. ``takes_copies`` returns whether a peer accepts small payloads in place of IHaves; by default no
-        peer does.
+        peer does. ``topics_for`` returns the topics that a peer may be in; by default all.
         """
         self._me = me
         self._rng = rng
@@ -111,6 +113,7 @@ class GossipCore:
         self._accept = accept or _accept_all
         self._config = config = GossipCoreConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
+        self._topics_for = topics_for
         self._past = TopicCounters()  # Summed counters of the topics that we have quit.
         # The seen message ids of topics that we have quit. After a rejoin, ``is_duplicate`` needs them to
         # predict which messages our peers would drop as duplicates.
@@ -243,7 +246,7 @@ class GossipCore:
 
     def needs(self, peer: EndpointId) -> bool:
         """Return whether any topic needs the connection to ``peer``."""
-        return any(topic.membership.needs(peer) for topic in self._topics.values())
+        return any(topic.membership.needs(peer) for topic in self._concerning(peer).values())
 
     def cached_bytes(self) -> int:
         """Return roughly how much memory all cached payloads take."""
@@ -280,10 +283,10 @@ class GossipCore:
                 if topic is not None:
                     topic.connection_closed(event.peer, now, out)
             case PeerDisconnected():
-                for topic in self._topics.values():
+                for topic in self._concerning(event.peer).values():
                     topic.connection_closed(event.peer, now, out)
             case ShedPeer(peer):
-                for topic in self._topics.values():
+                for topic in self._concerning(peer).values():
                     topic.shed(peer, now, out)
             case SetActiveView(size):
                 membership = replace(self._config.membership, active_view=size)
@@ -331,8 +334,16 @@ class GossipCore:
                 assert_never(event)
         self._close_unneeded(out)
         named: TopicId | None = getattr(event, "topic_id", None)
-        for topic_id in self._topics if named is None else self._topics.keys() & (named,):
-            self._wake(topic_id, now)
+        if named is None:
+            for topic_id in self._concerning(getattr(event, "peer", None)):
+                self._wake(topic_id, now)
+        elif named in self._topics:
+            self._wake(named, now)
+
+    def _concerning(self, peer: EndpointId | None) -> dict[TopicId, Topic]:
+        if peer is None or self._topics_for is None:
+            return self._topics
+        return {one: self._topics[one] for one in self._topics_for(peer) if one in self._topics}
 
     def _new_topic(self, topic_id: TopicId, max_message_bytes: int, now: float) -> Topic:
         return Topic(
