@@ -44,7 +44,7 @@ async def test_members_who_have_each_other_return_to_a_keeper_that_dials_nobody(
         line = await keep(server, ada, topic)
         before = stored(server, topic)
         await getattr(server, end)()
-        await say(ben, topic, "meanwhile")
+        await say(ben, topic, b"meanwhile")
         await sleep(40)
         await join(await server.start(), line)
         await sleep(60)

@@ -165,6 +165,7 @@ class QuicEndpoint:
             secret, alpns=alpns, limits=_feasible(config.limits), rng=rng, line_rtt_s=lambda: own_line().rtt_s
         )
         self._connections: dict[ConnectionCore, Connection] = {}
+        self._by_peer: dict[EndpointId, tuple[Connection, ...]] = {}
         self._dials: dict[ConnectionCore, _Dial] = {}
         self._unread: list[Datagram] = []
         self._diverted: dict[tuple[str, int], Callable[[bytes], None]] = {}
@@ -185,6 +186,10 @@ class QuicEndpoint:
     def connections(self) -> Iterator[Connection]:
         """The live connections."""
         return iter(list(self._connections.values()))
+
+    def connections_to(self, peer: EndpointId) -> Sequence[Connection]:
+        """Return the live connections to one peer, oldest first."""
+        return self._by_peer.get(peer, ())
 
     @property
     def alpns(self) -> list[str]:
@@ -531,6 +536,8 @@ class QuicEndpoint:
                     self._noted(connection, event.data)
                 case Closed():
                     del self._connections[core]
+                    if others := [one for one in self._by_peer.pop(connection.peer) if one is not connection]:
+                        self._by_peer[connection.peer] = tuple(others)
                     connection.user.closed(connection, event.lost)
                     connection.user = NOBODY  # Break the reference cycle between connection and handler.
                 case Established() | DialFailed():
@@ -552,15 +559,20 @@ class QuicEndpoint:
                 core.refuse("not wanted")
                 return
             connection.user = user
-            self._connections[core] = connection
+            self._add(core, connection)
             return
         dial = self._dials.pop(core, None)
         if dial is None or core.phase is Phase.CLOSED:
             core.close(0, "dial cancelled")
             return
-        self._connections[core] = dial.connection = connection
+        self._add(core, connection)
+        dial.connection = connection
         connection.user = dial.user_for(connection)
         dial.done.set()
+
+    def _add(self, core: ConnectionCore, connection: Connection) -> None:
+        self._connections[core] = connection
+        self._by_peer[connection.peer] = (*self.connections_to(connection.peer), connection)
 
     def _shut_down(self, code: int, reason: str) -> None:
         self._is_closing = True

@@ -10,6 +10,7 @@ from anyio.abc import TaskStatus
 from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.writer import Writer
+from kukuri_sidecar.wire.ids import TopicId
 
 CHECKPOINT_S = 1.0  # Changes reach the disk itself at this interval, and failures are tried again.
 CLOSE_S = 30.0  # A file that was not used for this long is closed, which frees its cache.
@@ -24,6 +25,7 @@ class Disk(Service):
         self.profile = profile
         self.writer = Writer(profile)
         self.on_change: Signal[[]] = Signal()  # Fires after each commit of a history or a state.
+        self.on_change_in: Signal[TopicId] = Signal()  # And this names the topic.
         self.at_stop: list[Save] = []
         self._due: dict[Save, None] = {}
         self._due_at = 0.0

@@ -169,7 +169,7 @@ class GossipConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 class LimitsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Limits that protect the node and its peers from overload."""
 
-    topics: Annotated[int, Meta(ge=1, le=1024, description="Maximum number of joined and paused topics.")] = (
+    topics: Annotated[int, Meta(ge=1, le=4096, description="Maximum number of joined and paused topics.")] = (
         64
     )
     publish_per_s: Annotated[

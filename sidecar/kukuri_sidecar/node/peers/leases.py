@@ -34,7 +34,7 @@ class Leases:
         links: Links,
         dials: DialScheduler,
         opinions: Opinions,
-        connections: Callable[[], Iterable[Connection]],
+        connections: Callable[[EndpointId], Iterable[Connection]],
         is_crowded: Callable[[], bool],
     ) -> None:
         self._dials = dials
@@ -77,9 +77,9 @@ class Leases:
         def idle_out(is_inbound: bool, _: float) -> None:
             peer = self._records.get(endpoint_id)
             if alpn != GOSSIP_ALPN:
-                for connection in self._connections():
-                    is_meant = connection.peer == endpoint_id and connection.alpn == alpn
-                    if is_meant and connection.inbound == is_inbound and not (peer and peer.is_leased(alpn)):
+                for connection in self._connections(endpoint_id):
+                    is_meant = connection.alpn == alpn and connection.inbound == is_inbound
+                    if is_meant and not (peer and peer.is_leased(alpn)):
                         connection.close(0, "idle")
             elif peer:
                 peer.lingers = False

@@ -80,7 +80,7 @@ class PathUpgrades:
 
     def upgrade(self, endpoint_id: EndpointId, *, at_once: bool = True) -> None:
         """Look for a better path to one peer, if it is connected."""
-        if connections := self._by_peer().get(endpoint_id):
+        if connections := self._by_peer(endpoint_id).get(endpoint_id):
             self._look(endpoint_id, connections, at_once=at_once)
 
     def established(self, connection: Connection) -> None:
@@ -101,10 +101,12 @@ class PathUpgrades:
                 self._look(endpoint_id, connections, at_once=False)
             await anyio.sleep(LOOK_S)
 
-    def _by_peer(self) -> dict[EndpointId, list[Connection]]:
+    def _by_peer(self, only: EndpointId | None = None) -> dict[EndpointId, list[Connection]]:
         """Return the open connections, oldest first, without the spare ones of gossip."""
         found: dict[EndpointId, list[Connection]] = {}
-        for one in self.endpoint.connections if self.endpoint else ():
+        if self.endpoint is None:
+            return found
+        for one in self.endpoint.connections_to(only) if only else self.endpoint.connections:
             peer = self._records.get(one.peer)
             if not one.is_closed and (one.alpn != GOSSIP_ALPN or (peer and one in peer.connections[-1:])):
                 found.setdefault(one.peer, []).append(one)

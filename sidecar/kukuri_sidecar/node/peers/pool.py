@@ -149,7 +149,7 @@ class PeerPool(Service):
             links=self.links,
             dials=self._dials,
             opinions=self.opinions,
-            connections=lambda: self._endpoint.connections,
+            connections=self._endpoint.connections_to,
             is_crowded=self.admission.is_crowded,
         )
         self._dial_back = DialBack(self._peers, self._dials, self._punches, context.timer_queue)
@@ -682,7 +682,7 @@ class PeerPool(Service):
         if connection.alpn == GOSSIP_ALPN:
             return self._established(connection, "inbound")
         peer, alpn = connection.peer, connection.alpn
-        same = [one for one in self._endpoint.connections if one.peer == peer and one.alpn == alpn]
+        same = [one for one in self._endpoint.connections_to(peer) if one.alpn == alpn]
         others = [one for one in same if one is not connection and not one.is_closed]
         handler, per_peer = self._handlers.get(alpn, (None, 0))
         if handler is None or len(others) >= per_peer or self.reputation.refuses(peer):

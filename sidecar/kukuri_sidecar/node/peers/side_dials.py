@@ -71,8 +71,8 @@ class SideDials:
                 one.hasten_ack()
 
     def _shared(self, endpoint_id: EndpointId) -> Iterator[Connection]:
-        for one in self._endpoint.connections:
-            if one.peer == endpoint_id and not (one.inbound or one.is_closed or one in self._own):
+        for one in self._endpoint.connections_to(endpoint_id):
+            if not (one.inbound or one.is_closed or one in self._own):
                 yield one
 
     async def open(

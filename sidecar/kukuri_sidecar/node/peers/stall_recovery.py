@@ -27,7 +27,7 @@ class StallRecovery:
         """Try every path. A peer that has restarted answers on one of them with a stateless reset."""
         peer, book, endpoint = connection.peer, self._book, self._transport.endpoint
         self._transport.relays.check_quickly()  # A new public address cuts them without a sign.
-        others = [one for one in endpoint.connections if one.peer == peer and not one.is_stalled]
+        others = [one for one in endpoint.connections_to(peer) if not one.is_stalled]
         urls = [one.relay_url for one in others if one.relay_url]
         direct = [one.address for one in others if one.address]
         if not connection.inbound:

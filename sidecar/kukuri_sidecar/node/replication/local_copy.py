@@ -98,6 +98,7 @@ class LocalCopy(ABC):
         """Have the file flushed within a second."""
         self.unsent.look()
         self._disk.on_change()
+        self._disk.on_change_in(self.topic.topic_id)
         self._disk.book(self._flush_booked)
 
     async def settle(self) -> None:

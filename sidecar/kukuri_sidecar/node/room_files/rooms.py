@@ -70,7 +70,7 @@ class Rooms:
         self._closing: dict[TopicId, Room] = {}
         self._keepers: dict[TopicId, dict[EndpointId, None]] = {}
         self._hints: dict[bytes, Topic] | None = None
-        self._is_changed = False
+        self._changed: dict[TopicId, None] = {}
 
     def by_hint(self, hint: bytes) -> Topic | None:
         """Return the joined topic with this ``topic_hint``."""
@@ -97,15 +97,19 @@ class Rooms:
 
     def apply(self, topic: Topic) -> None:
         """Follow the settings of a joined topic."""
-        self._hints, shared, own = None, self._owner.keeper_bytes, topic.settings.mirror_bytes
+        if self._hints is not None:
+            self._hints[topic_hint(topic.topic_id, topic.keys)] = topic
+        shared, own = self._owner.keeper_bytes, topic.settings.mirror_bytes
         if shared is not None or own is not None:
             room = self._room(topic)
             room.limit(Quota(own or 0, False) if shared is None else Quota(shared, True))
             for peer in topic.join.neighbors:
                 room.neighbor_up(peer)
         joined = self._owner.joined.values()
-        may_forward = len(joined) > 1 and any(
-            one.settings.mirror_bytes and not self.is_keeper(one) for one in joined
+        may_forward = (
+            self._owner.keeper_bytes is None
+            and len(joined) > 1
+            and any(one.settings.mirror_bytes and not self.is_keeper(one) for one in joined)
         )
         if self.freeing:
             self.freeing.apply(topic)
@@ -158,11 +162,12 @@ class Rooms:
         room = self._room(topic) if topic.access.name == "private" else self.open.get(topic.topic_id)
         return room.receive(peer, message) if room and topic.keys else None
 
-    def changed(self) -> None:
-        """Have the rooms look at their stores soon."""
-        if self.open and not self._is_changed:
-            self._is_changed = True
-            self._owner.context.timer_queue.set(self, anyio.current_time() + 0.05, self._wake_rooms)
+    def changed(self, topic_id: TopicId) -> None:
+        """Have a room look at its stores soon."""
+        if topic_id in self.open:
+            if not self._changed:
+                self._owner.context.timer_queue.set(self, anyio.current_time() + 0.05, self._wake_rooms)
+            self._changed[topic_id] = None
 
     # --- for the host --------------------------------------------------------------------------------------
 
@@ -230,8 +235,8 @@ class Rooms:
         return self.open[topic.topic_id]
 
     def _wake_rooms(self, _: float) -> None:
-        self._is_changed = False
-        for room in self.open.values():
+        changed, self._changed = self._changed, {}
+        for room in filter(None, map(self.open.get, changed)):
             room.changed()
 
 

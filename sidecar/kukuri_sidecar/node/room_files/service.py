@@ -72,7 +72,7 @@ class RoomFiles(Service, StreamHandler):
             from kukuri_sidecar.node.room_files.rooms import Rooms
 
             self.active = Rooms(self)
-            self.history.disk.on_change.connect(self.active.changed)
+            self.history.disk.on_change_in.connect(self.active.changed)
             self.blobs.on_available.connect(self._obtained)
         return self.active
 
@@ -178,9 +178,8 @@ class RoomFiles(Service, StreamHandler):
         self.rooms.begin_freeing()
 
     def _greet(self, peer: EndpointId) -> None:
-        for topic_id in self.active.open if self.active else ():
-            if peer in self.joined[topic_id].join.neighbors:
-                self.neighbor_up(topic_id, peer)
+        for topic_id in self._topics.topics_of(peer):
+            self.neighbor_up(topic_id, peer)
 
     def _obtained(self, topic_id: TopicId, blob_hash: BlobHash) -> None:
         if room := self.rooms.open.get(topic_id):

@@ -15,7 +15,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.errors import LimitReached
-from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.core import Rng, Timers
 from kukuri_sidecar.proto.demux import CID_BYTES
 from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.proto.quic import congestion, rpk
@@ -75,6 +75,9 @@ class EndpointCore:
         self._reset_key = hmac.digest(secret.seed, RESET_KEY_LABEL, "sha256")
         self._farewells: dict[int, ClosedConnection] = {}
         self._farewell_serial = 0
+        # The timers go by ``id``, so that an outdated one keeps no closed connection in memory.
+        self._timers: Timers[int] = Timers()
+        self._timed: dict[int, ConnectionCore] = {}
         self._events: list[QuicEvent[ConnectionCore]] = []
         self._table = Table(limits, rng, self.counters, self._events, {}, {}, line_rtt_s=line_rtt_s)
         self._admission = HandshakeAdmission(limits, self._reset_key, rng, self.counters)
@@ -132,7 +135,7 @@ class EndpointCore:
 
         If any connection needs a keep-alive, other connections send theirs slightly early to save wake-ups.
         """
-        due = [connection for connection in self.connections if now >= connection.due]
+        due = [self._timed[key] for key in iter(partial(self._timers.pop_due, now), None)]
         ping_until = now
         if any(one.phase is Phase.LIVE and now >= one.ping_at for one in due):
             # Send other connections' keep-alives slightly early, so that they all share this wake-up.
@@ -261,7 +264,11 @@ class EndpointCore:
             for connection in dirty:
                 if connection.phase is Phase.CLOSED:
                     continue
+                before, key = connection.due, id(connection)
                 flight = connection.transmit(now)
+                if connection.due != before or key not in self._timers:
+                    self._timed[key] = connection
+                    self._timers.set(key, connection.due)
                 if flight:
                     self.flights += 1
                     out += flight
@@ -273,8 +280,8 @@ class EndpointCore:
         return out
 
     def deadline(self) -> float:
-        """Return the earliest timer deadline of any connection. Scanning 50 connections takes 3 us."""
-        return min((connection.due for connection in self.connections), default=inf)
+        """Return the earliest timer deadline of any connection."""
+        return self._timers.deadline()
 
     # --- private helpers -----------------------------------------------------------------------------------
 
@@ -393,6 +400,8 @@ class EndpointCore:
         else:
             self.counters.handshakes_failed += 1
         connection.end()
+        self._timers.cancel(id(connection))
+        del self._timed[id(connection)]
         self.connections.pop(connection, None)
         self._table.dials.pop(connection, None)
         self._table.half_open.pop(connection, None)
