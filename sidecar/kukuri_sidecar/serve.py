@@ -185,6 +185,12 @@ def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
         metavar="SIZE",
         help="also keep the topics' files, up to this size in all, such as 5G or 500M",
     )
+    enrolled = keeper.add_argument_group("groups of apps that have this keeper's ticket in `keepers`")
+    enrolled.add_argument("--enrol", action="store_true", help="take new groups from anybody who asks")
+    enrolled.add_argument("--quota", metavar="SIZE", help="the space for each; default: as before, or 256M")
+    enrolled.add_argument(
+        "--total", metavar="SIZE", help="take no new ones at 80%% of this size; default: the disk's space"
+    )
     limits = keeper.add_argument_group("history of each topic; default: as its invitation says, or as before")
     limits.add_argument(
         "--forever",
@@ -318,17 +324,17 @@ async def _keep(
         with anyio.CancelScope() as scope:
             ending = asyncio.create_task(has_ended.wait())
             ending.add_done_callback(lambda _: scope.cancel())
-            await _begin_keeping(node, keeper, given, has_bind=bool(arguments.bind))
+            await _begin_keeping(node, keeper, given, arguments)
             if is_watched:
                 files = (
                     "history, state and files"
-                    if arguments.files
+                    if arguments.files or (arguments.enrol and arguments.files is None)
                     else "history and state (for files, add --files)"
                 )
                 _say(logs, f"keeping {files}; Ctrl-C ends it")
             await _follow_changes(keeper, given, logs)
         _say(logs, _why_it_ends(end.reason))
-        served = len(keeper.topic_ids)
+        served = len(keeper.topic_ids) + keeper.enrolled_count
     except SidecarError as exc:
         _tell(exc.message)
         code = EXIT_CODES.get(type(exc), EXIT_USAGE)
@@ -339,16 +345,16 @@ async def _keep(
     return code or (EXIT_INTERNAL_ERROR if report is None or end.reason == crash else 0)
 
 
-async def _begin_keeping(node: Node, keeper: Keeper, given: TopicSource, *, has_bind: bool) -> None:
+async def _begin_keeping(
+    node: Node, keeper: Keeper, given: TopicSource, arguments: argparse.Namespace
+) -> None:
     """Join the topics and print the line of JSON. Raises InvalidConfig if all of them fail."""
     import json
 
-    from kukuri_sidecar.errors import InvalidConfig
+    from kukuri_sidecar.node.servers.enrolled import Terms
 
-    problems = await keeper.keep(given.topics)
-    if problems and not keeper.topic_ids:
-        raise InvalidConfig(problems[0])
-    for warning in (*_warnings(node, has_bind=has_bind), *_some([*given.problems, *problems])):
+    problems = await keeper.start(given.topics, Terms(arguments.enrol, arguments.quota, arguments.total))
+    for warning in (*_warnings(node, has_bind=bool(arguments.bind)), *_some([*given.problems, *problems])):
         _tell(f"warning: {warning}")
     line = {
         "ticket": node.local.ticket("iroh", "all")[0],

@@ -18,6 +18,7 @@ from kukuri_sidecar.node.direct.direct import DirectMessages
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.discovery.rechecks import Rechecks
 from kukuri_sidecar.node.disk import Disk
+from kukuri_sidecar.node.enrolment.service import Enrolment
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.insight import Insight
@@ -134,7 +135,8 @@ class Node:
         self.autosave = (
             add(Autosave(context, state.files, state, peers, topics, dht)) if state.files else None
         )
-        self.accounts = add(Accounts(self.room_files, events, state.topics, self.own_ticket))
+        self.enrolment = add(Enrolment(self.groups))
+        self.accounts = add(Accounts(self.room_files, self.enrolment, events, state.topics, self.own_ticket))
 
     def own_ticket(self) -> str:
         """Return this node's ticket, even before it knows an address."""

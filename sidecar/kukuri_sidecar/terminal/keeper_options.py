@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import unicodedata
 from pathlib import Path
@@ -12,6 +13,7 @@ from kukuri_sidecar.event_loop import make_runner
 from kukuri_sidecar.node.config.fields import OFF
 from kukuri_sidecar.node.config.file import read_bundle
 from kukuri_sidecar.node.config.layers import Layer
+from kukuri_sidecar.node.servers.enrolled_table import TABLE_FILE
 from kukuri_sidecar.node.servers.keeper import check_overrides, named
 from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.serve import DEFAULT_KEPT_TOPICS, run_keeper
@@ -24,6 +26,7 @@ from kukuri_sidecar.wire.pasted import clean_address
 DEFAULTS: Layer = {"max_peers": 200, "limits": {"topics": DEFAULT_KEPT_TOPICS}}
 # A forgotten unit must not delete what a keeper holds.
 LEAST_FILES_BYTES, MOST_FILES_BYTES = 1 << 10, 1 << 50
+LEAST_QUOTA_BYTES, MOST_QUOTA_BYTES = 1 << 20, 1 << 40
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -38,16 +41,26 @@ def run(arguments: argparse.Namespace) -> int:
         raise UnusableInput(exc.message) from None
     except OSError as exc:
         raise UnusableInput(str(exc.strerror)) from None
-    if not given.topics and given.problems:
+    folder = Path(profile_path(arguments.data_dir))
+    has_work = given.topics or arguments.enrol or os.path.exists(folder / TABLE_FILE)
+    if not has_work and given.problems:
         raise UnusableInput(given.problems[0])
-    if not given.topics and not given.can_change:
-        raise UnusableInput("no topic to keep: give --invitations with a file of invitations, or --topic")
-    arguments.files = None if arguments.files is None else read_size(arguments.files)
+    if not has_work and not given.can_change:
+        raise UnusableInput(
+            "no topic to keep: give --invitations with a file of invitations, --topic or --enrol"
+        )
+    for name in ("files", "quota", "total"):
+        if (text := getattr(arguments, name)) is not None:
+            setattr(arguments, name, read_size(text, f"--{name}"))
+    if arguments.quota is not None and not LEAST_QUOTA_BYTES <= arguments.quota <= MOST_QUOTA_BYTES:
+        raise UnusableInput("--quota: between 1M and 1T expected")
+    if arguments.total == 0:
+        raise UnusableInput("--total: to take no new groups, leave out --enrol")
     config = dict(_binds(arguments.bind))
     if arguments.max_topics is not None:
         config["limits"] = {"topics": arguments.max_topics}
     options = NodeOptions(
-        Path(profile_path(arguments.data_dir)),
+        folder,
         config=config,
         bundle=bundle,
         defaults=DEFAULTS,
@@ -56,15 +69,15 @@ def run(arguments: argparse.Namespace) -> int:
     return run_keeper(arguments, options, given, overrides, make_runner)
 
 
-def read_size(text: str) -> int:
+def read_size(text: str, option: str = "--files") -> int:
     """Return the bytes of a size such as ``5G``, ``1.5 GiB`` or ``500mb``; all units are powers of 1,024."""
     plain = unicodedata.normalize("NFKC", text).strip().strip("\"'").lower()
     match = re.fullmatch(r"([0-9]{1,15})(?:[.,]([0-9]{1,2}))? *(?:([kmgt])i?)?b?", plain)
     if match is None:
-        raise UnusableInput("--files: give a size, such as 5G, 1.5G or 500M")
+        raise UnusableInput(f"{option}: give a size, such as 5G, 1.5G or 500M")
     size = int(float(f"{match[1]}.{match[2] or 0}") * 1024 ** " kmgt".index(match[3] or " "))
     if 0 < size < LEAST_FILES_BYTES or size > MOST_FILES_BYTES:
-        raise UnusableInput("--files: between 1K and 1024T expected; a number without a unit counts bytes")
+        raise UnusableInput(f"{option}: between 1K and 1024T expected; a number without a unit counts bytes")
     return size
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import argparse
 import re
+import time
 from collections.abc import Iterable
 from dataclasses import asdict, astuple
 from pathlib import Path
 
 from kukuri_sidecar.errors import ProfileInUse, SidecarError
+from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.servers.kept_rooms import delete, measure
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.failures import EXIT_CODES
@@ -29,6 +31,7 @@ def run(arguments: argparse.Namespace) -> int:
     lines = {one.topic_id: int(one.label.rpartition(" ")[2]) for one in given}
     try:
         rooms, is_whole = measure(folder)
+        enrolled = {one.group_id: one.used_ms for one in EnrolledTable(folder).read("kept", "deleting")}
         if not is_whole:
             warn("warning: the index of files cannot be read, so those of public rooms are not counted")
         if arguments.delete is not None:
@@ -37,7 +40,7 @@ def run(arguments: argparse.Namespace) -> int:
                 raise UnusableInput(
                     f"remove line {lines[topic_id]} of --invitations first, or the room returns"
                 )
-            delete(folder, topic_id)
+            (_delete_enrolled if topic_id in enrolled else delete)(folder, topic_id)
             rooms = {topic_id: rooms[topic_id]}
     except ProfileInUse:
         warn("kukuri-sidecar rooms: the profile is in use: stop the keeper before you delete a room")
@@ -48,16 +51,37 @@ def run(arguments: argparse.Namespace) -> int:
         raise UnusableInput(f"--data-dir: {exc.strerror}") from None
     ordered = sorted(rooms.items(), key=lambda room: -sum(astuple(room[1])))
     if arguments.json:
-        rows = [{"topic_id": one.hex(), **asdict(sizes), "line": lines.get(one)} for one, sizes in ordered]
+        rows = [
+            {"topic_id": one.hex(), **asdict(sizes), "line": lines.get(one)}
+            | ({"used_ms": enrolled[one]} if one in enrolled else {})
+            for one, sizes in ordered
+        ]
         print_json({"deleted" if arguments.delete else "rooms": rows})
         return 0
     table = grid(
-        "deleted" if arguments.delete else "room", ">history", ">state", ">files", ">line" if lines else ""
+        "deleted" if arguments.delete else "room",
+        ">history",
+        ">state",
+        ">files",
+        ">line" if lines else "",
+        *(["last used"] if enrolled else []),
     )
     for one, sizes in ordered:
-        table.add_row(one.hex()[:SHOWN_DIGITS], *map(amount, astuple(sizes)), str(lines.get(one, "")))
+        used = [time.strftime("%Y-%m-%d", time.localtime(enrolled[one] / 1000))] if one in enrolled else []
+        table.add_row(one.hex()[:SHOWN_DIGITS], *map(amount, astuple(sizes)), str(lines.get(one, "")), *used)
     console().print(table if rooms else "no rooms")
     return 0
+
+
+def _delete_enrolled(folder: Path, topic_id: TopicId) -> None:
+    table = EnrolledTable(folder)
+    table.move(topic_id, "deleting")
+    try:
+        delete(folder, topic_id)
+    except ProfileInUse:
+        warn("the running keeper deletes the group in a few seconds")
+    else:
+        table.move(topic_id, "deleted")
 
 
 def _chosen(typed: str, rooms: Iterable[TopicId]) -> TopicId:

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from io import BytesIO
 from types import SimpleNamespace
 
+from kukuri_sidecar.node.servers.enrolled import Terms
 from kukuri_sidecar.node.servers.keeper import Keeper, check_overrides, named
 from kukuri_sidecar.serve import _follow_changes, _say
 from kukuri_sidecar.terminal.keeper_options import DEFAULTS
@@ -45,17 +46,19 @@ class Served:
     def _say(self, text):
         _say(self._logs, text)
 
-    async def _begin(self, lines, topics, files_bytes, overrides):
+    async def _begin(self, lines, topics, files_bytes, terms, overrides):
         check_overrides(overrides)
         self._write(lines)
         given, sidecar = GivenTopics(str(self.file), [*map(named, topics)]), self.laptop.sidecar
         self._keeper = Keeper(sidecar.node, overrides, files_bytes, self._say)
-        for problem in (*given.problems, *await self._keeper.keep(given.topics)):
+        for problem in (*given.problems, *await self._keeper.start(given.topics, terms)):
             self._say(problem)
         sidecar.tasks.start_soon(_follow_changes, self._keeper, given, self._logs)
 
 
-async def serve(laptop, *lines, topics=(), files_bytes=None, **overrides):
+async def serve(
+    laptop, *lines, topics=(), files_bytes=None, enrol=False, quota=None, total=None, **overrides
+):
     """Start a laptop as the keeper of these invitations, until it quits or is killed. Raises InvalidConfig.
 
     ``topics`` is `--topic`, ``files_bytes`` is `--files`, and ``overrides`` are options such as `--hours`.
@@ -63,7 +66,7 @@ async def serve(laptop, *lines, topics=(), files_bytes=None, **overrides):
     laptop.options = {"defaults": DEFAULTS, "is_server": True} | laptop.options
     served = Served(await laptop.start())
     with laptop._running():
-        await served._begin(lines, topics, files_bytes, overrides)
+        await served._begin(lines, topics, files_bytes, Terms(enrol, quota, total), overrides)
     return served
 
 

@@ -21,6 +21,8 @@ from kukuri_sidecar.node.account.fetching import Fetch
 from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
+from kukuri_sidecar.node.enrolment.applicant import has_removed_keeper
+from kukuri_sidecar.node.enrolment.service import Enrolment
 from kukuri_sidecar.node.groups.warnings import of_removal_from_all
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
@@ -38,6 +40,8 @@ CLOCK_S = 1.0  # Timers stand still in a sleep, so an unlocked account looks at 
 SYNC_S, HEARING_S = 2.0, 3.0  # A removal waits at most this long before it is made, and after.
 OPENING_S = 10.0  # Ours: locking waits this long for private messages, enough for tens of thousands.
 KEEPER_LINK_MS = 7 * 86_400_000
+ENROLLING_S = 3.0  # Ours: locking waits this long for a keeper that is being asked.
+UNKEPT = "the account has no keeper yet, so its secret alone brings nothing back: unlock it while online"
 KEYLESS = (
     "this device lacks the person's key of these groups, so it cannot link or remove devices there; keep "
     "the recovery secret, as joining with it opens the keys that the account had: {}"
@@ -54,7 +58,12 @@ class Account:
     """This device's account, from the join of its home until ``close``."""
 
     def __init__(
-        self, files: RoomFiles, home: TopicId, own_ticket: Callable[[], str], tasks: TaskGroup
+        self,
+        files: RoomFiles,
+        enrolment: Enrolment,
+        home: TopicId,
+        own_ticket: Callable[[], str],
+        tasks: TaskGroup,
     ) -> None:
         self._files, groups = files, files.groups
         self._groups, self._context, self._own_ticket = groups, groups.context, own_ticket
@@ -64,6 +73,7 @@ class Account:
         self._working, self._woken = anyio.Lock(), anyio.Event()
         self.completeness = Completeness(driver, files)
         self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
+        self._enrolment, self._is_enrolling = enrolment, False
         self._is_closed = False
         self._locks_at, self._locks_at_ms = inf, 0
         self._trouble: str | None = None  # Why the latest round of work has failed.
@@ -159,7 +169,7 @@ class Account:
                 for room in status.rooms
             ],
             "store": self.store.topic_id.hex() if is_in else None,
-            "note": self._trouble or status.note,
+            "note": self._trouble or status.note or (UNKEPT if self._lacks_keeper() else None),
         }
 
     async def begin(self, secret: bytes) -> None:
@@ -182,6 +192,7 @@ class Account:
             await self._work()
             with anyio.move_on_after(OPENING_S):
                 await self._driver.use_lent_keys()
+            await _wait(ENROLLING_S, lambda: self._lacks_keeper() and self._enrolment.applicant.is_busy)
         finally:
             self._lock()
         await self._work()
@@ -269,6 +280,7 @@ class Account:
                 self._rules.ledger.behind.update(bytes(one.keys.topic_id) for one in plan.joins)
                 self._giving.look()
                 await self._driver.carry_out(plan, self._rules.obstacles)
+                await self._enrol()
             except SidecarError as error:
                 self._tell(error.message)
                 raise
@@ -279,6 +291,19 @@ class Account:
             if plan.keys:
                 self.wake()
             return plan.is_waiting
+
+    def _lacks_keeper(self) -> bool:
+        home = self._driver.home
+        return bool(self._enrolment.keepers) and not (
+            home.people.keepers or has_removed_keeper(home.group, 0)
+        )
+
+    async def _enrol(self) -> None:
+        can_invite = self._rules.is_unlocked and not self._rules.ledger.is_recovering
+        if can_invite and not self._is_enrolling and self._lacks_keeper():
+            self._is_enrolling, applicant = True, self._enrolment.applicant
+            applicant.invite_to_home = lambda expires_ms: self._checked().link("keeper", expires_ms)
+            await applicant.enrol(self._driver.home)
 
     def _tell(self, trouble: str | None) -> None:
         self._trouble = trouble
@@ -317,6 +342,8 @@ class Account:
     def _lock(self) -> None:
         self._context.timer_queue.cancel(self)
         self._rules.lock()
+        if self._is_enrolling:
+            self._is_enrolling, self._enrolment.applicant.invite_to_home = False, None
         self.wake()
 
 

@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.account import encode_label, encode_ledger
 from kukuri_sidecar.wire.account_secret import SECRET_BYTES, decode_secret, encode_secret
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.group_log import encode_record
+from kukuri_sidecar.wire.ticket import parse_peer
 
 HOME_BYTES = 16 << 20  # Ours: the home's entries are held in memory, and a stolen device can add to them.
 
@@ -60,6 +61,7 @@ def new(groups: Groups) -> tuple[str, Entrance]:
 def read(groups: Groups, text: str, bootstrap: tuple[PeerHint, ...]) -> Entrance:
     """Read a link or a secret. Raises InvalidParams."""
     if not invitation.has_invitation(text):
+        bootstrap += tuple(map(parse_peer, groups.context.config.keepers))
         return _by_secret(groups, "secret", read_secret(text, "secret"), bootstrap)
     try:
         request = accept(invitation.decode_account_link(text), groups.context.config)

@@ -10,6 +10,7 @@ from anyio.abc import TaskGroup, TaskStatus
 
 from kukuri_sidecar.errors import ModeMismatch
 from kukuri_sidecar.events import AccountChangedEvent, Emit, Event
+from kukuri_sidecar.node.enrolment.service import Enrolment
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
@@ -50,13 +51,14 @@ class Accounts(Service):
     def __init__(
         self,
         files: RoomFiles,
+        enrolment: Enrolment,
         events: EventFilter,
         saved: Sequence[RememberedTopic],
         own_ticket: Callable[[], str],
     ) -> None:
         self.current: Account | None = None
         self._groups, self._events, self._own_ticket = files.groups, events, own_ticket
-        self._files = files
+        self._files, self._enrolment = files, enrolment
         self._lock = anyio.Lock()
         self._hide(next((one.id for one in saved if one.account), None))
 
@@ -134,7 +136,7 @@ class Accounts(Service):
     def _start(self, home: TopicId) -> Account:
         from kukuri_sidecar.node.account.account import Account
 
-        self.current = account = Account(self._files, home, self._own_ticket, self._tasks)
+        self.current = account = Account(self._files, self._enrolment, home, self._own_ticket, self._tasks)
         self._events.on_home = account.heard
         self._tasks.start_soon(account.run)
         return account

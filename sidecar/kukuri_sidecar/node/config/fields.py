@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
+MAX_KEEPERS = 16
 MAX_BOOTSTRAP_PEERS = 64
 # Setting a bind address to this value disables IPv4 or IPv6. We cannot use null for this purpose, because
 # null in a configuration update means "unset the field".
@@ -540,6 +541,14 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             max_length=MAX_BOOTSTRAP_PEERS,
             description="Peers to connect to at the start, and to ask in every topic: endpoint ids, "
             "`<id>@host:port` or tickets.",
+        ),
+    ] = []
+    keepers: Annotated[
+        list[str],
+        Meta(
+            max_length=MAX_KEEPERS,
+            description="Tickets of keepers that run with `--enrol`. Each group that this node creates, and "
+            "its account, gets one of them. A web page cannot set this.",
         ),
     ] = []
     offline: Annotated[

@@ -21,15 +21,16 @@ _TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)
 
 def validate_config(config: Config) -> None:
     """Raise InvalidConfig if a value is invalid. The error names the field and, for a list, the item."""
-    for index, text in enumerate(config.bootstrap_peers):
-        try:
-            parse_peer(text)
-        except DecodeError as exc:
-            raise InvalidConfig(
-                f"bootstrap_peers[{index}]: not an endpoint id, address or ticket ({exc.reason})",
-                field="bootstrap_peers",
-                index=index,
-            ) from None
+    for field in ("bootstrap_peers", "keepers"):
+        for index, text in enumerate(getattr(config, field)):
+            try:
+                parse_peer(text)
+            except DecodeError as exc:
+                raise InvalidConfig(
+                    f"{field}[{index}]: not an endpoint id, address or ticket ({exc.reason})",
+                    field=field,
+                    index=index,
+                ) from None
     binds = (("net.bind_v4", config.net.bind_v4, False), ("net.bind_v6", config.net.bind_v6, True))
     for field, bind, is_ipv6 in binds:
         address = bind_address(bind, field)

@@ -58,6 +58,7 @@ class TopicDiagnosis:
         unknown_guests: Callable[[], list[EndpointId]],
     ) -> None:
         context = node.context
+        self.of_enrolment: list[Finding] = []
         self._node, self._insight, self._topic, self._standing = node, insight, topic, standing
         self._around = ProbeContext(context.secret.endpoint_id, node, context.rng, context.wall_ms)
         self._unknown_guests = unknown_guests
@@ -87,7 +88,7 @@ class TopicDiagnosis:
 
     def findings(self) -> list[Finding]:
         """Return the findings, the likeliest cause first."""
-        return _merged(self._findings())
+        return _merged([*self._findings(), *self.of_enrolment])
 
     def _findings(self) -> Iterator[Finding]:
         node, topic = self._node, self._topic
@@ -185,5 +186,7 @@ def _merged(findings: Iterable[Finding]) -> list[Finding]:
     merged: dict[str, Finding] = {}
     for one in findings:
         first = merged.get(one.message)
-        merged[one.message] = replace(first, peers=first.peers + one.peers) if first else one
+        merged[one.message] = (
+            replace(first, peers=tuple(dict.fromkeys(first.peers + one.peers))) if first else one
+        )
     return list(merged.values())

@@ -71,7 +71,9 @@ class Groups(Service):
             self.former_keys = identity.former_keys(profile)
             self._is_restored = os.path.lexists(profile.path / identity.RESTORED_FILE)
 
-    async def create(self, name: str, index: tuple[str, ...] | None = None) -> Joined:
+    async def create(
+        self, name: str, index: tuple[str, ...] | None = None, *, enrols: bool = False
+    ) -> Joined:
         """Make a group and join it. Raises LimitReached or StorageError."""
         await anyio.to_thread.run_sync(_import_modules)
         from kukuri_sidecar.proto.group.group import Group
@@ -80,9 +82,10 @@ class Groups(Service):
         group = Group.create(self.context.secret, self.context.rng, self.context.wall_ms)
         topic_id = group.keys.topic_id
         self.founded[topic_id] = [encode_record(entry.record) for entry in group.log.entries]
+        enrolling = len(group.log.entries) if enrols else None
         try:
             return await self.topics.join(
-                JoinRequest(topic_id, name, (), None, None, keys=group.keys, index=index)
+                JoinRequest(topic_id, name, (), None, None, keys=group.keys, index=index, enrolling=enrolling)
             )
         finally:
             del self.founded[topic_id]

@@ -100,6 +100,7 @@ class Index:
 
     def __init__(self, disk: Disk, wall_ms: WallMs) -> None:
         self.trash = Trash(self._sql, wall_ms)
+        self.apart: set[bytes] = set()  # The topics that have no part in a shared quota.
         self._disk = disk
         self._file = SqliteFile(disk.writer, INDEX_FILE, _SCHEMA)
         self._wall_ms = wall_ms
@@ -232,6 +233,10 @@ class Index:
         status = self._value("SELECT status FROM files WHERE topic = ? AND name = ?", topic, name)
         return Status.WANTED if status == FETCHING else Status(status or 0)
 
+    def held_bytes(self) -> dict[TopicId, int]:
+        """Return the size of each topic's stored files."""
+        return dict(self._sql(f"SELECT topic, sum(size) FROM files WHERE status = {Status.HELD} GROUP BY 1"))
+
     def compare(self, topic: TopicId, stored: Mapping[bytes, int]) -> Gone:
         """Follow the names and sizes of what is ``stored`` after all; return the dropped files among them."""
         known = dict(self._sql("SELECT name, status FROM files WHERE topic = ?", topic))
@@ -251,7 +256,7 @@ class Index:
 
     def trashed(self, topic: TopicId | None) -> list[tuple[TopicId, bytes, int]]:
         """Return topic, name and size of the files in the trash of a topic or of all, oldest first."""
-        read = f"SELECT topic, files.name, size FROM {_TRASHED} WHERE ?1 IS NULL OR room = ?1"
+        read = f"SELECT topic, files.name, size FROM {_TRASHED} WHERE {'room = ?' if topic else '? IS NULL'}"
         return [
             (TopicId(one), name, size) for one, name, size in self._sql(f"{read} ORDER BY trash.rowid", topic)
         ]
@@ -324,7 +329,7 @@ class Index:
         """Drop what exceeds the quota, and want the newest dropped files again that now have room."""
         gone = self._drop(self._displaced(topic, quota, 0, None, 0) or [])
         free, spare = quota.size_bytes - sum(self._usage(topic, quota).values()), space.free - space.reserve
-        for _, _, size in self.trashed(None if quota.is_shared else topic):
+        for _, _, size in self._trash_under(topic, quota):
             free, spare = free + _cost(size, quota), spare + size
         read = (
             f"SELECT name, size FROM files WHERE status = {Status.DROPPED} AND topic = ? ORDER BY time DESC"
@@ -338,9 +343,11 @@ class Index:
 
     def _trim_begun(self, topic: TopicId, quota: Quota) -> Gone:
         """Interrupted files may together be as large as the quota. The oldest are given up first."""
-        read = f"SELECT rowid, size FROM files WHERE {_IS_BEGUN} AND (? OR topic = ?) ORDER BY time DESC"
+        read = (
+            f"SELECT topic, rowid, size FROM files WHERE {_IS_BEGUN} AND {_scope(quota)} ORDER BY time DESC"
+        )
         free, gone = quota.size_bytes, Gone()
-        for row, size in self._sql(read, quota.is_shared, topic):
+        for _, row, size in self._under(quota, self._sql(read, topic)):
             if _cost(size, quota) <= free:
                 free -= _cost(size, quota)
             else:
@@ -363,7 +370,7 @@ class Index:
         )
         lines: dict[bytes, sqlite3.Cursor] = {}
         excess = sum(used.values()) - quota.size_bytes
-        trash = self.trashed(None if quota.is_shared else topic) if max(excess, shortage) > 0 else []
+        trash = self._trash_under(topic, quota) if max(excess, shortage) > 0 else []
         for owner, name, size in trash:
             if max(excess, shortage) <= 0:
                 break
@@ -392,9 +399,15 @@ class Index:
         return gone
 
     def _usage(self, topic: TopicId, quota: Quota) -> dict[bytes, int]:
-        held = f"status = {Status.HELD} AND (? OR topic = ?)"
+        held = f"status = {Status.HELD} AND {_scope(quota)}"
         read = f"SELECT topic, sum(max(size, ?)) FROM files WHERE {held} GROUP BY 1"
-        return dict(self._sql(read, _cost(0, quota), quota.is_shared, topic))
+        return dict(self._under(quota, self._sql(read, _cost(0, quota), topic)))
+
+    def _trash_under(self, topic: TopicId, quota: Quota) -> list[tuple[TopicId, bytes, int]]:
+        return self._under(quota, self.trashed(None if quota.is_shared else topic))
+
+    def _under(self, quota: Quota, rows: list[Any]) -> list[Any]:
+        return [row for row in rows if row[0] not in self.apart] if quota.is_shared else rows
 
     # --- statements ----------------------------------------------------------------------------------------
 
@@ -551,6 +564,11 @@ def cached_bytes(sql: sqlite3.Connection) -> dict[TopicId, int]:
     size = f"total(size * (status = {Status.HELD} AND length(name) = {NAME_BYTES}))"
     rows = sql.execute(f"SELECT topic, {size} FROM files GROUP BY 1")
     return {TopicId(topic): int(total) for topic, total in rows}
+
+
+def _scope(quota: Quota) -> str:
+    """Return a condition that takes a topic. With an OR in it, SQLite would read the files of all topics."""
+    return "? NOT NULL" if quota.is_shared else "topic = ?"
 
 
 def _cost(size: int, quota: Quota) -> int:

@@ -102,7 +102,7 @@ class Rooms:
         shared, own = self._owner.keeper_bytes, topic.settings.mirror_bytes
         if shared is not None or own is not None:
             room = self._room(topic)
-            room.limit(Quota(own or 0, False) if shared is None else Quota(shared, True))
+            room.limit(Quota(shared or 0, True) if own is None else Quota(own, False))
             for peer in topic.join.neighbors:
                 room.neighbor_up(peer)
         joined = self._owner.joined.values()

@@ -15,6 +15,7 @@ from kukuri_sidecar.common_types import Standing
 from kukuri_sidecar.errors import DecodeError, InvalidConfig, LimitReached, SidecarError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
+from kukuri_sidecar.node.servers.enrolled import Enrolled, Terms
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import (
     GroupInvitation,
@@ -161,6 +162,7 @@ class Keeper:
             )
         self._node = node
         self._say = say
+        self._enrolled: Enrolled | None = None
         self._overrides = overrides
         self._joined: dict[TopicId, list[KeptTopic]] = {}
         self._labels: dict[TopicId, str] = {}  # A joined topic's line may have moved since.
@@ -168,6 +170,21 @@ class Keeper:
         node.room_files.keeper_bytes = files_bytes
         node.disk.writer.serve_keeper()
         node.topics.parts[Place.WATCHING] = partial(_StandingWatch, tell=self._tell_standing)
+
+    async def start(self, topics: Sequence[KeptTopic], terms: Terms) -> list[str]:
+        """Do the first ``keep``, and serve the enrolled groups. Raises StorageError or InvalidConfig."""
+        if profile := self._node.profile:
+            self._enrolled = Enrolled(self._node, profile.path, terms)
+            await self._enrolled.load()
+        problems = await self.keep(topics)
+        if problems and not (self.topic_ids or terms.is_open or self.enrolled_count):
+            raise InvalidConfig(problems[0])
+        return problems + (await self._enrolled.resume() if self._enrolled else [])
+
+    @property
+    def enrolled_count(self) -> int:
+        """The number of enrolled groups, which ``topic_ids`` leaves out."""
+        return len(self._enrolled.rows) if self._enrolled else 0
 
     @property
     def topic_ids(self) -> list[TopicId]:
@@ -196,6 +213,8 @@ class Keeper:
                 continue
             request = self._request(topic)
             try:
+                if self._enrolled:
+                    await self._enrolled.hand_over(topic.topic_id)
                 await self._node.topics.join(request)
             except LimitReached:
                 most = self._node.context.config.limits.topics

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 
 from kukuri_sidecar.errors import InvalidConfig
@@ -15,6 +16,7 @@ from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.blobs.blobs import FOLDER
 from kukuri_sidecar.node.blobs.store import Store
 from kukuri_sidecar.node.disk import Disk
+from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.room_files.constants import INDEX_FILE, SEALED_FOLDER
 from kukuri_sidecar.node.room_files.index import Index, cached_bytes
@@ -55,6 +57,13 @@ def measure(folder: Path) -> tuple[dict[TopicId, Sizes], bool]:
     for topic_id, sizes in rooms.items():
         sizes.files_bytes += bytes_at(sealed_folder(folder / SEALED_FOLDER, topic_id))
     return dict(rooms), is_whole
+
+
+def is_stored(folder: Path, topic_id: TopicId) -> bool:
+    """Return whether a topic has a log, a history or a state, without listing the folder."""
+    names = product(("history", "state"), ("", ".public", ".private", ".keeper"), ("sqlite", "sqlite2"))
+    files = [log_name(topic_id), *(f"{kind}-{topic_id.hex()}{access}.{end}" for kind, access, end in names)]
+    return any((folder / name).exists() for name in files)
 
 
 def delete(folder: Path, topic_id: TopicId) -> None:

@@ -102,6 +102,7 @@ class RememberedTopic(Entry, frozen=True):
     expected_ms: int | msgspec.UnsetType = msgspec.UNSET
     is_left: bool | msgspec.UnsetType = msgspec.UNSET  # The next start finishes the leave.
     lineup: Lineup | msgspec.UnsetType = msgspec.UNSET
+    enrolling: int | msgspec.UnsetType = msgspec.UNSET
     account: str | msgspec.UnsetType = msgspec.UNSET
     sealed_keys_b64: tuple[bytes, ...] | msgspec.UnsetType = msgspec.UNSET
 
@@ -131,6 +132,7 @@ class RememberedTopic(Entry, frozen=True):
             joined_at_ms=settings.joined_at_ms or msgspec.UNSET,
             expected_ms=topic.expected_ms // EXPECTED_STEP_MS * EXPECTED_STEP_MS or msgspec.UNSET,
             lineup=topic.lineup or msgspec.UNSET,
+            enrolling=settings.enrolling or msgspec.UNSET,
             account=settings.account or msgspec.UNSET,
             sealed_keys_b64=settings.sealed_keys or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
@@ -165,6 +167,7 @@ class RememberedTopic(Entry, frozen=True):
             free_files=self.free_files or False,
             index=self.index or (),
             joined_at_ms=self.joined_at_ms or None,
+            enrolling=self.enrolling or None,
             account=self.account or None,
             sealed_keys=self.sealed_keys_b64 or (),
         )

@@ -48,6 +48,7 @@ class TopicSettings(Struct, frozen=True):
     free_files: FreeFiles = False
     joined_at_ms: int | None = None  # None if a release that did not note the time has joined the topic.
     index: tuple[str, ...] = ()  # The fields of messages that this node indexes, once it has a history.
+    enrolling: int | None = None  # While a group wants a keeper: the size of its log when that began.
     account: str | None = None  # Only the home of an account has it: this device's ledger, in base64.
     sealed_keys: tuple[bytes, ...] = ()  # Of a group: the id of a home, and a key that its secret opens.
 
@@ -87,6 +88,7 @@ class JoinRequest(Struct, frozen=True):
     state_bytes: int | None = None  # 0 asks for shared state without naming a limit.
     mirror_bytes: int | None = None
     free_files: FreeFiles | None = None
+    enrolling: int | None = None
     invited: TopicSettings | None = None
     access: Access | None = None  # What the host expects.
     index: tuple[str, ...] | None = None
@@ -102,6 +104,7 @@ _OPTIONS = (
     "rendezvous",
     "allow_unsigned",
     "author_per_s",
+    "enrolling",
     "mirror_bytes",
     "free_files",
     "index",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Literal
 
 from msgspec import Struct, field
@@ -114,6 +114,7 @@ class Log:
         self.sent: dict[Grant, set[bytes]] = {}
         self.owner: Grant | None = None
         self.spent: Counter[tuple[bytes, bool]] = Counter()  # By person and whether as an admin.
+        self.may_grow: Callable[[], bool] = lambda: True  # A keeper bounds the logs of strangers.
 
     def add(self, content: bytes, *, is_trusted: bool = False, carrier: bytes | None = None) -> Entry | None:
         """Store a record; return None if its past is unknown or its signer's quota is spent.
@@ -127,6 +128,8 @@ class Log:
             return self.by_id[name]
         record = decode_record(content)
         if not all(parent in self.by_id for parent in record.parents):
+            return None
+        if carrier and not self.may_grow():
             return None
         if signer := self.grants.get(record.by):
             if not (is_trusted or self._is_authentic(record, signer)):

@@ -80,6 +80,7 @@ _LATE = {
     "group.members": "groups",
     "group.remove": "groups",
     "group.confirm": "groups",
+    "group.enrol": "groups",
     "group.set_role": "groups",
     "group.invitations": "groups",
     "group.withdraw": "groups",

@@ -23,6 +23,7 @@ from kukuri_sidecar.common_types import (
 )
 from kukuri_sidecar.errors import (
     OUTSIDE_GROUP,
+    InvalidConfig,
     ModeMismatch,
     NotPermitted,
     StorageError,
@@ -54,6 +55,7 @@ class GroupCreateParams(Params):
         Meta(min_length=1, max_length=256, description="A label, which invitations carry. It is no secret."),
     ]
     index: IndexParam = None
+    keeper: Annotated[bool, Meta(description="false: do not offer it to the configured `keepers`.")] = True
 
 
 class GroupCreateResult(Result):
@@ -232,7 +234,10 @@ async def group_create(call: Call, params: GroupCreateParams) -> GroupCreateResu
     with its id to add `presence` or other options, and `topic.invite` to invite.
     """
     node = call.server.node
-    joined = await node.groups.create(params.name, read_index(params.index))
+    enrols = params.keeper and bool(node.enrolment.keepers)
+    joined = await node.groups.create(params.name, read_index(params.index), enrols=enrols)
+    if enrols:
+        node.enrolment.applicant.wake()
     topic_id, unsaved = (
         joined.settings.topic_id,
         joined.unsaved if node.autosave else "this node has no profile",
@@ -334,6 +339,24 @@ async def group_confirm(call: Call, params: GroupConfirmParams) -> GroupChangeRe
         return GroupChangeResult("a device of this person is still in doubt: confirm it by its own id")
     waits = "it rejoins when it is next online; a linked device must wait for the one with its person's key"
     return GroupChangeResult(waits if rest else None)
+
+
+@rpc("group.enrol", errors=(*_READ_ERRORS, *OUTSIDE_GROUP, NotPermitted, InvalidConfig))
+async def group_enrol(call: Call, params: GroupParams) -> GroupChangeResult:
+    """Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can.
+
+    It returns at once. The node goes on asking, also after a restart, until a keeper is in or an admin
+    removes one. `group.changed` reports the keeper, and `topic.diagnose` says why there is none yet.
+    """
+    membership, enrolment = _admitted(call, params), call.server.node.enrolment
+    group = membership.group
+    if not (group.own and group.roster.office_of(group.own.person)):
+        raise NotPermitted("only an admin can add a keeper: ask the owner for that role", needs="admin")
+    if not enrolment.keepers:
+        raise InvalidConfig("keepers: none is configured: add a keeper's ticket", field="keepers")
+    await enrolment.applicant.enrol(membership)
+    unsaved = membership.topic.unsaved
+    return GroupChangeResult(unsaved and f"the asking ends with this process, as {unsaved}")
 
 
 @rpc("group.set_role", errors=_WRITE_ERRORS)

@@ -98,6 +98,7 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
     node, topic_id = call.server.node, read_topic_id(params.topic_id, "topic_id")
     topic = node.topics.require(topic_id)
     await anyio.to_thread.run_sync(import_module, "kukuri_sidecar.node.diagnostics.topic_diagnosis")
+    from kukuri_sidecar.node.diagnostics.topic_advice import finding
     from kukuri_sidecar.node.diagnostics.topic_data import version_of
     from kukuri_sidecar.node.diagnostics.topic_diagnosis import TopicDiagnosis
     from kukuri_sidecar.node.diagnostics.topic_meeting import searches_of
@@ -106,7 +107,14 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
         membership = node.groups.open.get(topic_id)
         guests = membership.unknown_guests if membership else list
         diagnosis = TopicDiagnosis(node, node.insight, topic, lambda: node.groups.standing(topic_id), guests)
+        deadline = anyio.current_time() + params.timeout_ms / MS_PER_S
         await diagnosis.probe(params.timeout_ms / MS_PER_S)
+        if membership and node.enrolment.keepers:
+            troubles = await node.enrolment.applicant.troubles(membership, deadline)
+            diagnosis.of_enrolment = [
+                finding("keeper_unreachable" if answer == "away" else "keeper_full", [keeper])
+                for keeper, answer in troubles.items()
+            ]
     if call.server.node.topics.find(topic_id) is not topic:
         raise UnknownTopic("this topic was left during the diagnosis")
     return TopicDiagnoseResult(

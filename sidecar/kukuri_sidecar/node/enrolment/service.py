@@ -1,0 +1,122 @@
+"""Carries the requests of enrolment. It imports the implementation on first use."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Protocol
+
+import anyio
+from anyio.abc import TaskStatus
+
+from kukuri_sidecar.net.quic import ConnectionLost
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.direct.carrier import Carrier
+from kukuri_sidecar.node.groups.service import Groups
+from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.node.service import REACHES_MORE, NetworkChange
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ticket import parse_peer
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.enrolment.applicant import Applicant
+    from kukuri_sidecar.wire.direct import DirectMessage, DirectStatus
+
+ENROL_STREAM = TopicId(b"kukuri-sidecar/enrol/1".ljust(32, b"\0"))
+REQUEST_BYTES = 512  # Ours: an offer takes 97, and the rest is for later versions.
+KEEPERS_SHOW = (
+    "new groups and the account are offered to these keepers, which then see the members, their addresses, "
+    "and each message's author, time and size, but no content: {}"
+)
+
+
+class Desk(Protocol):
+    """A keeper's side."""
+
+    def answer(self, peer: EndpointId, payload: bytes, done: Callable[[bool], None]) -> DirectStatus | None:
+        """Answer a request, as ``Carrier.deliver`` does."""
+
+    def link_changed(self, link: Link) -> None:
+        """Handle a connection that has opened or closed."""
+
+
+class Enrolment(Carrier):
+    """Must start after the saved topics are restored."""
+
+    def __init__(self, groups: Groups) -> None:
+        super().__init__(groups.context, groups.peers, ENROL_STREAM)
+        self.desk: Desk | None = None
+        self.keepers: dict[EndpointId, PeerHint] = {}
+        self._groups = groups
+        self._applicant: Applicant | None = None
+        self._learn_keepers(groups.context.config)  # Restored groups dial them before this service starts.
+
+    @property
+    def applicant(self) -> Applicant:
+        """The app's side."""
+        if self._applicant is None:
+            from kukuri_sidecar.node.enrolment.applicant import Applicant
+
+            self._applicant = Applicant(self._groups, self.messenger, self.keepers)
+            self.start_task(self._applicant.run)
+        return self._applicant
+
+    @property
+    def max_payload_bytes(self) -> int:
+        """The size of the largest request."""
+        return REQUEST_BYTES
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Go on with the enrolments of an earlier run."""
+        async with anyio.create_task_group() as self._tasks:
+            if any(one.topic.settings.enrolling is not None for one in self._groups.open.values()):
+                self.applicant.wake()
+            task_status.started()
+            await anyio.sleep_forever()
+
+    def configure(self, config: Config) -> None:
+        """Follow ``keepers``."""
+        super().configure(config)
+        self._learn_keepers(config)
+        self._groups.changed()
+        self.network_changed(REACHES_MORE)
+
+    def network_changed(self, change: NetworkChange) -> None:
+        """Ask again at once."""
+        if self._applicant and change & REACHES_MORE:
+            self._applicant.wake()
+
+    def observable(self) -> Sequence[str]:
+        """Name the configured keepers."""
+        return [KEEPERS_SHOW.format(", ".join(one.hex() for one in self.keepers))] if self.keepers else []
+
+    def deliver(
+        self, peer: EndpointId, message: DirectMessage, done: Callable[[bool], None]
+    ) -> DirectStatus | None:
+        """The receipt is the answer, so a keeper never has to dial a caller."""
+        from kukuri_sidecar.wire.direct import DirectStatus
+
+        return self.desk.answer(peer, message.payload, done) if self.desk else DirectStatus.NOT_LISTENING
+
+    def max_frame_bytes(self, header: TopicId) -> int:
+        """Return the size above which a received frame is discarded."""
+        return self.messenger.max_frame_bytes
+
+    def linked(self, link: Link) -> None:
+        """Also tell the desk."""
+        super().linked(link)
+        if self.desk:
+            self.desk.link_changed(link)
+
+    def unlinked(self, link: Link, reason: ConnectionLost, *, was_written: bool) -> None:
+        """Also tell the desk."""
+        super().unlinked(link, reason, was_written=was_written)
+        if self.desk:
+            self.desk.link_changed(link)
+
+    def _learn_keepers(self, config: Config) -> None:
+        self.keepers.clear()
+        for hint in map(parse_peer, config.keepers):
+            if hint.endpoint_id != self.peers.own_id:
+                self.keepers[hint.endpoint_id] = hint
+                self.peers.learn(hint, "bootstrap")

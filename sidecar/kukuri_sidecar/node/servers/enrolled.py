@@ -1,0 +1,307 @@
+"""Takes the groups that apps offer to a keeper, and serves each within its quota."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from hmac import compare_digest
+from math import inf
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+import anyio
+from msgspec.structs import replace
+
+from kukuri_sidecar.errors import DecodeError, SidecarError, UnknownTopic
+from kukuri_sidecar.node.node import Node
+from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.node.room_files.space import space_at
+from kukuri_sidecar.node.servers.allowances import Allowances, network_of
+from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable, Row
+from kukuri_sidecar.node.servers.kept_rooms import is_stored
+from kukuri_sidecar.node.topics.inviting import group_request
+from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.wire.direct import DirectStatus
+from kukuri_sidecar.wire.enrolment import Request, Step, decode_request
+from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+QUOTA_BYTES = 256 << 20
+# Each kind of data has a fixed fraction of the quota, so that pictures never push out messages.
+FILES_PART, HISTORY_PART, STATE_PART, LOG_PART = 2, 4, 8, 32
+OPEN_BELOW = 0.8  # The rest of the total is for the growth of the groups that are there.
+WAIT_S = 50.0  # With the time to erase it, a group that does not admit us is gone within a minute.
+POLL_S, MEASURE_S = 2.0, 30.0
+USED_STEP_MS = 3_600_000  # A finer time of use would rewrite the table all day.
+
+_T = TypeVar("_T")
+_log = logging.getLogger(__name__)
+
+
+class Terms(NamedTuple):
+    """The operator's options. Without ``quota_bytes``, each group keeps the quota that it has."""
+
+    is_open: bool = False
+    quota_bytes: int | None = None
+    total_bytes: int | None = None
+
+
+class Enrolled:
+    """Implements ``enrolment.service.Desk``. Call ``load``, join the operator's own rooms, and ``resume``."""
+
+    def __init__(self, node: Node, folder: Path, terms: Terms) -> None:
+        self.rows: dict[TopicId, Row] = {}
+        self._node, self._folder, self._terms = node, folder, terms
+        self._table, self._thread = EnrolledTable(folder), anyio.CapacityLimiter(1)
+        self._allowances = Allowances(node.context)
+        self._deleted: set[TopicId] = set()
+        self._changing: set[TopicId] = set()  # These are being joined or erased.
+        self._files_bytes: dict[TopicId, int] = {}
+        self._has_space = False  # Also until the saved groups have their places.
+
+    async def load(self) -> None:
+        """Read the table, and answer from now on. Raises StorageError."""
+        self._deleted = {one.group_id for one in await self._call(self._table.read, "deleted")}
+        for row in await self._call(self._table.read, "kept", "waiting", "deleting"):
+            row.quota_bytes = self._terms.quota_bytes or row.quota_bytes
+            self._add(row)
+        if self.rows and self._terms.quota_bytes:
+            await self._call(self._table.update, list(self.rows.values()))
+        self._node.enrolment.desk = self
+
+    async def resume(self) -> list[str]:
+        """Serve the saved groups, and return why some are not served."""
+        problems = []
+        for row in list(self.rows.values()):
+            try:
+                await self._join(row)
+            except SidecarError as exc:
+                problems.append(f"the enrolled group {row.group_id.short()} is not served: {exc.message}")
+            if row.state == "waiting":
+                self._node.enrolment.start_task(partial(self._await_admission, row))
+        if self.rows or self._terms.is_open:
+            with _logged():
+                await self._measure()
+            self._node.enrolment.start_task(self._watch)
+        return problems
+
+    async def hand_over(self, group_id: TopicId) -> None:
+        """Make a group one of the operator's own rooms, with its data. Raises StorageError."""
+        while group_id in self._changing:  # noqa: ASYNC110 - too rare for an event
+            await anyio.sleep(0.1)
+        if row := self.rows.get(group_id):
+            with self._change(row):
+                await self._call(self._table.move, group_id, None)
+                self._forget(row)
+                with suppress(UnknownTopic):
+                    await self._node.topics.release(group_id)
+
+    # --- callers -------------------------------------------------------------------------------------------
+
+    def answer(self, peer: EndpointId, payload: bytes, done: Callable[[bool], None]) -> DirectStatus | None:
+        """Answer a request, as ``Carrier.deliver`` does."""
+        try:
+            request = decode_request(payload)
+        except DecodeError:
+            return DirectStatus.NOT_LISTENING
+        if request.step is Step.CHECK:
+            return self._check(peer, request.group_id)
+
+        async def consider() -> None:
+            is_taken = False
+            with _logged():
+                is_taken = await self._consider(peer, request)
+            done(is_taken)
+
+        self._node.enrolment.start_task(consider)
+        return None
+
+    def link_changed(self, link: Link) -> None:
+        """Bound a network's peers. The pool's bound spares members, which here anybody can become."""
+        current = self._node.peers.links.get(link.peer) if self.rows or self._terms.is_open else None
+        network = network_of(current.connection) if current else None
+        if not self._allowances.takes_peer(link.peer, network) and current:
+            current.connection.close(0, "too many peers")
+
+    def _check(self, peer: EndpointId, group_id: TopicId) -> DirectStatus:
+        row = self.rows.get(group_id)
+        if not self._serves(peer, group_id) or (row and row.state != "kept"):
+            return DirectStatus.NOT_LISTENING
+        return DirectStatus.BUSY if row and self._is_full(row) else DirectStatus.DELIVERED
+
+    def _serves(self, peer: EndpointId, group_id: TopicId) -> bool:
+        membership = self._node.groups.open.get(group_id)
+        return membership is not None and membership.group.is_in and peer in membership.group.roster.active
+
+    async def _consider(self, peer: EndpointId, request: Request) -> bool:
+        node, group_id = self._node, request.group_id
+        has_data = await self._call(is_stored, self._folder, group_id)
+        if group_id in self._changing:
+            return False
+        if row := self.rows.get(group_id):
+            return request.step is Step.ASK or await self._renew(row, request)
+        # A quota or an expiry would delete the data of a room that is, or was, in the operator's file.
+        if has_data or node.topics.find(group_id):
+            return self._serves(peer, group_id)
+        connection = node.peers.connection(peer)
+        if not (self._terms.is_open and self._has_space and connection) or group_id in self._deleted:
+            return False
+        has_place = len(node.history.open) + len(self._changing) < node.context.config.limits.topics
+        if not (has_place and self._allowances.takes_group(peer, network := network_of(connection))):
+            return False
+        if request.step is Step.OFFER:
+            quota_bytes, now_ms = self._terms.quota_bytes or QUOTA_BYTES, node.context.wall_ms()
+            self._add(row := Row(group_id, request.access_key, peer, network, quota_bytes, now_ms, "waiting"))
+            try:
+                with self._change(row):
+                    await self._call(self._table.add, row)
+                    await self._join(row, request.seed)
+            finally:
+                node.enrolment.start_task(partial(self._await_admission, row))
+        return True
+
+    async def _renew(self, row: Row, offer: Request) -> bool:
+        """Try a further invitation while we are not in the group. Nothing that is saved changes."""
+        membership = self._node.groups.open.get(row.group_id)
+        if not (membership and compare_digest(offer.access_key, row.access_key)):
+            return False
+        if not membership.group.is_in and membership.group.keys.ticket != offer.seed:
+            with self._change(row):
+                await self._join(row, offer.seed)
+        return True
+
+    # --- groups --------------------------------------------------------------------------------------------
+
+    async def _join(self, row: Row, seed: bytes = b"") -> None:
+        node, secret = self._node, row.group_id + row.access_key
+        keys = GroupKeys(secret, is_keeper=True, ticket=seed, nonce=os.urandom(NONCE_BYTES))
+        request = replace(
+            group_request(keys, None, [], (), node.context.config),
+            history={"forever": True, "max_bytes": row.quota_bytes // HISTORY_PART},
+            state_bytes=row.quota_bytes // STATE_PART,
+            mirror_bytes=0 if node.room_files.keeper_bytes == 0 else row.quota_bytes // FILES_PART,
+            is_passive=True,
+        )
+        await node.topics.join(request, partial(self._bound_log, row))
+
+    def _bound_log(self, row: Row, topic: Topic) -> None:
+        """A keeper that takes no more records would miss removals, so it stops serving the group."""
+        log = self._node.groups.open[row.group_id].group.log
+
+        async def pause() -> None:
+            with _logged():
+                await self._node.topics.leave(row.group_id, forget=False)
+
+        def may_grow() -> bool:
+            if is_full := log.spent.total() >= row.quota_bytes // LOG_PART:
+                log.may_grow = lambda: False
+                _log.warning("the log of group %s is full, so it is not served", row.group_id.short())
+                self._node.enrolment.start_task(pause)
+            return not is_full
+
+        log.may_grow = may_grow
+        may_grow()
+
+    def _is_full(self, row: Row) -> bool:
+        node, group_id = self._node, row.group_id
+        history, state = node.history.open.get(group_id), node.shared_states.open.get(group_id)
+        return (
+            not (history and state and node.groups.open[group_id].topic.is_open)
+            or history.store.size_bytes >= history.store.limits.permanent_bytes
+            or state.is_full
+            or self._files_bytes.get(group_id, 0) >= 0.9 * row.quota_bytes / FILES_PART
+        )
+
+    async def _await_admission(self, row: Row) -> None:
+        membership = self._node.groups.open.get(row.group_id)
+        with anyio.move_on_after(WAIT_S):
+            while membership and not membership.group.is_in and self.rows.get(row.group_id) is row:
+                await membership.changed.wait()
+                await anyio.sleep(0.01)  # The event stays set once the group is released.
+        while self.rows.get(row.group_id) is row:
+            with _logged():
+                if membership and membership.group.is_in:
+                    await membership.commit()
+                    await self._call(self._table.move, row.group_id, "kept")
+                    self._allowances.count(row, -1)
+                    row.state = "kept"
+                    self._allowances.count(row, 1)
+                    _log.info("group %s has enrolled", row.group_id.short())
+                    return
+                await self._erase(row, is_refused=False)
+            await anyio.sleep(POLL_S)
+
+    async def _erase(self, row: Row, *, is_refused: bool) -> None:
+        if row.group_id in self._changing:  # Both callers come again.
+            return
+        with self._change(row):
+            with suppress(UnknownTopic):
+                await self._node.topics.leave(row.group_id)
+            await self._call(self._table.move, row.group_id, "deleted" if is_refused else None)
+            self._forget(row)
+            if is_refused:
+                self._deleted.add(row.group_id)
+
+    async def _watch(self) -> None:
+        while True:
+            for _ in range(int(MEASURE_S / POLL_S)):
+                await anyio.sleep(POLL_S)
+                with _logged():
+                    for doomed in await self._call(self._table.read, "deleting"):
+                        if row := self.rows.get(doomed.group_id):
+                            await self._erase(row, is_refused=True)
+            with _logged():
+                await self._measure()
+
+    async def _measure(self) -> None:
+        """Add up what the groups take, and save when they were used."""
+        node, index = self._node, self._node.room_files.rooms.index
+        self._files_bytes = await index.run(index.held_bytes)
+        size, used, now_ms = 0, [], node.context.wall_ms()
+        for group_id, row in self.rows.items():
+            if membership := node.groups.open.get(group_id):
+                copies = node.history.open.get(group_id), node.shared_states.open.get(group_id)
+                size += sum(one.store.size_bytes for one in copies if one)
+                size += membership.group.log.spent.total() + self._files_bytes.get(group_id, 0)
+                used_ms = now_ms if membership.topic.join.neighbors else membership.topic.expected_ms
+                if used_ms >= row.used_ms + USED_STEP_MS:
+                    row.used_ms = used_ms
+                    used.append(row)
+        space, had_space = await self._call(space_at, self._folder, size), self._has_space
+        self._has_space = size < OPEN_BELOW * min(self._terms.total_bytes or inf, space.free - space.reserve)
+        if had_space and not self._has_space:
+            _log.warning("no new groups are taken, as 80 % of --total or of the disk is used")
+        if used:
+            await self._call(self._table.update, used)
+
+    def _add(self, row: Row) -> None:
+        self.rows[row.group_id] = row
+        self._allowances.count(row, 1)
+        self._node.room_files.rooms.index.apart.add(row.group_id)
+
+    def _forget(self, row: Row) -> None:
+        del self.rows[row.group_id]
+        self._allowances.count(row, -1)
+        self._node.room_files.rooms.index.apart.discard(row.group_id)
+
+    @contextmanager
+    def _change(self, row: Row) -> Iterator[None]:
+        self._changing.add(row.group_id)
+        try:
+            yield
+        finally:
+            self._changing.discard(row.group_id)
+
+    async def _call(self, job: Callable[..., _T], *arguments: object) -> _T:
+        return await anyio.to_thread.run_sync(job, *arguments, limiter=self._thread)
+
+
+@contextmanager
+def _logged() -> Iterator[None]:
+    try:
+        yield
+    except SidecarError as exc:
+        _log.warning("enrolment: %s", exc.message)
