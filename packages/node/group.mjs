@@ -111,6 +111,10 @@ export class Group {
     return this.#change("group.confirm", { endpoint_id: id });
   }
 
+  enrol() {
+    return this.#call("group.enrol", {});
+  }
+
   revert(id) {
     return this.#call("group.revert", { endpoint_id: id });
   }

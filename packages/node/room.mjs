@@ -470,6 +470,10 @@ export class Room {
     return this.#group.confirm(id);
   }
 
+  enrol() {
+    return this.#group.enrol();
+  }
+
   revert(id) {
     return this.#group.revert(id);
   }

@@ -5,8 +5,9 @@ import { warnOfLosses } from "./payload.mjs";
 import { stateParams } from "./state.mjs";
 import { checkOptions, warnOnce } from "./warnings.mjs";
 
-/** @import { JoinOptions, Room } from "./rooms.d.cts" */
+/** @import { CreateOptions, JoinOptions, Room } from "./rooms.d.cts" */
 /** @typedef {"join" | "create" | "remembered"} Call */
+/** @typedef {JoinOptions & CreateOptions} Options */
 
 export const MIN_PIECE_LENGTH = 20; // Ours: few words of a name are as long, and mail wraps at about 70.
 const PUBLIC = "join was given no invitation, so it has entered a public room of that name: pass invitationOnly: true to refuse such text, or false if you mean it";
@@ -15,7 +16,7 @@ const ALL = ["join", "create", "remembered"];
 
 /**
  * The calls that take each option, and the params of `topic.join` for its value. A later row overrides an earlier one.
- * @type {Record<keyof JoinOptions, { calls: Call[], params?: (value: any) => object }>}
+ * @type {Record<keyof Options, { calls: Call[], params?: (value: any) => object }>}
  */
 const OPTIONS = {
   invitationOnly: { calls: ["join"] },
@@ -29,17 +30,18 @@ const OPTIONS = {
   freeFiles: { calls: ALL, params: (free_files) => (free_files === null ? {} : { free_files }) },
   index: { calls: ALL, params: (index) => index && { index } },
   me: { calls: ALL, params: (state) => ({ presence: { state } }) },
+  keeper: { calls: ["create"] },
   schema: { calls: ALL },
   names: { calls: ALL },
   params: { calls: ALL, params: (params) => params },
 };
 
 /** @param {Call} call */
-export const optionsOf = (call) => /** @type {(keyof JoinOptions)[]} */ (Object.keys(OPTIONS)).filter((name) => OPTIONS[name].calls.includes(call));
+export const optionsOf = (call) => /** @type {(keyof Options)[]} */ (Object.keys(OPTIONS)).filter((name) => OPTIONS[name].calls.includes(call));
 
 /**
  * Returns the params that do not name the topic.
- * @param {Call} call @param {JoinOptions} options
+ * @param {Call} call @param {Options} options
  */
 export function paramsOf(call, options) {
   const names = optionsOf(call);

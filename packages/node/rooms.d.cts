@@ -77,8 +77,11 @@ export interface RoomMember {
   person?: string;
 }
 
-export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember">;
-export type RememberedOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<CreateOptions<Data, Value, DataIn, ValueIn>, "peers">;
+export type CreateOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<JoinOptions<Data, Value, DataIn, ValueIn>, "invitationOnly" | "password" | "key" | "remember"> & {
+  /** `false` does not offer the group to the `keepers` of the configuration. */
+  keeper?: boolean;
+};
+export type RememberedOptions<Data = any, Value = any, DataIn = any, ValueIn = any> = Omit<CreateOptions<Data, Value, DataIn, ValueIn>, "peers" | "keeper">;
 
 /** `waiting`: no member has let this node in yet. `expired`, `used`, `withdrawn`: its invitation was refused for that reason. `full`: the group is full. */
 export type RoomStanding = "waiting" | "active" | "removed" | "expired" | "used" | "withdrawn" | "full" | "in_doubt";
@@ -596,6 +599,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   remove(id: string, options?: { deviceOnly?: boolean }): Promise<{ note: string | null }>;
   /** Brings back one of `inDoubt`. `note` is a warning in English. */
   confirm(id: string): Promise<{ note: string | null }>;
+  /** Gets this group one of the configuration's `keepers`. It returns at once, and `keepers` changes later. */
+  enrol(): Promise<{ note: string | null }>;
   /** Writes back the values that late writes of `id` have replaced or deleted. */
   revert(id: string): Promise<{ restored: number; skipped: number }>;
   /** Only the owner can. `id` is that of a person or of one of its devices. */

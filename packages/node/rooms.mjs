@@ -83,7 +83,10 @@ export class Rooms {
     const local = localOptions(options);
     return await this.#inTurn(async () => {
       this.#requireOpen();
-      const { topic_id } = await this.call("group.create", { name: this.#host.tidyName(name).name }).catch(explainGroups);
+      const create = (more) => this.call("group.create", { name: this.#host.tidyName(name).name, ...more });
+      const { topic_id } = await create(options.keeper === undefined ? {} : { keeper: options.keeper })
+        .catch((error) => (isUnknown(error, "keeper") ? create({}) : Promise.reject(error))) // An older sidecar enrols nothing.
+        .catch(explainGroups);
       return await this.#enter({ ...params, topic_id }, local).catch(async (error) => {
         // A refused option must not leave behind a group that nobody has seen. If this fails too, `remembered` has it.
         if (!this.#host.isDeath(error) && !this.#joined.has(topic_id)) await this.call("topic.leave", { topic_id }).catch(() => {});

@@ -16,6 +16,7 @@ from kukuri_sidecar.wire import bencode, hpke
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
+from kukuri_sidecar.wire.enrolment import decode_request as decode_enrolment
 from kukuri_sidecar.wire.history import decode_history
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.mutable_item import MutableItem
@@ -103,6 +104,7 @@ PARSERS: dict[str, Target] = {
         **{name: _decoder(decode) for name, decode in BYTES.items()},
         **{f"text_{name}": _text_decoder(decode) for name, decode in TEXT.items()},
         "delivery": _decoder(decode_delivery),
+        "enrolment": _decoder(decode_enrolment),
         "direct": _decoder(decode_direct),
         "requests": _decoder(decode_note),
         "history": _decoder(decode_history),

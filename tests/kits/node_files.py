@@ -15,7 +15,7 @@ from peers.launcher import ROOT
 LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
-    *("inspector_page", "notifications", "timeline"),
+    *("enrolment", "inspector_page", "notifications", "timeline"),
 }
 # These fork their sidecars, and run once more with the frozen program among the long tests.
 FORKED = {

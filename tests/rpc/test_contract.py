@@ -131,6 +131,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("group.export", {"topic_id": GROUP}),
     ("group.send_private", {"topic_id": GROUP, "person": PEER, "payload_b64": "aGk="}),
     ("group.replaced", {"topic_id": GROUP}),
+    ("group.enrol", {"topic_id": GROUP}),
     ("group.revert", {"topic_id": GROUP, "endpoint_id": PEER}),
     ("account.create", {}),
     ("account.get", {}),
@@ -149,6 +150,7 @@ SCENARIO: list[tuple[str, Json]] = [
 ]
 # These need another peer, or a message's id.
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond", "topic.retract"}
+FAILS |= {"group.enrol"}
 FAILS |= {"blob.write", "group.revert", "group.send_private", "profile.backup", "profile.restore"}
 FAILS |= {"topic.request", "topic.send", "group.withdraw", "group.set_role", "group.remove", "group.confirm"}
 FAILS |= {"topic.edit", "topic.react", "account.join", "account.unlock", "account.remove", "account.fetch"}

@@ -138,6 +138,9 @@ async fn invite(kukuri: &Kukuri, scope: &Scope, limit: Duration, params: Value) 
 
 /// The method, and any other whose work its params ask for.
 fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
+    if method == "config.set" && params["patch"].get("keepers").is_some() {
+        return vec![method, "config.set keepers"]; // No permission has this name.
+    }
     let removes_blobs = method == "topic.leave" && params["remove_blobs"].as_bool() == Some(true);
     if removes_blobs { vec![method, "blob.clear"] } else { vec![method] }
 }
@@ -193,6 +196,12 @@ pub(crate) fn start(kukuri: Managed<'_, Kukuri>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn managing_does_not_cover_keepers() {
+        assert_eq!(needed_methods("config.set", &json!({ "patch": { "keepers": null } })).len(), 2);
+        assert_eq!(needed_methods("config.set", &json!({ "patch": { "offline": true } })), ["config.set"]);
+    }
 
     #[test]
     fn leaving_removes_files_only_with_their_permission() {

@@ -53,6 +53,7 @@ export class Permissions {
     if (method === INVITE) return await this.#invite(call, params);
     this.#require(method);
     if (method === "topic.leave" && params.remove_blobs) this.#require("blob.clear");
+    if (method === "config.set" && params.patch?.keepers !== undefined) throw failure("not_allowed", "no page may set keepers");
     if (!method.startsWith("blob.") && method !== "profile.backup") return await call(method, params);
     const hasPath = (params.path ?? null) !== null;
     const path = hasPath ? await this.#granted(params.path) : undefined;

@@ -114,7 +114,7 @@ json_values = st.recursive(
 
 def _good_values(annotation: Any) -> st.SearchStrategy[Any]:
     """Draw values from a field's range, including its limits."""
-    if annotation is FIELDS["bootstrap_peers"]:
+    if annotation in (FIELDS["bootstrap_peers"], FIELDS["keepers"]):
         return st.lists(st.just(PEER) | st.text(max_size=3), max_size=2)
     base, meta = get_args(annotation)[:2] if get_origin(annotation) is Annotated else (annotation, None)
     if base is bool:
@@ -307,7 +307,11 @@ def test_a_number_is_refused_just_outside_its_bounds(field: str, value: int, is_
 
 @pytest.mark.parametrize(
     ("field", "item", "most"),
-    [("bootstrap_peers", PEER, MAX_BOOTSTRAP_PEERS), ("net.advertise", "1.2.3.4:5", 8)],
+    [
+        ("bootstrap_peers", PEER, MAX_BOOTSTRAP_PEERS),
+        ("keepers", PEER, 16),
+        ("net.advertise", "1.2.3.4:5", 8),
+    ],
 )
 def test_a_list_has_a_most(field: str, item: str, most: int) -> None:
     for count in (most - 1, most):
@@ -367,7 +371,9 @@ def test_variables_become_a_layer() -> None:
     }
 
 
-@pytest.mark.parametrize("text", ["", "x", "5.0", "0x5", "+5", "٥", "0", "2049", "9" * 19, "9" * 5000, "null"])
+@pytest.mark.parametrize(
+    "text", ["", "x", "5.0", "0x5", "+5", "٥", "0", "2049", "9" * 19, "9" * 5000, "null"]
+)
 def test_a_value_that_does_not_parse_names_what_is_allowed(text: str) -> None:
     layer = from_environment({"KUKURI_SIDECAR_MAX_PEERS": text}).values
     assert _refusal(layer, "env").message == "max_peers: a whole number from 1 to 2048 expected (env)"

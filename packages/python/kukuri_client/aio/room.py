@@ -448,6 +448,10 @@ class AsyncRoom(RoomBase):
         """Bring back one of ``in_doubt``. Return a warning in English, or None."""
         return await self._node._run(self._state.group.confirm(whom))
 
+    async def enrol(self) -> str | None:
+        """Get this group one of the configuration's ``keepers``, later. Return a warning, or None."""
+        return await self._node._run(self._state.group.enrol())
+
     async def revert(self, whom: str) -> tuple[int, int]:
         """Write back the values that late writes have replaced. Return the numbers restored and skipped."""
         return await self._node._run(self._state.group.revert(whom))

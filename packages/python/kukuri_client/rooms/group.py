@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, is_unknown
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.session import TIMEOUT_S, Json
 
@@ -196,6 +196,10 @@ class Group:
         """Bring back one of ``in_doubt``. Return a warning in English, or None."""
         return (yield from self._change("group.confirm", endpoint_id=whom)).get("note")
 
+    def enrol(self) -> Steps[str | None]:
+        """Ask for one of the configured keepers. Return a warning in English, or None."""
+        return (yield from self._change("group.enrol")).get("note")
+
     def revert(self, whom: str) -> Steps[tuple[int, int]]:
         """Write back the values that late writes have replaced. Return the numbers restored and skipped."""
         told = yield from self._change("group.revert", endpoint_id=whom)
@@ -240,9 +244,15 @@ class Group:
             self._room.regroup(before)
 
 
-def create_group(name: str) -> Steps[str]:
+def create_group(name: str, *, keeper: bool) -> Steps[str]:
     """Make a group, and return its topic id."""
     with _needs_groups():
+        if keeper is not True:
+            try:
+                return str((yield Call("group.create", {"name": name, "keeper": keeper}))["topic_id"])
+            except RpcError as error:
+                if not is_unknown(error, "keeper"):  # An older sidecar enrols nothing.
+                    raise
         return str((yield Call("group.create", {"name": name}))["topic_id"])
 
 

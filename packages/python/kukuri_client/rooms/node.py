@@ -20,6 +20,7 @@ from kukuri_client.rooms.loops import Cursor, Loop
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import (
     CreateOptions,
+    EntryOptions,
     JoinOptions,
     RememberedOptions,
     create_params,
@@ -148,7 +149,7 @@ class NodeState:
         """Make a group."""
 
         def work(params: Json) -> Steps[RoomState]:
-            topic_id = yield from create_group(tidy_name(name)[0])
+            topic_id = yield from create_group(tidy_name(name)[0], keeper=options.get("keeper", True))
             try:
                 return (yield from self._enter({**params, "topic_id": topic_id}, options))
             except (RpcError, TypeError, ValueError):
@@ -255,7 +256,7 @@ class NodeState:
         yield from self.settle(room)
         yield from self._turn.take(work())
 
-    def _enter(self, params: Json, options: CreateOptions, *, is_own: bool = True) -> Steps[RoomState]:
+    def _enter(self, params: Json, options: EntryOptions, *, is_own: bool = True) -> Steps[RoomState]:
         run = yield from self._restore()
         # Only the answer tells whether the room was joined before, so the name must replace no cursor.
         self._joins += 1

@@ -57,14 +57,21 @@ class RememberedOptions(TypedDict, total=False):
     """Further params of ``topic.join``."""
 
 
-class CreateOptions(RememberedOptions, total=False):
-    """The keyword arguments of ``create``, which ``join`` takes too."""
+class EntryOptions(RememberedOptions, total=False):
+    """The keyword arguments that ``create`` and ``join`` share."""
 
     peers: Sequence[str]
     """Tickets or addresses of members to dial."""
 
 
-class JoinOptions(CreateOptions, total=False):
+class CreateOptions(EntryOptions, total=False):
+    """The keyword arguments of ``create``."""
+
+    keeper: bool
+    """``False`` does not offer the group to the ``keepers`` of the configuration."""
+
+
+class JoinOptions(EntryOptions, total=False):
     """The keyword arguments of ``join``."""
 
     invitation_only: bool
@@ -118,7 +125,7 @@ def create_params(options: CreateOptions) -> Json:
     return {"bootstrap": options.get("peers", []), **settings(options), "access": "private"}
 
 
-def settings(options: CreateOptions) -> Json:
+def settings(options: EntryOptions) -> Json:
     """Return the params that do not name the topic."""
     params: Json = {"mode": "signed", "presence": {"state": dict(options["me"])} if "me" in options else {}}
     require_json(params["presence"].get("state"), "me")

@@ -20,7 +20,7 @@ from kukuri_client.rooms.joins import Joins
 from kukuri_client.rooms.json_faults import require_json
 from kukuri_client.rooms.lasting_names import LastingNames
 from kukuri_client.rooms.loops import Host, Loops
-from kukuri_client.rooms.options import CreateOptions
+from kukuri_client.rooms.options import EntryOptions
 from kukuri_client.rooms.queries import SCAN_S, explaining_older, read_counts, read_pages, require_well_formed
 from kukuri_client.rooms.reader import Reader
 from kukuri_client.rooms.requests import EVERYBODY, Requests
@@ -142,7 +142,7 @@ class RoomState:
 
         return remove
 
-    def use(self, options: CreateOptions) -> None:
+    def use(self, options: EntryOptions) -> None:
         """Take the options that the sidecar does not hear of."""
         if self.checks.use(options.get("schema") or {}):
             self.shared.reload()

@@ -16,6 +16,7 @@ _ID = "[0-9a-f]{64}"
 DATABASE = re.compile(rf"(history|state)-{_ID}(\.[a-z]+)?\.sqlite2?(\.spare)?")
 INDEX_NAME = "room-files.sqlite"
 FILE_INDEX = re.compile(re.escape(INDEX_NAME))
+ENROLLED = re.compile(r"enrolled\.sqlite")
 GROUP_LOG = re.compile(rf"group-{_ID}\.log")
 SETTINGS = re.compile(
     r"(identity|config|topics|private-topics|groups|topic-traces|peers|peer-hints|opinions|bans|records)\.json"
@@ -95,7 +96,8 @@ def stored_files(folder: Path, unreadable: dict[str, str]) -> Iterator[str]:
 
 def is_allowed(name: str) -> bool:
     """Return whether a name is that of a profile's file. Ask ``fits_system`` too before it is created."""
-    is_known = any(kind.fullmatch(name) for kind in (DATABASE, FILE_INDEX, GROUP_LOG, SETTINGS, _STORED))
+    kinds = DATABASE, ENROLLED, FILE_INDEX, GROUP_LOG, SETTINGS, _STORED
+    is_known = any(kind.fullmatch(name) for kind in kinds)
     return is_known and all(map(_is_plain, name.split("/")))
 
 

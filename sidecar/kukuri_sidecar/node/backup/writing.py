@@ -15,6 +15,7 @@ from kukuri_sidecar.node.backup.archive import MANIFEST, Member, Summary, packed
 from kukuri_sidecar.node.backup.checks import Findings
 from kukuri_sidecar.node.backup.contents import (
     DATABASE,
+    ENROLLED,
     FILE_INDEX,
     GROUP_LOG,
     NO_IDENTITY,
@@ -170,6 +171,7 @@ class _Reading:
             (self._file, partial(self._stored, unreadable)),
             (self._small, partial(names_in, self._folder, SETTINGS)),
             (self._small, partial(names_in, self._folder, GROUP_LOG)),
+            (self._database, partial(names_in, self._folder, ENROLLED)),  # It must name every log.
         ):
             for name in names():
                 if name not in unreadable:

@@ -26,6 +26,7 @@ from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 # Ours: an invitation lasts only as long as its attempt, so not even a kill leaves one open.
 ATTEMPT_S = 60.0
 ANSWER_S = 30.0  # Ours: enough to look up a keeper that has moved, and to dial it.
+DIAGNOSIS_S = 2.0  # Ours: a keeper that is away must not hold up a diagnosis for long.
 FIRST_CHECK_S, LAST_CHECK_S = 0.25, 4.0
 FIRST_RETRY_S, LAST_RETRY_S = 5.0, 900.0
 
@@ -62,11 +63,13 @@ class Applicant:
         self.wake()
 
     async def troubles(self, membership: Membership, deadline: float) -> dict[EndpointId, Answer]:
-        """Return why keepers have not taken a group, and at which connected ones it has reached its quota."""
-        topic_id, links = membership.topic.topic_id, self._groups.peers.links
+        """Return why keepers have not taken a group, and at which it has reached its quota."""
+        topic_id, peers = membership.topic.topic_id, self._groups.peers
         found = dict(self._answers.get(topic_id, {}))
-        for keeper in [one for one in membership.people.keepers if one in self._keepers and links.get(one)]:
-            wait_s = min(deadline - anyio.current_time(), patience_s(1.0, links.rtt_s(keeper)))
+        for keeper in [one for one in membership.people.keepers if one in self._keepers]:
+            wait_s = min(
+                deadline - anyio.current_time(), patience_s(DIAGNOSIS_S, peers.expected_rtt_s(keeper))
+            )
             if await self._send(keeper, Request(Step.CHECK, topic_id), wait_s) == "full":
                 found[keeper] = "full"
         return found

@@ -353,7 +353,7 @@ async def group_enrol(call: Call, params: GroupParams) -> GroupChangeResult:
     if not (group.own and group.roster.office_of(group.own.person)):
         raise NotPermitted("only an admin can add a keeper: ask the owner for that role", needs="admin")
     if not enrolment.keepers:
-        raise InvalidConfig("keepers: none is configured: add a keeper's ticket", field="keepers")
+        raise InvalidConfig("keepers: none is configured: add a keeper's ticket", field="keepers", index=None)
     await enrolment.applicant.enrol(membership)
     unsaved = membership.topic.unsaved
     return GroupChangeResult(unsaved and f"the asking ends with this process, as {unsaved}")
