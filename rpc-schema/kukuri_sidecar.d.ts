@@ -564,6 +564,8 @@ export interface Components {
 export interface Config {
   /** Peers to connect to at the start, and to ask in every topic: endpoint ids, `<id>@host:port` or tickets. Default: []. */
   bootstrap_peers?: Array<string>;
+  /** Tickets of keepers that run with `--enrol`. Each group that this node creates, and its account, gets one of them. A web page cannot set this. Default: []. */
+  keepers?: Array<string>;
   /** true: send and receive nothing, while everything local goes on working. `node.set_offline` sets this field. Default: false. */
   offline?: boolean;
   /** Use the Mainline DHT to find peers and members of topics. false: no DHT packet is sent. Default: true. */
@@ -991,6 +993,8 @@ export interface GroupCreateParams {
   name: string;
   /** Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting. Default: null. */
   index?: Array<string> | null;
+  /** false: do not offer it to the configured `keepers`. Default: true. */
+  keeper?: boolean;
 }
 
 /** Result of `group.create`. */
@@ -3608,6 +3612,8 @@ export interface Methods {
   "group.remove": { params: GroupRemoveParams; result: GroupChangeResult };
   /** Bring back somebody who is in doubt, with the same person and devices. Only an admin can. */
   "group.confirm": { params: GroupConfirmParams; result: GroupChangeResult };
+  /** Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can. */
+  "group.enrol": { params: GroupParams; result: GroupChangeResult };
   /** Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`. */
   "group.set_role": { params: GroupSetRoleParams; result: GroupChangeResult };
   /** List the invitations and links of a group, whoever has made them. */

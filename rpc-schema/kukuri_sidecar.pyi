@@ -532,6 +532,8 @@ class Config(TypedDict, total=False):
     """Configuration of the node. Every field is optional and can be changed while the node runs."""
     bootstrap_peers: list[str]
     """Peers to connect to at the start, and to ask in every topic: endpoint ids, `<id>@host:port` or tickets."""
+    keepers: list[str]
+    """Tickets of keepers that run with `--enrol`. Each group that this node creates, and its account, gets one of them. A web page cannot set this."""
     offline: bool
     """true: send and receive nothing, while everything local goes on working. `node.set_offline` sets this field."""
     enable_dht: bool
@@ -917,6 +919,8 @@ class GroupCreateParams(TypedDict, total=False):
     """A label, which invitations carry. It is no secret."""
     index: list[str] | None
     """Top-level fields of JSON messages by which `where` is to be fast. An index changes no result, stays on this node and is remembered with the topic. []: delete it. null: keep the setting."""
+    keeper: bool
+    """false: do not offer it to the configured `keepers`."""
 
 class GroupCreateResult(TypedDict, total=False):
     """Result of `group.create`."""
@@ -3416,6 +3420,11 @@ class Call(Protocol):
         """Bring back somebody who is in doubt, with the same person and devices. Only an admin can."""
     @overload
     def __call__(
+        self, method: Literal["group.enrol"], /, *, timeout_s: float = ..., **params: Unpack[GroupParams]
+    ) -> GroupChangeResult:
+        """Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can."""
+    @overload
+    def __call__(
         self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]
     ) -> GroupChangeResult:
         """Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`."""
@@ -3876,6 +3885,11 @@ class AsyncCall(Protocol):
         self, method: Literal["group.confirm"], /, *, timeout_s: float = ..., **params: Unpack[GroupConfirmParams]
     ) -> GroupChangeResult:
         """Bring back somebody who is in doubt, with the same person and devices. Only an admin can."""
+    @overload
+    async def __call__(
+        self, method: Literal["group.enrol"], /, *, timeout_s: float = ..., **params: Unpack[GroupParams]
+    ) -> GroupChangeResult:
+        """Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can."""
     @overload
     async def __call__(
         self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]

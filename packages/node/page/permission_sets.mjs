@@ -89,6 +89,7 @@ export const SETS = {
     "methods": [
       "group.confirm",
       "group.create",
+      "group.enrol",
       "group.export",
       "group.invite",
       "group.remove",

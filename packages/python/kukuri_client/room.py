@@ -450,6 +450,10 @@ class Room(RoomBase):
         """Bring back one of ``in_doubt``. Return a warning in English, or None."""
         return self._node._run(self._state.group.confirm(whom))
 
+    def enrol(self) -> str | None:
+        """Get this group one of the configuration's ``keepers``, later. Return a warning, or None."""
+        return self._node._run(self._state.group.enrol())
+
     def revert(self, whom: str) -> tuple[int, int]:
         """Write back the values that late writes have replaced. Return the numbers restored and skipped."""
         return self._node._run(self._state.group.revert(whom))
