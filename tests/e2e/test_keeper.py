@@ -177,6 +177,8 @@ async def test_a_members_profile_is_refused(line, tmp_path):
 @pytest.mark.long
 async def test_bad_options_are_refused(line):
     assert "no topic to keep" in await refusal(*line)
+    for option, size in (("--quota", (1 << 20) - 1), ("--quota", (1 << 40) + 1), ("--total", 0)):
+        assert f"{option}: " in await refusal(*line, "--enrol", option, str(size))
     line += ["--topic", "lobby"]
     assert "one IPv4" in await refusal(*line, "--bind", "127.0.0.1:0", "--bind", "127.0.0.2:0")
     assert "bind_v4" in await refusal(*line, "--bind", "127.0.0.1:65536")

@@ -59,7 +59,7 @@ OF_ONE = """
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.quic.MAX_UNREAD net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS
-    net.movable_timer.MAX_FUTILE_RINGS
+    net.movable_timer.MAX_FUTILE_RINGS node.servers.allowances.MAX_NETWORKS
     net.upnp.MAX_DEVICES net.upnp.MAX_PORTS proto.quic.address_discovery.MAX_DATAGRAMS
     net.websocket.MAX_SMALL_FRAMES node.diagnostics.checks.MAX_TOPICS_SHOWN
     node.diagnostics.probes.MAX_HOSTS proto.local.cache.MAX_PER_SENDER

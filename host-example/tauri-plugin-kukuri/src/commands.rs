@@ -52,6 +52,9 @@ pub(crate) async fn call<R: Runtime>(
             "a page restores with Kukuri.restore, which needs kukuri:restore",
         ));
     }
+    if sets_keepers(&method, &params) {
+        return Err(Error::new("not_allowed", "no page may set keepers"));
+    }
     for needed in needed_methods(&method, &params) {
         require(&scope, needed)?;
     }
@@ -136,11 +139,12 @@ async fn invite(kukuri: &Kukuri, scope: &Scope, limit: Duration, params: Value) 
     Ok(answer)
 }
 
+fn sets_keepers(method: &str, params: &Value) -> bool {
+    method == "config.set" && params["patch"].get("keepers").is_some()
+}
+
 /// The method, and any other whose work its params ask for.
 fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
-    if method == "config.set" && params["patch"].get("keepers").is_some() {
-        return vec![method, "config.set keepers"]; // No permission has this name.
-    }
     let removes_blobs = method == "topic.leave" && params["remove_blobs"].as_bool() == Some(true);
     if removes_blobs { vec![method, "blob.clear"] } else { vec![method] }
 }
@@ -199,8 +203,8 @@ mod tests {
 
     #[test]
     fn managing_does_not_cover_keepers() {
-        assert_eq!(needed_methods("config.set", &json!({ "patch": { "keepers": null } })).len(), 2);
-        assert_eq!(needed_methods("config.set", &json!({ "patch": { "offline": true } })), ["config.set"]);
+        assert!(sets_keepers("config.set", &json!({ "patch": { "keepers": null } })));
+        assert!(!sets_keepers("config.set", &json!({ "patch": { "offline": true } })));
     }
 
     #[test]

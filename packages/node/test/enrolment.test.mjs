@@ -33,7 +33,7 @@ test("one line gives groups and the account a keeper", { timeout: 180_000 }, asy
     const stop = stopping(() => (child.stdin.end(), ended));
     return { stop, ...JSON.parse((await once(createInterface(child.stdout), "line"))[0]) };
   }
-  const keeper = await startKeeper("keeper", "--enrol", "--quota", "16M");
+  const keeper = await startKeeper("keeper", "--enrol", "--quota", "1M");
 
   async function as(profile, work) {
     const plugin = kukuri({ app: "garden", network: "test", config: { keepers: [keeper.ticket] }, dataDir: at("people"), inspector: false, command, env });
@@ -51,7 +51,8 @@ test("one line gives groups and the account a keeper", { timeout: 180_000 }, asy
     const { port1, port2 } = new MessageChannel();
     t.after(() => port2.close());
     void serve(ada, port1, { permissions: ["default", "manage"] });
-    for (const keepers of [[], null]) await assert.rejects(connect(port2).call("config.set", { patch: { keepers } }), { kind: "not_allowed" });
+    const page = await connect(port2);
+    for (const keepers of [[], null]) await assert.rejects(page.call("config.set", { patch: { keepers } }), { kind: "not_allowed" });
 
     const secret = await ada.account.create();
     const diary = await ada.create("diary", { keeper: false });
@@ -76,7 +77,7 @@ test("one line gives groups and the account a keeper", { timeout: 180_000 }, asy
   await run("backup", "--data-dir", at("keeper"), at("keeper.backup"));
   assert.deepEqual(await keeper.stop(), [0, null]);
   await run("restore", at("keeper.backup"), "--data-dir", at("restored"));
-  await startKeeper("restored", "--bind", keeper.addresses[0]);
+  await startKeeper("restored", "--quota", "1T", "--bind", keeper.addresses[0]);
   await as("ada-anew", async (ada) => {
     await ada.account.join(secret);
     await until(async () => (await ada.account.get()).rooms.length === 2);
