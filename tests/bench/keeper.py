@@ -1,0 +1,235 @@
+"""One `serve keeper` process on loopback, and many users who have three enrolled groups of two each. Linux.
+
+The groups and the keeper's profile are made once, and kept in .cache/bench/.
+"""
+
+import argparse
+import asyncio
+import gc
+import json
+import os
+import shutil
+import socket
+import sqlite3
+import sys
+import tempfile
+import time
+from collections import Counter
+from contextlib import asynccontextmanager, closing
+from pathlib import Path
+from random import Random
+
+import anyio
+import msgspec
+
+from bench.keeper_users import GROUPS_PER_USER, NO_SERVERS, Founded, User, found, seed_of
+from bench.rows import Row
+from kukuri_sidecar.event_loop import make_runner
+from kukuri_sidecar.node.groups.log_file import LogFile
+from kukuri_sidecar.node.groups.names import log_name
+from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.node.storage import identity
+from kukuri_sidecar.node.storage.profile import Profile
+from peers import launcher, released
+from sim.town.system import OURS, released_program
+
+CACHE = Path(__file__).parents[2] / ".cache" / "bench"
+RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 240, 15, 20
+MESSAGES, NEW_GROUPS, NEW_USERS = 100, 20, 20
+
+
+class Keeper:
+    def __init__(self, folder):
+        self.profile, self._config = folder / "profile", folder / "config.json"
+        self._config.write_text(json.dumps(NO_SERVERS | {"log": {"level": "warning"}}))
+        self._written = Counter()
+        # The port is ours also while the keeper is down, as the users go on calling it.
+        self._holder = _bound(0)
+        self.port = self._holder.getsockname()[1]
+
+    @asynccontextmanager
+    async def running(self):
+        options = ["--data-dir", self.profile, "--config", self._config, "--bind", f"127.0.0.1:{self.port}"]
+        self._holder.close()
+        began, pipe = time.monotonic(), asyncio.subprocess.PIPE
+        self._process = process = await asyncio.create_subprocess_exec(
+            *launcher.command(), "serve", "keeper", "--enrol", "--files", "5G", *options, stdin=pipe, stdout=pipe, limit=1 << 20
+        )
+        try:
+            self.line = json.loads(await process.stdout.readline())
+            self.start_s = time.monotonic() - began
+            yield
+        finally:
+            began = time.monotonic()
+            process.stdin.close()
+            with anyio.CancelScope(shield=True):
+                self.code, self.stop_s = await process.wait(), time.monotonic() - began
+            self._holder = _bound(self.port)
+
+    @property
+    def cpu_s(self):
+        fields = Path(f"/proc/{self._process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    @property
+    def peak_mb(self):
+        status = Path(f"/proc/{self._process.pid}/status").read_text()
+        return int(status.split("VmHWM:")[1].split()[0]) * 1024 / 1e6
+
+    async def write(self, users, pause_s=0.0):
+        for user in users:
+            await user.write(user.topic_ids[0])
+            self._written[user.topic_ids[0]] += 1
+            await anyio.sleep(pause_s)
+
+    async def kept(self, users):
+        """Wait until the keeper's files have all that the users wrote; return for how many that is so."""
+        waiting = [user.topic_ids[0] for user in users]
+        with anyio.move_on_after(PATIENCE_S):
+            while waiting:
+                await anyio.sleep(0 if self._has(waiting[-1]) and waiting.pop() else 0.1)
+        return len(users) - sum(not self._has(one) for one in waiting)
+
+    def _has(self, topic_id):
+        uri = (self.profile / file_name(topic_id, True)).as_uri()
+        with closing(sqlite3.connect(f"{uri}?mode=ro", uri=True)) as sql:
+            return sql.execute("SELECT count(*) FROM entries").fetchone()[0] >= self._written[topic_id]
+
+
+def _bound(port):
+    holder = socket.socket(type=socket.SOCK_DGRAM)
+    holder.bind(("127.0.0.1", port))
+    return holder
+
+
+async def prepare(count):
+    """Return the folder with the groups of so many users. The friend of user ``n`` is user ``count + n``."""
+    folder = CACHE / f"keeper-{count}"
+    if not (folder / "groups").exists():
+        shutil.rmtree(folder, ignore_errors=True)
+        with closing(Profile.open(folder / "profile")) as profile:
+            key, rng = identity.choose(None, profile)[0], Random(-1.5)
+            pairs = [(seed_of(one), seed_of(count + one)) for one in range(count)]
+            groups = [found(*pair, key, rng) for pair in pairs for _ in range(GROUPS_PER_USER)]
+            for group in groups:
+                LogFile(profile, log_name(group.topic_id)).append(group.records)
+            (profile.path / "lines").write_text("\n".join(one.invitation for one in groups))
+        async with Keeper(folder).running():
+            pass
+        (folder / "groups").write_bytes(msgspec.msgpack.encode(groups))
+    return folder
+
+
+class Span:
+    """What has been used since its making."""
+
+    def __init__(self, keeper, users):
+        self._keeper, self._users = keeper, users
+        self._began = self._read()
+
+    def end(self):
+        self.s, self.cpu_s, self.users_s, self.bytes = (b - a for a, b in zip(self._began, self._read(), strict=True))
+        return self
+
+    def beyond(self, idle, name):
+        return getattr(self, name) - getattr(idle, name) * self.s / idle.s
+
+    def _read(self):
+        carried = sum(sum(one.node.endpoint.carried()) for one in self._users)
+        return time.monotonic(), self._keeper.cpu_s, time.process_time(), carried
+
+
+async def measure(tasks, keeper, groups, arguments, show):
+    count = len(groups) // GROUPS_PER_USER
+    program = released_program(released.EIGHTH) if arguments.released else OURS
+    with closing(Profile.open(keeper.profile)) as profile:
+        keeper_id = identity.choose(None, profile)[0].endpoint_id
+    address = f"{keeper_id.hex()}@127.0.0.1:{keeper.port}"
+
+    async def offline(number):
+        user = await User(program, seed_of(number)).start(tasks, offline=True)
+        for group in groups[number % count * GROUPS_PER_USER :][:GROUPS_PER_USER]:
+            await user.restore(group, address)
+        return user
+
+    async def returned(name, span, before_s=0.0):
+        kept = await keeper.kept(users)
+        took_s = before_s + span.end().s
+        value = f"{kept} in {took_s:.0f} s; CPU: keeper {span.cpu_s:.1f} s, users {span.users_s:.1f} s"
+        show(name, value, f"{count} in {RETURN_S} s", kept == count and took_s <= RETURN_S)
+
+    def stopped():
+        show("Stop", f"{keeper.stop_s:.1f} s, exit code {keeper.code}", "exit code 0", keeper.code == 0)
+
+    users = [await offline(number) for number in range(count)]
+    await keeper.write(users)
+    async with keeper.running():
+        show("Start", f"{keeper.start_s:.1f} s; CPU {keeper.cpu_s:.1f} s; {keeper.peak_mb:.0f} MB")
+        span = Span(keeper, users)
+        for user in users:
+            tasks.start_soon(user.go_online)
+        await returned("All call at once: messages kept", span)
+        await anyio.sleep(CALM_S)
+        idle = Span(keeper, users)
+        await anyio.sleep(IDLE_S)
+        share = idle.end().cpu_s / idle.s
+        show("Idle", f"{share:.1%} of a core, {idle.bytes / idle.s / 1e3:.0f} kB/s", "under 30%", share < 0.3)
+        served = sum(one.node.topics.knows(topic, keeper_id) for one in users for topic in one.topic_ids)
+        show("Groups with the keeper as a neighbour", str(served), str(len(groups)), served == len(groups))
+
+        span, some = Span(keeper, users), users[:MESSAGES]
+        await keeper.write(some, 0.02)
+        assert await keeper.kept(some) == len(some)
+        await anyio.sleep(2)
+        show("A message", f"CPU {1e3 * span.end().beyond(idle, 'cpu_s') / len(some):.1f} ms")
+
+        friends = [await offline(count + number) for number in range(min(count, NEW_USERS))]
+        span = Span(keeper, users)
+        for friend in friends:
+            await friend.go_online()
+            await anyio.sleep(0.1)
+        await anyio.sleep(3)
+        cost_ms = 1e3 * span.end().beyond(idle, "cpu_s") / len(friends)
+        read = sum(sum(len(one.store) for one in friend.node.history.open.values()) == 2 for friend in friends)
+        show("A friend's arrival", f"CPU {cost_ms:.0f} ms; {read} have caught up", str(len(friends)), read == len(friends))
+        #NEW
+        show("Peak memory", f"{keeper.peak_mb:.0f} MB", "under 1,200 MB", keeper.peak_mb < 1_200)
+    stopped()
+    if not arguments.no_restart:
+        await keeper.write(users)
+        async with keeper.running():
+            await returned("Restart while all are online: messages kept", Span(keeper, users), keeper.start_s)
+        stopped()
+
+
+async def run(count, arguments):
+    rows, prepared = [], await prepare(count)
+
+    def show(*cells):
+        rows.append(Row(*cells))
+        print(rows[-1], flush=True)
+
+    groups = msgspec.msgpack.decode((prepared / "groups").read_bytes(), type=list[Founded])
+    print(f"{count} users, {len(groups)} groups", flush=True)
+    with tempfile.TemporaryDirectory(dir=CACHE) as folder:
+        shutil.copytree(prepared / "profile", Path(folder, "profile"))
+        async with anyio.create_task_group() as tasks:
+            await measure(tasks, Keeper(Path(folder)), groups, arguments, show)
+            tasks.cancel_scope.cancel()
+    return rows
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--users", type=int, nargs="+", default=[100, 1_000])
+    parser.add_argument("--released", action="store_true", help="the users run 0.6.0")
+    parser.add_argument("--no-restart", action="store_true", help="leave out the last part")
+    arguments = parser.parse_args()
+    gc.disable()  # One collection would stall all users for seconds.
+    with make_runner() as runner:
+        rows = [row for count in arguments.users for row in runner.run(run(count, arguments))]
+    return any(row.fails for row in rows)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
