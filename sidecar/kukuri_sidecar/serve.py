@@ -39,7 +39,7 @@ DEFAULT_RELAYED_BYTES_PER_S = 1_048_576
 # Default limit on pkarr PUT requests per client IP. It lets 3,000 endpoints publish every five minutes.
 DEFAULT_PUTS_PER_S = 10
 # A keeper has this long to leave its topics and save their history; after the last time it is ended.
-KEEPER_STOP_S, KEEPER_STOP_PER_TOPIC_S, KEEPER_END_S = 5.0, 0.01, 20.0
+KEEPER_STOP_S, KEEPER_STOP_PER_TOPIC_S, KEEPER_END_S = 5.0, 0.01, 60.0
 STDERR_FLUSH_S = 0.1
 DEFAULT_KEPT_TOPICS = 3_100
 KEEPER_PREFIX = "kukuri-sidecar serve keeper: "

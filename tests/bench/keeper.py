@@ -25,11 +25,16 @@ import msgspec
 from bench.keeper_users import GROUPS_PER_USER, NO_SERVERS, Founded, User, found, seed_of
 from bench.rows import Row
 from kukuri_sidecar.event_loop import make_runner
+from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.groups.log_file import LogFile
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.node.servers.enrolled import QUOTA_BYTES
+from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.node.servers.enrolled_table import Row as Enrolment
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.wire.keys import SecretKey
 from peers import launcher, released
 from sim.town.system import OURS, released_program
 
@@ -53,7 +58,14 @@ class Keeper:
         self._holder.close()
         began, pipe = time.monotonic(), asyncio.subprocess.PIPE
         self._process = process = await asyncio.create_subprocess_exec(
-            *launcher.command(), "serve", "keeper", "--enrol", "--files", "5G", *options, stdin=pipe, stdout=pipe, limit=1 << 20
+            *launcher.command(),
+            "serve",
+            "keeper",
+            "--enrol",
+            *options,
+            stdin=pipe,
+            stdout=pipe,
+            limit=1 << 20,
         )
         try:
             self.line = json.loads(await process.stdout.readline())
@@ -113,7 +125,9 @@ async def prepare(count):
             groups = [found(*pair, key, rng) for pair in pairs for _ in range(GROUPS_PER_USER)]
             for group in groups:
                 LogFile(profile, log_name(group.topic_id)).append(group.records)
-            (profile.path / "lines").write_text("\n".join(one.invitation for one in groups))
+                device = SecretKey(group.devices[0]).endpoint_id
+                row = Enrolment(group.topic_id, group.secret[32:], device, "", QUOTA_BYTES, wall_ms(), "kept")
+                EnrolledTable(profile.path).add(row)
         async with Keeper(folder).running():
             pass
         (folder / "groups").write_bytes(msgspec.msgpack.encode(groups))
@@ -128,7 +142,9 @@ class Span:
         self._began = self._read()
 
     def end(self):
-        self.s, self.cpu_s, self.users_s, self.bytes = (b - a for a, b in zip(self._began, self._read(), strict=True))
+        self.s, self.cpu_s, self.users_s, self.bytes = (
+            b - a for a, b in zip(self._began, self._read(), strict=True)
+        )
         return self
 
     def beyond(self, idle, name):
@@ -190,9 +206,25 @@ async def measure(tasks, keeper, groups, arguments, show):
             await anyio.sleep(0.1)
         await anyio.sleep(3)
         cost_ms = 1e3 * span.end().beyond(idle, "cpu_s") / len(friends)
-        read = sum(sum(len(one.store) for one in friend.node.history.open.values()) == 2 for friend in friends)
-        show("A friend's arrival", f"CPU {cost_ms:.0f} ms; {read} have caught up", str(len(friends)), read == len(friends))
-        #NEW
+        read = sum(
+            sum(len(one.store) for one in friend.node.history.open.values()) == 2 for friend in friends
+        )
+        show(
+            "A friend's arrival",
+            f"CPU {cost_ms:.0f} ms; {read} have caught up",
+            str(len(friends)),
+            read == len(friends),
+        )
+
+        maker = await User(OURS, seed_of(2 * count)).start(tasks, keepers=[address])
+        await maker.create()
+        span = Span(keeper, [*users, maker])
+        for _ in range(NEW_GROUPS):
+            await maker.create()
+        await anyio.sleep(3)
+        span.end()
+        cost_s, size = (span.beyond(idle, name) / NEW_GROUPS for name in ("cpu_s", "bytes"))
+        show("A new group", f"CPU {1e3 * cost_s:.0f} ms, {size / 1e3:.0f} kB", "under 50 kB", size < 50_000)
         show("Peak memory", f"{keeper.peak_mb:.0f} MB", "under 1,200 MB", keeper.peak_mb < 1_200)
     stopped()
     if not arguments.no_restart:

@@ -6,10 +6,10 @@ from base64 import b64encode
 from random import Random
 from types import SimpleNamespace
 
+import anyio
 from msgspec import Struct
 
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.topics.invitation import GroupInvitation, encode_invitation
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 from kukuri_sidecar.wire.group_log import encode_record
@@ -28,7 +28,6 @@ class Founded(Struct):
     devices: list[bytes]
     persons: list[bytes]
     records: list[bytes]
-    invitation: str
 
     @property
     def topic_id(self):
@@ -49,9 +48,8 @@ def found(user, friend, keeper, rng):
         keys = GroupKeys(secret, is_keeper=not its_person, ticket=seed, person=its_person, nonce=nonce)
         group.admit(group.log.grants[via], Group(keys, device, rng, wall_ms).requests()[-1])
     assert len(group.roster.active) == 3
-    line = encode_invitation(GroupInvitation(2, "keeper", secret, None, "keeper", seed, expires_ms, None, []))
     records = [encode_record(entry.record) for entry in group.log.entries]
-    return Founded(secret, [user, friend], [group.keys.person, person], records, line)
+    return Founded(secret, [user, friend], [group.keys.person, person], records)
 
 
 class User:
@@ -90,6 +88,13 @@ class User:
     async def write(self, topic_id):
         payload = b64encode(bytes(200)).decode()
         await self.call("topic.publish", topic_id=topic_id.hex(), payload_b64=payload, if_isolated="queue")
+
+    async def create(self):
+        """Make a group, and wait until the keeper serves it."""
+        topic_id = bytes.fromhex((await self.call("group.create", name="new"))["topic_id"])
+        with anyio.fail_after(60):
+            while not self.node.topics.find(topic_id).join.neighbors:  # noqa: ASYNC110
+                await anyio.sleep(0.02)
 
     async def go_online(self):
         await self.call("node.set_offline", offline=False)

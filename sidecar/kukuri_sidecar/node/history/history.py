@@ -93,7 +93,8 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         await self._send_marks([self.open[topic_id]], ERASED_MARKS_S if is_last else LAST_MARKS_S)
 
     async def _send_marks(self, histories: Iterable[TopicHistory], wait_s: float) -> None:
-        if unsent := [one for one in histories if one.store.notes.below(UNSENT, 1)]:
+        read = (one for one in histories if one.topic.access.name != "keeper")
+        if unsent := [one for one in read if one.store.notes.below(UNSENT, 1)]:
             from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 
             with anyio.move_on_after(wait_s):
@@ -113,7 +114,10 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         if loaded:
             from kukuri_sidecar.node.history.topic_history import TopicHistory
 
-            new = TopicHistory(topic, *loaded, self.sender, self.disk, self._peers.hellos.ahead_s)
+            def ahead_s() -> Sequence[float]:
+                return self._peers.hellos.ahead_s(topic.join.neighbors if topic.is_passive else None)
+
+            new = TopicHistory(topic, *loaded, self.sender, self.disk, ahead_s)
             new.own_devices += self._former_devices or ()
             topic.recorder = self.open[topic.topic_id] = new
             new.states, new.on_due = self.states, partial(_resume, new)

@@ -55,7 +55,7 @@ class Lookout:
 
     def look_at(self, peer: EndpointId) -> None:
         """Look soon, because a neighbour is new or may have more than before."""
-        if peer in self._exchange.partners:
+        if peer in self._exchange.partners and self._topic.access.name != "keeper":
             look = self._looks.setdefault(peer, _Look())
             look.tries = 0
             if look.batches is None:

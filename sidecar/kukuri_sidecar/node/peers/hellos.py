@@ -9,6 +9,7 @@ The protocol is our own extension, so we skip peers that run Rust iroh. Turning 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import cached_property
 from math import inf
 
@@ -160,9 +161,12 @@ class Hellos:
                 return round((anyio.current_time() + one.offset_s) * 1000)
         return None
 
-    def ahead_s(self) -> tuple[float, ...]:
+    def ahead_s(self, peers: Iterable[EndpointId] | None = None) -> tuple[float, ...]:
         """Return our clock's lead over each peer's clock, in seconds. Unknown clocks are skipped."""
-        ours_ms, clocks = self._context.wall_ms(), map(self.clock_ms, self._exchanges)
+        ours_ms, clocks = (
+            self._context.wall_ms(),
+            map(self.clock_ms, self._exchanges if peers is None else peers),
+        )
         return tuple((ours_ms - theirs_ms) / 1000 for theirs_ms in clocks if theirs_ms is not None)
 
     def duplicates(self) -> list[EndpointId]:

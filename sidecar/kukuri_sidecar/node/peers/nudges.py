@@ -25,6 +25,7 @@ PAUSE_MIN_S, PAUSE_MAX_S = 20.0, 25.0  # Linux routers forget an unanswered flow
 # The rest is ours.
 MAX_NUDGED = 32  # These cost 6 MB a day.
 ANSWERS_PER_S = 10
+ALL_ANSWERED_S = 50.0  # A large keeper answers faster, as after its restart all its peers wait for that.
 # Anybody can forge a nudge, so those of one address lead to this many dials, and then to one in this time.
 NEWS_BURST, NEWS_EVERY_S = 3, 900.0
 
@@ -51,7 +52,8 @@ class Nudges:
         self._heard = heard
         self._waits: dict[Place, _Wait] = {}
         self._names: dict[Place, Place] = {}  # The host name behind each address of the latest round.
-        self._answers = TokenBucket(ANSWERS_PER_S, ANSWERS_PER_S)
+        per_s = max(ANSWERS_PER_S, context.config.max_peers / ALL_ANSWERED_S)
+        self._answers = TokenBucket(per_s, per_s)
         self._news = BucketPerKey(1 / NEWS_EVERY_S, NEWS_BURST, 2 * MAX_NUDGED)
 
     def __len__(self) -> int:

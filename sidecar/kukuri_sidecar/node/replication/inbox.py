@@ -23,6 +23,9 @@ MAX_INBOX_FRAMES = 1_024
 MAX_INBOX_BYTES = 512 * 1024  # Size limit of each peer's queue, enough for 1,000 messages of 400 bytes.
 SPARE_BYTES = SHARED_GETS * ANSWER_BYTES  # All queues together may exceed their limits by this much.
 PAUSE_S = 0.001  # The pause after each history frame leaves the event loop free for other work.
+# Ours: while more peers wait, one iteration handles frames for this long. A busy loop has few iterations, so
+# the answers would come too late, and everybody would ask again.
+CROWD, CROWD_S = 8, 0.05
 HOST_POLL_S = 0.05  # While pages wait for a slow host, we check at this interval whether it has room.
 
 
@@ -33,7 +36,7 @@ class _PeerFrames(Struct):
 
 
 class HistoryInbox:
-    """Passes at most one frame per event loop iteration to ``handle``. Peers take turns.
+    """Passes one frame per event loop iteration to ``handle``, or more of a ``CROWD``. Peers take turns.
 
     A page waits at the head of its queue while the host has no room for the messages of its topic.
 
@@ -97,14 +100,20 @@ class HistoryInbox:
     def _is_ready(self, body: bytes) -> bool:
         return not is_page(body) or self._takes_pages(TopicId(body[1:33]))
 
-    def _handle_next(self, now: float) -> None:
+    def _handle_next(self, _: float) -> None:
+        until = anyio.current_time() + CROWD_S
+        self._handle_one()
+        while len(self._queues) > CROWD and not self._is_waiting and anyio.current_time() < until:
+            self._handle_one()
+        self._next_at = anyio.current_time() + (HOST_POLL_S if self._is_waiting else PAUSE_S)
+        if self._queues:
+            self._timer_queue.set(self, self._next_at, self._handle_next)
+
+    def _handle_one(self) -> None:
         peer = next((peer for peer, queue in self._queues.items() if self._is_ready(queue.bodies[0])), None)
         self._is_waiting = peer is None
         if peer is None:
             self._queues = {one: queue for one, queue in self._queues.items() if self._topics.topics_of(one)}
-            self._next_at = now + HOST_POLL_S
-            if self._queues:
-                self._timer_queue.set(self, self._next_at, self._handle_next)
             return
         queue = self._queues.pop(peer)
         body = queue.bodies.popleft()
@@ -115,6 +124,3 @@ class HistoryInbox:
             self._queues[peer] = queue
         elif queue.has_overflowed:
             self._restart(peer)
-        self._next_at = anyio.current_time() + PAUSE_S
-        if self._queues:
-            self._timer_queue.set(self, self._next_at, self._handle_next)

@@ -10,7 +10,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.node.disk import Disk
+from kukuri_sidecar.node.disk import Disk, Save
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.protocols import StreamHandler
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.replication.saver import Saver
     from kukuri_sidecar.node.replication.sql_store import SqlStore
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
+
+STOPPED_TOGETHER = 64
 
 _Copy = TypeVar("_Copy", bound="LocalCopy")
 _Store = TypeVar("_Store", bound="SqlStore")
@@ -80,9 +82,10 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
 
     async def stop(self, deadline: float) -> None:
         """Commit everything. ``Disk`` flushes it afterwards, as a slow disk may lack the time for both."""
-        for copy in list(self.open.values()):
-            await copy.settle()
-            self.disk.at_stop.append(partial(_flush_and_close, copy))
+        copies = list(self.open.values())
+        await _together([one.settle for one in copies])
+        self.disk.at_stop.append(partial(_together, [one.close for one in copies]))
+        self.disk.at_stop += [one.flush for one in copies]
 
     # --- for each topic's part -----------------------------------------------------------------------------
 
@@ -110,7 +113,8 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
         """Close a topic's copy, and keep its file."""
         if copy := self.open.pop(topic_id, None):
             await copy.settle()
-            await _flush_and_close(copy)
+            await copy.flush()
+            await copy.close()
 
     async def erase(self, topic: Topic) -> None:
         """Delete a topic's copy, also one of an earlier run. Raises StorageError."""
@@ -168,6 +172,9 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
             self._peers.reputation.report(peer, Fault.FALSE_HISTORY)
 
 
-async def _flush_and_close(copy: LocalCopy) -> None:
-    await copy.flush()
-    await copy.close()
+async def _together(steps: list[Save]) -> None:
+    """Thousands of copies would take seconds if each waited for the storage thread by itself."""
+    for at in range(0, len(steps), STOPPED_TOGETHER):
+        async with anyio.create_task_group() as tasks:
+            for step in steps[at : at + STOPPED_TOGETHER]:
+                tasks.start_soon(step)

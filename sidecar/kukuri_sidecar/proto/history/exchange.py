@@ -119,6 +119,7 @@ class _Partner(Struct):
     asked_at: float = -inf  # When we began to fetch, not counting the retries after a silence.
     overdue_at: float = -inf
     has_helped: bool = False
+    awaits_turn: bool = False
     result: Synced | None = None  # None while we have an offer to follow up.
     surveys: deque[Survey] = field(default_factory=deque)
     answer: answers.Answer | None = None
@@ -259,7 +260,9 @@ class HistoryExchange(Struct):
         if now < self._patient_until():  # Its reasons can change without a frame of this exchange.
             times.append(now + REPEAT_S)
         for peer, one in self.partners.items():
-            times += (one.offer_at, self._fetch_at(one), one.pages_at if one.pages else inf)
+            # ``Lines`` tells us when our turn has come, so polling for it would only load a busy node.
+            fetch_at = max(self._fetch_at(one), now + REPEAT_S if one.awaits_turn else -inf)
+            times += (one.offer_at, fetch_at, one.pages_at if one.pages else inf)
             has_next = one.fetch.is_done if one.fetch else one.pull and one.pull.has_next
             if one.has_asked or has_next:
                 times.append(now)
@@ -283,6 +286,7 @@ class HistoryExchange(Struct):
             if now >= partner.offer_at and self.lines.may_send(peer, is_asked=False):
                 partner.offered_at, partner.offer_at, partner.offered_last = now, inf, self.store.last
                 yield peer, None
+            partner.awaits_turn = False
             if may_fetch:
                 yield from ((peer, one) for one in self._ask(peer, partner, now, wall_ms))
             else:
@@ -349,6 +353,7 @@ class HistoryExchange(Struct):
             partner.result = None if now < partner.heard_at + self.wait_s(peer, SILENCE_S) else partner.result
         if now >= self._fetch_at(partner):
             if not self.lines.take_turn(peer):
+                partner.awaits_turn = True
                 return
             partner.asked_at = partner.asked_at if partner.is_fetching else now
             partner.fetch_at, partner.has_helped, partner.result = inf, False, None
