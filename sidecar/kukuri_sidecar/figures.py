@@ -318,7 +318,7 @@ class PeerHealth(Struct):
     direct: Annotated[int, Meta(description="How many of them are reached directly.")]
     relay: Annotated[int, Meta(description="How many of them are reached through a relay.")]
     max: Annotated[
-        int, Meta(description="Maximum number of connected peers, `max_peers` in the configuration.")
+        int, Meta(description="Maximum number of connected peers: `max_peers` and the extra places in use.")
     ]
 
 

@@ -82,7 +82,7 @@ class PeerLimitEvent(Event, tag="peer.limit"):
     """
 
     max_peers: Annotated[int, Meta(description="The present value of `max_peers`.")]
-    topics: Annotated[int, Meta(description="Number of topics that can get no neighbour.")]
+    topics: Annotated[int, Meta(description="Number of topics that can get no member as a neighbour.")]
 
 
 class SourceChangedEvent(Event, tag="discovery.source"):

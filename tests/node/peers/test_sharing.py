@@ -7,7 +7,7 @@ from interop import echo
 from kukuri_sidecar.errors import Refused
 from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.node.config.lower_layers import most_connections
+from kukuri_sidecar.node.config.lower_layers import most_connections, most_extra_places
 from kukuri_sidecar.node.peers.sharing import (
     GRACE_S,
     LEAVE_ALONE_S,
@@ -33,9 +33,11 @@ async def world(rng):
         yield world
 
 
-def shared(*counts, places=50, public=()):
+def shared(*counts, places=50, public=(), extra=0):
     """Room n has counts[n] neighbours of its own."""
     shares = Shares(places)
+    shares.resize(places, extra)
+    shares.is_go_between = lambda _, peer: peer[0] == "keeper"
     for room, count in enumerate(counts):
         shares.open(room, is_private=room not in public)
         for number in range(count):
@@ -88,6 +90,68 @@ def test_a_full_peer_is_left_alone_by_rooms_that_have_a_neighbour(over):
     for number in range(1, MAX_LEFT_ALONE + over):
         shares.leave_alone(number, 0)
     assert shares.may_ask(0, "full", 0) == (over > 0)
+
+
+@pytest.mark.parametrize(
+    ("private", "public", "places"),
+    [(45, 0, 50), (46, 0, 50), (47, 0, 51), (60, 0, 64), (0, 50, 50), (1, 50, 55)],
+)
+def test_only_members_of_private_rooms_bring_places_and_leave_four_free(private, public, places):
+    shares = shared(*[1] * (public + private), public=range(public), extra=64)
+    assert (shares.places, shares.take_surplus()) == (places, [])
+
+
+def test_an_extra_place_is_only_for_what_sharing_cannot_give():
+    shares = shared(0, 0, 2, *[1] * 44, extra=64)
+    for room, surplus, places in ((0, [(2, 1)], 50), (1, [], 51)):
+        assert shares.takes(room, (room, 0))
+        shares.neighbor_up(room, (room, 0))
+        assert (shares.take_surplus(), shares.places, shares.takes(room, "second")) == (
+            surplus,
+            places,
+            False,
+        )
+    shares.close(0)
+    assert shares.places == 50
+
+
+@at_the_bound
+def test_public_rooms_get_no_extra_place(over):
+    shares = shared(0, 0, *[1] * (49 + over), public=range(1, 64), extra=64)
+    assert (shares.takes(0, "new"), shares.takes(1, "new")) == (True, over <= 0)
+    assert (shares.promised("new", [0]), shares.promised("new", [1])) == (1, 0)
+    assert shares.starved(0) == ([1] if over > 0 else [])
+
+
+@at_the_bound
+def test_keepers_bring_a_bounded_number_of_places(over):
+    shares = shared(3, places=3, extra=2)
+    for number in range(2 + over):
+        assert shares.takes(0, ("keeper", number)) == (number < 2)
+        shares.neighbor_up(0, ("keeper", number))
+    assert shares.take_surplus() == ([("keeper", 2)] if over > 0 else [])
+    assert (shares.places, shares.spare()) == (5 + min(over, 0), (0, 2))
+    shares.close(0)
+    assert shares.places == 3
+
+
+def test_under_a_hard_limit_a_keeper_yields_to_another_rooms_only_member():
+    shares = shared(1, 0, places=2)
+    shares.neighbor_up(0, ("keeper", 0))
+    assert (shares.spare(), shares.yields_to([1])) == (None, ("keeper", 0))
+
+
+@at_the_bound
+def test_a_room_with_a_keeper_starves_only_after_somebody_was_turned_away(over):
+    shares = shared(0, places=1)
+    shares.neighbor_up(0, ("keeper", 0))
+    shares.turned_away_at = 0
+    assert shares.starved(LEAVE_ALONE_S + over) == ([0] if over < 0 else [])
+
+
+@pytest.mark.parametrize(("config", "extra"), [({}, 64), ({"max_peers": 2048}, 0)])
+def test_a_limit_that_is_set_is_hard(config, extra):
+    assert most_extra_places(resolve({"host": config}).config) == extra
 
 
 def test_a_slow_line_and_progress_extend_a_trial_but_not_for_ever():

@@ -574,7 +574,15 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             "topics joined with `remember`. Their members and peers connected with `persist` do not expire."
         ),
     ] = True
-    max_peers: Annotated[int, Meta(ge=1, le=2048, description="Maximum number of connected peers.")] = 50
+    max_peers: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=2048,
+            description="Maximum number of connected peers. Unless you set it, there are extra places for "
+            "keepers, the user's other devices, and one member of each private topic that would get none.",
+        ),
+    ] = 50
     net: NetConfig = NetConfig()
     connect: ConnectConfig = ConnectConfig()
     dht: DhtConfig = DhtConfig()

@@ -32,6 +32,11 @@ def keep_alive_s(config: Config) -> float:
     return min(connect.keepalive_interval_ms, timeout_ms * 2 // 3) / 1000
 
 
+def most_extra_places(config: Config) -> int:
+    """Return how many places private rooms may add to ``max_peers``. Keepers may add as many again."""
+    return 0 if is_chosen(config, "max_peers") else config.limits.topics
+
+
 def most_connections(config: Config) -> int:
     """Return how many connections the pool keeps: one for each peer, and further ones, as for files."""
     return config.max_peers + max(MIN_EXTRA_CONNECTIONS, config.max_peers // 2)
@@ -42,7 +47,7 @@ def quic_limits(config: Config) -> QuicLimits:
     connect, limits = config.connect, config.limits
     return QuicLimits(
         # The pool enforces its limits once a handshake has shown the peer, so QUIC leaves room for that.
-        max_connections=2 * most_connections(config),
+        max_connections=2 * most_connections(config) + 2 * most_extra_places(config),
         handshakes_per_s=limits.handshakes_per_s,
         handshake_burst=2 * limits.handshakes_per_s,
         handshake_deadline_s=limit_s(config, "connect.handshake_timeout_ms"),

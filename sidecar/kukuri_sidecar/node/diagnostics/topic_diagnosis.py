@@ -25,6 +25,7 @@ from kukuri_sidecar.node.diagnostics.probes import (
 )
 from kukuri_sidecar.node.diagnostics.topic_advice import Finding, finding
 from kukuri_sidecar.node.diagnostics.topic_data import copies_of, data_findings, version_findings, version_of
+from kukuri_sidecar.node.diagnostics.topic_keepers import KeeperCheck
 from kukuri_sidecar.node.diagnostics.topic_meeting import meeting_findings, of_advice
 from kukuri_sidecar.node.insight.insight import Insight, NodeView
 from kukuri_sidecar.node.topics.topic import Topic
@@ -65,10 +66,17 @@ class TopicDiagnosis:
         self._checks: list[DiagnosticsResultEvent] = []
         self._dials: dict[EndpointId, BootstrapPeer] = {}
         self._was_silent = False
+        self._keepers = KeeperCheck(node.peers, topic)
 
     async def probe(self, timeout_s: float) -> None:
         """Collect evidence, for no longer than it takes or than ``timeout_s``."""
         deadline = self._began_at + timeout_s
+        async with anyio.create_task_group() as tasks:
+            if timeout_s and not self._certain():
+                tasks.start_soon(self._keepers.probe, deadline)
+            await self._probe_members(deadline)
+
+    async def _probe_members(self, deadline: float) -> None:
         await self._ask_neighbors(deadline)
         if self._is_explained() or anyio.current_time() >= deadline:
             return
@@ -95,13 +103,8 @@ class TopicDiagnosis:
             yield finding("invitation_unknown", guests)
         if certain := self._certain():
             yield from map(finding, certain)
-        elif not topic.join.neighbors:
-            yield from meeting_findings(node, topic, self._checks, self._dials)
-        elif self._was_silent and not self._is_heard():
-            yield from (
-                of_advice(one.advice_id) for one in self._checks if one.advice_id and one.status == "fail"
-            )
-            yield finding("neighbors_silent", topic.join.neighbors)
+        else:
+            yield from self._connection_findings()
         if narrow := [
             peer for peer in topic.join.neighbors if (one := node.peers.connection(peer)) and one.is_narrow
         ]:
@@ -112,6 +115,23 @@ class TopicDiagnosis:
             if advice_id := check(found).advice_id:
                 yield of_advice(advice_id)
         yield from version_findings(node, topic)
+
+    def _connection_findings(self) -> Iterator[Finding]:
+        node, topic = self._node, self._topic
+        if topic.topic_id in node.peers.shares.starved(anyio.current_time()):
+            yield finding("max_peers_reached")
+        if full := self._keepers.full():
+            yield finding("keeper_full", full)
+        if not topic.join.neighbors:
+            dials = {peer: one for peer, one in self._dials.items() if peer not in full}
+            yield from meeting_findings(node, topic, self._checks, dials)
+        elif self._was_silent and not self._is_heard():
+            yield from (
+                of_advice(one.advice_id) for one in self._checks if one.advice_id and one.status == "fail"
+            )
+            yield finding("neighbors_silent", topic.join.neighbors)
+        if unreachable := self._keepers.unreachable():  # It follows the faults of our own network.
+            yield finding("keeper_unreachable", unreachable)
 
     def _certain(self) -> list[str]:
         """Return the codes of the causes that need no probe."""

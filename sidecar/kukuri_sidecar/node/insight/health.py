@@ -50,6 +50,7 @@ class Facts(Struct, frozen=True):
     topics: TopicHealth
     connected: int
     max_peers: int
+    extra_places: int = 0
     starved_topics: int = 0
     dht: DhtFigures | None = None
     has_dht_contacts: bool = True  # True if we know DHT nodes to bootstrap from.
@@ -331,7 +332,7 @@ def _peers(facts: Facts, times: _Times, now: float) -> HealthVerdict:
         detail = f"the topics need more different peers than {facts.max_peers}: raise max_peers"
         return HealthVerdict("degraded", detail, "limit_reached")
     if facts.connected:
-        return HealthVerdict("ok", f"{facts.connected} of {facts.max_peers}")
+        return HealthVerdict("ok", f"{facts.connected} of {facts.max_peers + facts.extra_places}")
     if times.no_peers_since is None:
         return HealthVerdict("idle", "no topic is joined")
     if now < times.no_peers_since + GRACE_S:

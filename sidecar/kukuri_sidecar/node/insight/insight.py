@@ -171,7 +171,7 @@ class Insight(Service):
                 connected=facts.connected,
                 direct=facts.connected - self._services.peers.relayed,
                 relay=self._services.peers.relayed,
-                max=facts.max_peers,
+                max=facts.max_peers + facts.extra_places,
             ),
             topics=facts.topics,
             messages=MessageHealth(
@@ -198,6 +198,7 @@ class Insight(Service):
             ),
             connected=services.peers.connected,
             max_peers=config.max_peers,
+            extra_places=services.peers.shares.places - config.max_peers,
             starved_topics=services.topics.starved(),
             dht=services.dht.figures() if uses_dht(config) else None,
             has_dht_contacts=services.dht.has_contacts,

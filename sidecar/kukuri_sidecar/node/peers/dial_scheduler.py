@@ -285,7 +285,7 @@ class DialScheduler:
     def _is_worth_a_call(self, endpoint_id: EndpointId) -> bool:
         peer = self._records.get(endpoint_id)
         is_dialled = peer and peer.dial and peer.dial.has_slot
-        return not is_dialled and self._eviction.taken < self._config.max_peers
+        return not is_dialled and self._eviction.has_place(endpoint_id, self._eviction.taken)
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
         """Connect to the peer at its known addresses. Does nothing if the peer is already connected.

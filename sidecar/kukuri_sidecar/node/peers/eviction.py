@@ -12,7 +12,7 @@ import anyio
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.config.lower_layers import most_connections
+from kukuri_sidecar.node.config.lower_layers import most_connections, most_extra_places
 from kukuri_sidecar.node.peers.links import Links
 from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
@@ -52,6 +52,7 @@ class EvictionPolicy:
         connections: Callable[[], Iterable[Connection]],
     ) -> None:
         self.shares = Shares(config.max_peers, self._weight)
+        self.shares.resize(config.max_peers, most_extra_places(config))
         self.known_in: Callable[[EndpointId], Sequence[TopicId]] = lambda _: ()
         self.is_proven: Callable[[EndpointId], bool] = lambda _: False
         self._config = config
@@ -65,20 +66,21 @@ class EvictionPolicy:
     @property
     def taken(self) -> int:
         """Number of peers with a live connection of any protocol."""
-        return len(self._present())
+        return len({one.peer for one in self._connections() if not one.is_closed})
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each limit."""
         relayed = [peer for peer, ip in _callers(self._present()).items() if ip is None]
         return {
-            "max_peers": (self.taken, self._config.max_peers),
+            "max_peers": (self.taken, self.shares.places),
             "quic.relayed": (sum(not self.is_proven(peer) for peer in relayed), self._most_relayed()),
             **self.shares.fill(),
         }
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration; if ``max_peers`` was lowered, the excess peers are disconnected."""
-        self._config, self.shares.places = config, config.max_peers
+        self._config = config
+        self.shares.resize(config.max_peers, most_extra_places(config))
 
         def value(guest: EvictionCandidate) -> tuple[bool, tuple[float, ...]]:
             return self._is_named(guest.endpoint_id), worth(guest)
@@ -86,7 +88,7 @@ class EvictionPolicy:
         guests = self._guests(self._present())
         evictable = [one for one in guests if not self._reputation.opinions.of(one.endpoint_id).pinned]
         order = {one.endpoint_id: None for one in sorted(evictable, key=value)}
-        for _ in range(min(len(guests) - config.max_peers, len(order))):
+        for _ in range(min(len(guests) - self.shares.places, len(order))):
             leaving = self._spare_instead(next(iter(order)))
             order.pop(leaving, None)
             self.expel(leaving, "making room")
@@ -97,10 +99,17 @@ class EvictionPolicy:
             one for one, peer in self._records.items() if peer.connections and self._is_named(one)
         )
 
+    def has_place(self, peer: EndpointId, taken: int, *, for_us: bool = True) -> bool:
+        """Return whether the peer fits in beside ``taken`` others."""
+        over = taken - self.shares.places
+        return over < 0 or (
+            over < self.shares.promised(peer, self.known_in(peer)) and (for_us or self.is_proven(peer))
+        )
+
     def require_place(self, endpoint_id: EndpointId, *, for_host: bool) -> None:
         """Raise LimitReached if a dial of the peer would find no place."""
         present = self._present()
-        is_needed = endpoint_id not in present and len(present) >= self._config.max_peers
+        is_needed = endpoint_id not in present and not self.has_place(endpoint_id, len(present))
         if is_needed and not self._yielding(endpoint_id, present, for_us=True, for_host=for_host):
             raise self.no_place()
 
@@ -119,15 +128,15 @@ class EvictionPolicy:
             if connection.inbound and not for_host and self._is_crowded(connection, present):
                 self.warn(peer, "limits.connections_per_ip" if connection.address else "max_peers")
                 return False
-            if len(present) >= self._config.max_peers:
-                for_us = for_host or not connection.inbound
+            for_us = for_host or not connection.inbound
+            if not self.has_place(peer, len(present), for_us=for_us):
                 if (leaving := self._yielding(peer, present, for_us=for_us, for_host=for_host)) is None:
                     self.warn(peer, "max_peers")
                     return False
                 self.expel(leaving, "making room")
                 del present[leaving]
         present.setdefault(peer, []).append(connection)
-        if len(present) >= self._config.max_peers:
+        if len(present) >= self.shares.places:
             self._crowded.set()
         if (extra := self._one_too_many(present, connection)) and extra is not connection:
             extra.close(0, "making room")
@@ -135,6 +144,7 @@ class EvictionPolicy:
 
     def warn(self, peer: EndpointId, limit: str) -> None:
         """Log now and then that a peer found no place; a keeper has no other way to say so."""
+        self.shares.turned_away_at = anyio.current_time()
         if self._warnings.of(limit).take(anyio.current_time()):
             _log.warning(
                 "peer %s was turned away for lack of room: to take more, raise %s", peer.short(), limit
@@ -146,7 +156,7 @@ class EvictionPolicy:
             await self._crowded.wait()
             while True:
                 await anyio.sleep(EVICTION_INTERVAL_S)
-                guests, most = self._guests(self._present()), self._config.max_peers
+                guests, most = self._guests(self._present()), self.shares.places
                 if len(guests) < most:
                     break
                 if leaving := choose_eviction(guests, most, anyio.current_time(), for_us=False):
@@ -173,7 +183,9 @@ class EvictionPolicy:
             leaving = choose_eviction(guests, self._config.max_peers, now, for_us=True, for_host=for_host)
         if leaving:
             return self._spare_instead(leaving)
-        leaving = self.shares.spare() if for_host else self.shares.yields_to(self.known_in(newcomer))
+        leaving = (
+            self.shares.spare() if for_host else self.shares.yields_to(self.known_in(newcomer), newcomer)
+        )
         return leaving if leaving in present else None
 
     def _spare_instead(self, peer: EndpointId) -> EndpointId:
@@ -184,7 +196,8 @@ class EvictionPolicy:
 
     def _one_too_many(self, present: _Present, new: Connection) -> Connection | None:
         """Above the limit of connections, return an unused one, or else one of the peer that has the most."""
-        if sum(map(len, present.values())) <= most_connections(self._config):
+        extra_places = max(0, len(present) - self._config.max_peers)
+        if sum(map(len, present.values())) <= most_connections(self._config) + extra_places:
             return None
 
         def order(one: Connection) -> tuple[bool, int, bool]:

@@ -12,6 +12,12 @@ A room's last neighbour is not dropped, and may take one of the four places. Whe
 private room may take a public room's last neighbour, never the other way round. A room that gets nobody even
 so is *starved*, and the host is told.
 
+**Go-betweens.** A keeper, or another device of our user, may itself have no place for the room's other
+people. So it does not count as a neighbour when the room is offered one of them, or asked to spare one.
+
+**Extra places.** Unless the host has set ``max_peers``, each go-between brings its own place. So does a
+private room's only member if no room can spare one, and the four places then stay free.
+
 **Callers.** The four places let a caller show which room it belongs to. In a full pool it has about three
 seconds for that, and may then lose its place to the next. A known member displaces an unknown caller at once.
 Only a few callers may come from one address, or through relays, but proven members of a private room are not
@@ -49,14 +55,28 @@ MAX_LEFT_ALONE = 256
 
 class _Room(Struct):
     is_private: bool
-    neighbors: dict[EndpointId, None] = field(default_factory=dict)
+    members: dict[EndpointId, None] = field(default_factory=dict)
+    go_betweens: dict[EndpointId, None] = field(default_factory=dict)
+
+    def count(self, *, with_go_betweens: bool) -> int:
+        return len(self.members) + with_go_betweens * len(self.go_betweens)
+
+    def keeps(self, peer: EndpointId) -> int:
+        """Return how many neighbours remain without this one. The first go-between is not counted."""
+        return len(self.members) - 1 + (len(self.go_betweens) - 1 if peer in self.go_betweens else 0)
+
+    def depends_on(self, peer: EndpointId) -> bool:
+        return self.is_private and self.count(with_go_betweens=peer in self.go_betweens) == 1
 
 
 class Shares(Places):
     """Decides which room gets a neighbour. Among equals, the peer of the lowest ``weight`` is dropped."""
 
     def __init__(self, places: int, weight: Callable[[EndpointId], float] = lambda _: 0) -> None:
-        self.places = places
+        self.is_go_between: Callable[[TopicId, EndpointId], bool] = lambda _topic, _peer: False
+        self.turned_away_at = -inf  # When we last had no place for somebody.
+        self._base, self._most_extra = places, 0
+        self._go_betweens: set[EndpointId] = set()
         self._weight = weight
         self._rooms: dict[TopicId, _Room] = {}
         self._peers: dict[EndpointId, dict[TopicId, _Room]] = {}
@@ -64,27 +84,56 @@ class Shares(Places):
         self._left_alone: dict[EndpointId, float] = {}
         self._keeps: dict[EndpointId, int] | None = None  # A cache, as gossip asks for every candidate.
 
+    @property
+    def places(self) -> int:
+        """The size of the pool, with the extra places that are in use."""
+        places, over = self._base + self._brought(), self._used() - self._share()
+        if self._most_extra and over > 0 and any(room.is_private for room in self._rooms.values()):
+            return min(places + over, self._most_neighbors() + FREE_PLACES)
+        return places
+
+    def resize(self, places: int, most_extra: int) -> None:
+        """Set the pool's size. Go-betweens and only members may each add ``most_extra`` places."""
+        self._base, self._most_extra, self._keeps = places, most_extra, None
+
+    def promised(self, peer: EndpointId, topic_ids: Iterable[TopicId]) -> int:
+        """Return by how many peers the pool may overflow while this one becomes a neighbour in these rooms.
+
+        After a start, many connect at once, before any has brought its place.
+        """
+        if not any(self._brings_place(one, peer) for one in topic_ids if one in self._rooms):
+            return 0
+        return max(1, sum(room.is_private and not room.members for room in self._rooms.values()))
+
     def open(self, topic_id: TopicId, *, is_private: bool) -> None:
         """Add a room."""
         self._rooms[topic_id] = _Room(is_private)
 
     def close(self, topic_id: TopicId) -> None:
         """Remove a room."""
-        for peer in list(self._rooms[topic_id].neighbors):
+        room = self._rooms[topic_id]
+        for peer in [*room.members, *room.go_betweens]:
             self.neighbor_down(topic_id, peer)
         del self._rooms[topic_id]
 
     def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
         """Count a new neighbour. Call ``take_surplus`` next."""
         if room := self._rooms.get(topic_id):
-            room.neighbors[peer] = self._keeps = None
+            if self.is_go_between(topic_id, peer):
+                room.go_betweens[peer] = None
+                self._go_betweens.add(peer)
+            else:
+                room.members[peer] = None
+            self._keeps = None
             self._peers.setdefault(peer, {})[topic_id] = room
             self._left_alone.pop(peer, None)
 
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId) -> None:
         """Stop counting a neighbour, if it was counted."""
         if room := self._peers.get(peer, {}).pop(topic_id, None):
-            del room.neighbors[peer]
+            del (room.members if peer in room.members else room.go_betweens)[peer]
+            if not any(peer in other.go_betweens for other in self._peers[peer].values()):
+                self._go_betweens.discard(peer)
             self._keeps = None
             if not self._peers[peer]:
                 del self._peers[peer]
@@ -105,6 +154,10 @@ class Shares(Places):
         if len(self._left_alone) > MAX_LEFT_ALONE:
             del self._left_alone[next(iter(self._left_alone))]
 
+    def is_left_alone(self, peer: EndpointId, now: float) -> bool:
+        """Return whether the peer has lately had no place for us."""
+        return now < self._left_alone.get(peer, -inf)
+
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each limit."""
         return {"peers_left_alone": (len(self._left_alone), MAX_LEFT_ALONE)}
@@ -122,13 +175,32 @@ class Shares(Places):
         room = self._rooms.get(topic_id)
         if room is None or peer in self._peers or peer in self._held or not self.is_full():
             return True
-        return (not room.neighbors and self._used() < self.places) or self._payment(room) is not None
+        return self._brings_place(topic_id, peer) or self._affords(self._has(topic_id, peer), room.is_private)
 
     def may_ask(self, topic_id: TopicId, peer: EndpointId, now: float) -> bool:
         """Return whether the room should approach the peer."""
-        room = self._rooms.get(topic_id)
-        is_left_alone = room and room.neighbors and now < self._left_alone.get(peer, -inf)
+        is_left_alone = (
+            self.is_left_alone(peer, now) and topic_id in self._rooms and self._has(topic_id, peer)
+        )
         return not is_left_alone and self.takes(topic_id, peer)
+
+    def starved(self, now: float) -> list[TopicId]:
+        """Return the rooms that have no member and can take none.
+
+        A go-between may be all that a room needs, so such a room counts only while we turn peers away.
+        """
+        if not self.is_full():
+            return []
+        is_short = {
+            False: not self._affords(0, False),
+            True: not (self._most_extra or self._affords(0, True)),
+        }
+        is_refusing = now < self.turned_away_at + LEAVE_ALONE_S
+        return [
+            topic_id
+            for topic_id, room in self._rooms.items()
+            if is_short[room.is_private] and not room.count(with_go_betweens=not is_refusing)
+        ]
 
     def take_surplus(self) -> list[EndpointId]:
         """Return the neighbours to drop, and stop counting them."""
@@ -141,38 +213,60 @@ class Shares(Places):
     def spare(self, keeping: int = 1) -> EndpointId | None:
         """Return the peer whose poorest room keeps the most neighbours, if that is at least ``keeping``."""
         if self._keeps is None:
+            placed = self._go_betweens if len(self._go_betweens) <= self._most_extra else ()
             self._keeps = {
-                peer: min(len(room.neighbors) for room in rooms.values()) - 1
+                peer: min(room.keeps(peer) for room in rooms.values())
                 for peer, rooms in reversed(self._peers.items())
-                if peer not in self._held
+                if peer not in self._held and peer not in placed
             }
         most = max(self._keeps.values(), default=0)
         richest = [peer for peer, keeps in self._keeps.items() if keeps == most] if most >= keeping else []
         return min(richest, key=lambda peer: (self._weight(peer), len(self._peers[peer])), default=None)
 
-    def yields_to(self, topic_ids: Iterable[TopicId]) -> EndpointId | None:
+    def yields_to(self, topic_ids: Iterable[TopicId], peer: EndpointId | None = None) -> EndpointId | None:
         """Return the neighbour that gives its place to a member of these rooms, if one of them has nobody."""
-        lonely = [room for one in topic_ids if (room := self._rooms.get(one)) and not room.neighbors]
-        return next(filter(None, map(self._payment, lonely)), None)
+        lonely = [room for one in topic_ids if (room := self._rooms.get(one)) and not self._has(one, peer)]
+        return self._payment(0, any(room.is_private for room in lonely)) if lonely else None
 
-    def _payment(self, room: _Room) -> EndpointId | None:
-        """Return the peer to drop so that the room can have one more."""
-        if len(room.neighbors) >= ENOUGH_NEIGHBORS:
+    def _has(self, topic_id: TopicId, peer: EndpointId | None) -> int:
+        """Return how many of the room's neighbours are as good as this peer."""
+        return self._rooms[topic_id].count(with_go_betweens=bool(peer and self.is_go_between(topic_id, peer)))
+
+    def _brings_place(self, topic_id: TopicId, peer: EndpointId | None) -> bool:
+        if peer and self.is_go_between(topic_id, peer):
+            return len(self._go_betweens) < self._most_extra
+        room = self._rooms[topic_id]
+        return self._most_extra > 0 and room.is_private and not room.members
+
+    def _affords(self, has: int, is_private: bool) -> bool:
+        is_free = not has and self._used() < self._most_neighbors()
+        return is_free or self._payment(has, is_private) is not None
+
+    def _payment(self, has: int, is_private: bool) -> EndpointId | None:
+        """Return the peer to drop so that a room which ``has`` so many neighbours can have one more."""
+        if has >= ENOUGH_NEIGHBORS:
             return None
-        spare = self.spare(len(room.neighbors) + 1)
-        if spare or room.neighbors or not room.is_private or self._used() < self.places:
+        spare = self.spare(has + 1)
+        if spare or has or not is_private or self._used() < self.places:
             return spare
         for peer, rooms in reversed(self._peers.items()):
-            is_needed = any(one.is_private and len(one.neighbors) == 1 for one in rooms.values())
-            if not is_needed and peer not in self._held:
+            if peer not in self._held and not any(one.depends_on(peer) for one in rooms.values()):
                 return peer
         return None
+
+    def _brought(self) -> int:
+        return min(len(self._go_betweens), self._most_extra)
+
+    def _most_neighbors(self) -> int:
+        rooms = self._rooms.values() if self._most_extra else ()
+        only = {peer for room in rooms for peer in room.members if room.depends_on(peer)}
+        return self._base + self._brought() + len(only)
 
     def _used(self) -> int:
         return len(self._peers) + sum(peer not in self._peers for peer in self._held)
 
     def _share(self) -> int:
-        return self.places - min(FREE_PLACES, self.places // FREE_DIVISOR)
+        return self._base + self._brought() - min(FREE_PLACES, self._base // FREE_DIVISOR)
 
 
 class Acquaintance(IntEnum):

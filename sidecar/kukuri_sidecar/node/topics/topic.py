@@ -211,6 +211,15 @@ class Topic:
         role = self.role_of(peer)
         return role == "member" or (role == "unknown" and peer in self.access.writers)
 
+    def is_keeper(self, peer: EndpointId) -> bool:
+        """Return whether a group's log or the peer's own proof shows it to be a keeper."""
+        is_listed = self.access.lets_in(peer) and not self.access.lets_in(peer, to_read=True)
+        return is_listed or self.roles.get(peer) == "keeper"
+
+    def is_go_between(self, peer: EndpointId) -> bool:
+        """Return whether the peer is a keeper, or another device of our user."""
+        return self.is_keeper(peer) or self.access.person_of(peer) in self.access.own_persons
+
     def expect(self, until_ms: int = 0) -> None:
         """Note that a member is likely to come, now or until a later time."""
         self.expected_ms = max(self.expected_ms, until_ms, self.context.wall_ms())

@@ -162,6 +162,7 @@ class Topics(Service):
         peers.absences.on_news.connect(self._call_back)
         peers.absences.is_only_in_groups = self._is_only_in_groups
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
+        peers.shares.is_go_between = self._is_go_between
         # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
         self.is_flushed = False
 
@@ -368,10 +369,8 @@ class Topics(Service):
             topic.part(Joining).network_changed(now)
 
     def starved(self) -> int:
-        """Count the topics that have no neighbour and cannot take one, because every place is needed."""
-        shares = self._peers.shares
-        topics = self._topics.values() if shares.is_full() else ()
-        return sum(not (topic.join.neighbors or shares.takes(topic.topic_id, None)) for topic in topics)
+        """Count the topics that have no member and cannot take one, because every place is needed."""
+        return len(self._peers.shares.starved(anyio.current_time()))
 
     def states(self) -> Counter[TopicState]:
         """Count the topics in each state."""
@@ -583,6 +582,10 @@ class Topics(Service):
     def _accept(self, topic_id: TopicId, sender: EndpointId, message: Gossip, now: float) -> bool:
         topic = self._topics.get(topic_id)
         return topic is not None and topic.part(Delivery).accept(sender, message, now)
+
+    def _is_go_between(self, topic_id: TopicId, peer: EndpointId) -> bool:
+        topic = self._topics.get(topic_id)
+        return topic is not None and topic.is_go_between(peer)
 
     def _is_settled(self) -> bool:
         """Return whether, in all topics, the neighbours that make progress have all our messages."""
