@@ -185,3 +185,19 @@ async def test_a_backup_brings_a_group_back(options, tmp_path):
         await node.backup(tmp_path / "second")
     with pytest.raises(RpcError, match="not empty"):
         Kukuri.restore(tmp_path / "second", "found", **launch)
+
+
+@pytest.mark.long
+def test_a_group_that_has_opted_out_asks_a_keeper_only_after_enrol(options):
+    def asks(room):
+        found = one.call("topic.diagnose", topic_id=room.id, timeout_ms=1_000)["findings"]
+        return any(finding["code"].startswith("keeper_") for finding in found)
+
+    with (
+        Kukuri.open("groups-test", **options) as other,
+        Kukuri.open("groups-test", config={"keepers": [other.id]}, **options) as one,
+    ):
+        diary, family = one.create("diary", keeper=False), one.create("family")
+        assert any(asks(family) for _ in range(60))
+        assert (asks(diary), diary.enrol()) == (False, None)
+        assert any(asks(diary) for _ in range(60))

@@ -14,8 +14,10 @@ from kukuri_sidecar.node.servers.kept_rooms import measure
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, rank
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from peers import released
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
+from sim.town.system import released_program
 from sim.town.town import in_town
 
 FIXED_PORT = {"net": {"bind_v4": "0.0.0.0:4433"}}
@@ -349,3 +351,22 @@ async def test_relayed_callers_share_one_allowance_of_groups_and_connections(tow
     await inside[1].laptop.quit()
     await until(lambda: send(last, served, ask), "a place", 60)
     assert not await offer(last, served)
+
+
+@pytest.mark.long
+@in_town
+async def test_a_released_member_is_served_and_a_released_node_in_keepers_gets_no_invitation(town):
+    ben = Host(town.laptop(NO_SERVERS, router="none", program=released_program(released.EIGHTH)))
+    await ben.laptop.start()
+    ben.info = await ben.call("node.info")
+    topic = await create(ada := await app(town, ben))
+    await sleep(30)
+    assert (await invitations(ada, topic), await findings(ada, topic)) == ([], ["keeper_unreachable"])
+    await ada.call("config.set", patch={"keepers": [(served := await open_keeper(town)).address]})
+    await bring(ada, await gets(ada, topic, served), ben)
+    await sleep(5)
+    await ben.laptop.quit()
+    await say(ada, topic, b"hello")
+    await ada.laptop.quit()
+    await ben.laptop.start()
+    await reads(ben, topic, b"hello")
