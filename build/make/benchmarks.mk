@@ -29,6 +29,9 @@ bench-signed: $(CAN_TEST) $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,
 bench-stored: $(CAN_TEST) ## [ARGS="--only times"]: 1,000 messages a second into a full history: times and instructions beside 0.4.0 and 0.3.0 (7 minutes; needs valgrind)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/stored.py $(ARGS)
 
+bench-keeper: $(CAN_TEST) ## [ARGS="--users 100 --released"]: one keeper with 100 and 1,000 users: their return, idle CPU, memory and its stop (10 minutes)
+	PYTHONPATH=sidecar:tests $(PY) -m bench.keeper $(ARGS)
+
 bench-sendme: $(CAN_TEST) $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
 

@@ -29,6 +29,7 @@ from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.groups.log_file import LogFile
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.history.files import file_name
+from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.servers.enrolled import QUOTA_BYTES
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.servers.enrolled_table import Row as Enrolment
@@ -99,7 +100,9 @@ class Keeper:
         waiting = [user.topic_ids[0] for user in users]
         with anyio.move_on_after(PATIENCE_S):
             while waiting:
-                await anyio.sleep(0 if self._has(waiting[-1]) and waiting.pop() else 0.1)
+                await anyio.sleep(0.1)
+                while waiting and self._has(waiting[-1]):
+                    waiting.pop()
         return len(users) - sum(not self._has(one) for one in waiting)
 
     def _has(self, topic_id):
@@ -119,19 +122,38 @@ async def prepare(count):
     folder = CACHE / f"keeper-{count}"
     if not (folder / "groups").exists():
         shutil.rmtree(folder, ignore_errors=True)
-        with closing(Profile.open(folder / "profile")) as profile:
-            key, rng = identity.choose(None, profile)[0], Random(-1.5)
-            pairs = [(seed_of(one), seed_of(count + one)) for one in range(count)]
-            groups = [found(*pair, key, rng) for pair in pairs for _ in range(GROUPS_PER_USER)]
-            for group in groups:
-                LogFile(profile, log_name(group.topic_id)).append(group.records)
-                device = SecretKey(group.devices[0]).endpoint_id
-                row = Enrolment(group.topic_id, group.secret[32:], device, "", QUOTA_BYTES, wall_ms(), "kept")
-                EnrolledTable(profile.path).add(row)
-        async with Keeper(folder).running():
-            pass
+        with tempfile.TemporaryDirectory(dir="/dev/shm") as scratch:  # Flushes cost nothing there.
+            groups = await _populate(Keeper(Path(scratch)), count)
+            shutil.copytree(scratch, folder)
         (folder / "groups").write_bytes(msgspec.msgpack.encode(groups))
     return folder
+
+
+async def _populate(keeper, count):
+    """Have the keeper make the empty stores of one group, and copy them for the others."""
+
+    def enrol(group):
+        LogFile(profile, log_name(group.topic_id)).append(group.records)
+        device = SecretKey(group.devices[0]).endpoint_id
+        row = Enrolment(group.topic_id, group.secret[32:], device, None, QUOTA_BYTES, wall_ms(), "kept")
+        EnrolledTable(profile.path).add(row)
+
+    with closing(Profile.open(keeper.profile)) as profile:
+        key, rng = identity.choose(None, profile)[0], Random("groups")
+        pairs = [(seed_of(one), seed_of(count + one)) for one in range(count)]
+        groups = [found(*pair, key, rng) for pair in pairs for _ in range(GROUPS_PER_USER)]
+        enrol(groups[0])
+    async with keeper.running():
+        pass
+    with closing(Profile.open(keeper.profile)) as profile:
+        [trace] = (memory := Memory(profile)).traces()
+        stores = list(profile.path.glob(f"*-{trace.topic_id}.*sqlite*"))
+        for group in groups[1:]:
+            enrol(group)
+            for file in stores:
+                shutil.copy(file, str(file).replace(trace.topic_id, group.topic_id.hex()))
+        memory.save_traces([msgspec.structs.replace(trace, topic_id=one.topic_id.hex()) for one in groups])
+    return groups
 
 
 class Span:
@@ -245,6 +267,7 @@ async def run(count, arguments):
     print(f"{count} users, {len(groups)} groups", flush=True)
     with tempfile.TemporaryDirectory(dir=CACHE) as folder:
         shutil.copytree(prepared / "profile", Path(folder, "profile"))
+        os.sync()  # Or the keeper's first flushes would wait for this copy.
         async with anyio.create_task_group() as tasks:
             await measure(tasks, Keeper(Path(folder)), groups, arguments, show)
             tasks.cancel_scope.cancel()

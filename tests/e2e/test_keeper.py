@@ -156,7 +156,9 @@ async def test_a_thousand_topics_are_served_and_one_more_is_not(line, tmp_path):
         ]
         file.write_text("\n".join([oldest, *others]))
         with (tmp_path / "stderr").open("wb") as stderr:
-            async with keeper(*line, "--invitations", str(file), stderr=stderr, start_s=300) as served:
+            async with keeper(
+                *line, "--invitations", str(file), "--max-topics", "1000", stderr=stderr, start_s=300
+            ) as served:
                 assert len(served["topic_ids"]) == 1_000
                 await a.wait("topic.neighbor_up", topic_id=topic)
                 await hand_over(a, topic, PLAINTEXT)
@@ -182,7 +184,7 @@ async def test_bad_options_are_refused(line):
     assert "bind_v4" in await refusal(*line, "--bind", "127.0.0.1:65536")
     assert "--hours: expected a number >= 1" in await refusal(*line, "--hours", "0")
     assert "--max-bytes alone" in await refusal(*line, "--forever", "--hours", "1")
-    assert "limits.topics" in await refusal(*line, "--max-topics", "1025")
+    assert "limits.topics" in await refusal(*line, "--max-topics", "4097")
     assert f"<= {MAX_FOREVER_BYTES}" in await refusal(
         *line, "--forever", f"--max-bytes={MAX_FOREVER_BYTES + 1}"
     )

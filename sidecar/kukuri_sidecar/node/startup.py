@@ -102,6 +102,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         warnings.append(f"{len(topics) - most} remembered topics are not joined: limits.topics is {most}")
         topics = topics[:most]
     book, freshness = AddressBook(), Freshness(wall_ms)
+    book.fit(config.max_peers)
     for peer in peers:
         book.prove(peer.id, peer.place, peer.seen_ms)
     for hint in hints:

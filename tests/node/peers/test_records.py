@@ -14,7 +14,7 @@ def peer(number: int) -> EndpointId:
 
 @pytest.mark.parametrize("count", [MAX_RECORDS - 1, MAX_RECORDS, MAX_RECORDS + 1])
 def test_the_oldest_that_is_idle(count: int) -> None:
-    records: PeerRecords = {}
+    records = PeerRecords()
     record_of(records, peer(0)).connections.append(None)  # type: ignore[arg-type]  # any: it only counts
     for number in range(1, count):
         record_of(records, peer(number))
@@ -25,7 +25,7 @@ def test_the_oldest_that_is_idle(count: int) -> None:
 
 @pytest.mark.parametrize("wish", ["is_for_host", "is_kept"])
 def test_whom_the_host_wants_is_dropped_last(wish: str) -> None:
-    records: PeerRecords = {}
+    records = PeerRecords()
     for number in range(MAX_RECORDS):
         setattr(record_of(records, peer(number)), wish, number < 2)
     for number in range(MAX_RECORDS, 3 * MAX_RECORDS):

@@ -14,7 +14,7 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import distinct_relays, is_among
 
-MAX_PEERS = 1024  # The address book holds this many peers, which is also how many are saved to disk.
+MAX_PEERS = 1024  # The address book holds this many peers, or more for a large pool.
 # Each address source (DHT, gossip, ...) may supply this many addresses per peer, so a lying source cannot
 # crowd out the others.
 MAX_ADDRESSES_PER_ORIGIN = 8
@@ -50,7 +50,7 @@ class _Entry(Struct):
 
 
 class AddressBook:
-    """An LRU cache of the addresses of up to ``MAX_PEERS`` peers.
+    """An LRU cache of the addresses of up to ``capacity`` peers.
 
     Peers supplied by the application are evicted last. We need their addresses to rejoin a swarm, and may
     have no way to look those addresses up.
@@ -60,6 +60,7 @@ class AddressBook:
     """
 
     def __init__(self) -> None:
+        self.capacity = MAX_PEERS
         self._entries: dict[EndpointId, _Entry] = {}
         # We know these peers only from third parties or inbound connections. The dict serves as a set in LRU
         # order.
@@ -68,6 +69,12 @@ class AddressBook:
         self.discovered = 0
         # Gets a host, and the address or relay URL that has led to it.
         self.may_dial: Callable[[str, HostPort | str], bool] = lambda _host, _place: True
+
+    def fit(self, max_peers: int) -> None:
+        """Have room for a full pool, and for as many peers that are away."""
+        self.capacity = max(MAX_PEERS, 2 * max_peers)
+        while len(self._entries) > self.capacity:
+            self._forget_one()
 
     def learn(
         self,
@@ -182,7 +189,7 @@ class AddressBook:
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
-        return {"known_peers": (len(self._entries), MAX_PEERS)}
+        return {"known_peers": (len(self._entries), self.capacity)}
 
     def __contains__(self, endpoint_id: object) -> bool:
         return endpoint_id in self._entries
@@ -194,7 +201,7 @@ class AddressBook:
         entry = self._entries.pop(endpoint_id, None)
         if entry is None:
             entry = _Entry()
-            if len(self._entries) >= MAX_PEERS:
+            if len(self._entries) >= self.capacity:
                 self._forget_one()
         # Reinserting moves the peer to the end of the dict, which marks it as most recently used.
         self._entries[endpoint_id] = entry

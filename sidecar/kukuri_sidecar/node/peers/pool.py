@@ -42,7 +42,7 @@ from kukuri_sidecar.node.peers.narrow_paths import NarrowPaths
 from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
 from kukuri_sidecar.node.peers.path_upgrades import PathUpgrades
 from kukuri_sidecar.node.peers.protocols import AlpnHandler
-from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecords, drop_forgotten, record_of
+from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords, drop_forgotten, record_of
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
 from kukuri_sidecar.node.peers.side_dials import SideDials
@@ -85,7 +85,8 @@ class PeerPool(Service):
         self._emit = context.emit
         self._wall_ms = context.wall_ms
         self._instants = Instants(context.wall_ms)
-        self._peers: PeerRecords = {}
+        self._peers = PeerRecords()
+        self._fit_tables()
         self.reputation = Reputation(rng)
         self.reputation.on_ban = self._banned
         # Fires when a ban starts or ends, or when the application changes a peer setting such as ``blocked``.
@@ -247,6 +248,7 @@ class PeerPool(Service):
     def configure(self, config: Config) -> None:
         """Apply a new configuration. If ``max_peers`` was lowered, disconnect the excess peers."""
         self._config = config
+        self._fit_tables()
         for part in (
             self._dials,
             self._side_dials,
@@ -259,6 +261,10 @@ class PeerPool(Service):
         ):
             part.configure(config)
         self.absences.review_pauses()
+
+    def _fit_tables(self) -> None:
+        self.book.fit(self._config.max_peers)
+        self._peers.capacity = self.book.capacity
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Run the pool's background tasks (dials, path upgrades and eviction) until cancelled."""
@@ -527,6 +533,10 @@ class PeerPool(Service):
         if peer.connections:
             self._eviction.count_chosen()
 
+    def _count_if_chosen(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
+        if peer.is_for_host or self.opinions.of(endpoint_id).pinned:
+            self._eviction.count_chosen()
+
     def _require_dialable(self, endpoint_id: EndpointId) -> None:
         if endpoint_id == self.own_id:
             raise InvalidPeer("this is our own endpoint id", segment="endpoint_id", reason="own id")
@@ -602,6 +612,7 @@ class PeerPool(Service):
         self._expel(endpoint_id, "disconnected by the application")
         if peer:
             peer.is_for_host = peer.is_kept = False
+            self._eviction.count_chosen()
             self.leases.forget(endpoint_id, HOST)
         if forget:
             self.book.forget(endpoint_id)
@@ -652,7 +663,7 @@ class PeerPool(Service):
             **self._dials.fill(),
             **self.absences.fill(),
             "spare_connections": (max(0, spares), MAX_SPARE_CONNECTIONS),
-            "peer_records": (len(self._peers), MAX_RECORDS),
+            "peer_records": (len(self._peers), self._peers.capacity),
             **self._rate_limit.fill(),
             **self.reputation.fill(),
             **self.book.fill(),
@@ -734,7 +745,7 @@ class PeerPool(Service):
             peer.connected_ms = self._wall_ms()
             peer.path = connection.path
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
-            self._eviction.count_chosen()
+            self._count_if_chosen(endpoint_id, peer)
             self.leases.watch(endpoint_id, GOSSIP_ALPN)
             self.waiters.wake(endpoint_id)
         else:
@@ -756,7 +767,7 @@ class PeerPool(Service):
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
         peer.vanished_at = anyio.current_time() if reason.kind is LossKind.IDLE else -inf
-        self._eviction.count_chosen()
+        self._count_if_chosen(connection.peer, peer)
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)
         # The peer no longer needs the connection that it dialled, but our host does.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from math import inf
-from typing import TypeAlias
 
 from msgspec import Struct, field
 
@@ -80,8 +79,10 @@ class PeerRecord(Struct):
             self.connections.sort(key=lambda one: not one.is_closed)
 
 
-PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
-"""The pool's peer table. It can exceed ``MAX_RECORDS``, because records in use are never evicted."""
+class PeerRecords(dict[EndpointId, PeerRecord]):
+    """The pool's peer table. It can exceed its ``capacity``, because records in use are never evicted."""
+
+    capacity = MAX_RECORDS
 
 
 def supersedes(new: Connection, old: Connection) -> bool:
@@ -106,7 +107,7 @@ def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:
     """
     peer = records.get(endpoint_id)
     if peer is None:
-        if len(records) >= MAX_RECORDS:
+        if len(records) >= records.capacity:
             _drop_idle(records)
         peer = records[endpoint_id] = PeerRecord()
     return peer

@@ -45,8 +45,8 @@ BANS_FILE = "bans.json"
 RECORDS_FILE = "records.json"
 # Maximum number of topics to restore. It equals the upper bound of the `limits.topics` option.
 MAX_TOPICS = 4_096
-# At most this many peers are saved. Keep the documentation of the setting `persist_peers` in sync.
-MAX_PEERS = 1024
+# At most this many peers are saved, which is all of the largest address book.
+MAX_PEERS = 4_096
 # We save the timestamp of each peer's newest signed address record, for at most this many peers. The
 # in-memory table in node.discovery.freshness has the same limit.
 MAX_RECORDS = 1_000

@@ -192,7 +192,8 @@ class SealedShelf:
         path = self.path(topic.topic_id, file.name)
         members = [peer for peer in topic.join.neighbors if topic.roles.get(peer) == "member"]
         is_near = self._peers.connection(file.author) is not None
-        for peer in dict.fromkeys([*([file.author] if is_near else ()), *members, file.author]):
+        far = () if topic.is_passive else [file.author]
+        for peer in dict.fromkeys([*([file.author] if is_near else ()), *members, *far]):
             if self._peers.absences.is_paused(peer) or not is_entitled(topic, peer, with_keepers=True):
                 continue
             resume = await to_thread.run_sync(_resume_of, path.with_suffix(INTERRUPTED))
