@@ -93,8 +93,10 @@ class EvictionPolicy:
             order.pop(leaving, None)
             self.expel(leaving, "making room")
 
-    def count_chosen(self) -> None:
-        """Call this when a peer has come or gone, or the host has changed its choice."""
+    def count_chosen(self, changed: EndpointId | None = None) -> None:
+        """Call this with a peer that has come or gone, or when the host has changed its choice."""
+        if changed and not (self._is_named(changed) or self.shares.is_held(changed)):
+            return
         self.shares.hold(
             one for one, peer in self._records.items() if peer.connections and self._is_named(one)
         )
@@ -122,6 +124,9 @@ class EvictionPolicy:
 
     def seat(self, connection: Connection, *, for_host: bool = False) -> bool:
         """Find a place for a new connection, if need be by closing another; return whether there is one."""
+        # This spares a large keeper a pass over its peers at each arrival.
+        if len([*self._connections()]) < self._config.max_peers and self.is_proven(connection.peer):
+            return True
         peer, present = connection.peer, self._present(but=connection)
         for_host = for_host or self._is_named(peer)
         if peer not in present:

@@ -734,7 +734,7 @@ class PeerPool(Service):
             peer.connected_ms = self._wall_ms()
             peer.path = connection.path
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
-            self._eviction.count_chosen()
+            self._eviction.count_chosen(endpoint_id)
             self.leases.watch(endpoint_id, GOSSIP_ALPN)
             self.waiters.wake(endpoint_id)
         else:
@@ -756,7 +756,7 @@ class PeerPool(Service):
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
         peer.vanished_at = anyio.current_time() if reason.kind is LossKind.IDLE else -inf
-        self._eviction.count_chosen()
+        self._eviction.count_chosen(connection.peer)
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)
         # The peer no longer needs the connection that it dialled, but our host does.

@@ -147,6 +147,10 @@ class Shares(Places):
         """Name the connected peers that the host has chosen. They are never dropped."""
         self._held, self._keeps = dict.fromkeys(peers), None
 
+    def is_held(self, peer: EndpointId) -> bool:
+        """Return whether the last ``hold`` has named the peer."""
+        return peer in self._held
+
     def leave_alone(self, peer: EndpointId, now: float) -> None:
         """Note that the peer has no place for us."""
         self._left_alone.pop(peer, None)
