@@ -576,7 +576,7 @@ export interface Config {
   enable_local?: boolean;
   /** Store in the profile up to 1024 peers for 30 days, the settings of `peer.set`, and topics joined with `remember`. Their members and peers connected with `persist` do not expire. Default: true. */
   persist_peers?: boolean;
-  /** Maximum number of connected peers. Default: 50. */
+  /** Maximum number of connected peers. Unless you set it, there are extra places for keepers, the user's other devices, and one member of each private topic that would get none. Default: 50. */
   max_peers?: number;
   net?: NetConfig;
   connect?: ConnectConfig;
@@ -1762,7 +1762,7 @@ export interface PeerHealth {
   direct: number;
   /** How many of them are reached through a relay. */
   relay: number;
-  /** Maximum number of connected peers, `max_peers` in the configuration. */
+  /** Maximum number of connected peers: `max_peers` and the extra places in use. */
   max: number;
 }
 
@@ -1807,7 +1807,7 @@ export interface PeerLimitEvent {
   type: "peer.limit";
   /** The present value of `max_peers`. */
   max_peers: number;
-  /** Number of topics that can get no neighbour. */
+  /** Number of topics that can get no member as a neighbour. */
   topics: number;
 }
 

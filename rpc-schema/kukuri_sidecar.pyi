@@ -545,7 +545,7 @@ class Config(TypedDict, total=False):
     persist_peers: bool
     """Store in the profile up to 1024 peers for 30 days, the settings of `peer.set`, and topics joined with `remember`. Their members and peers connected with `persist` do not expire."""
     max_peers: int
-    """Maximum number of connected peers."""
+    """Maximum number of connected peers. Unless you set it, there are extra places for keepers, the user's other devices, and one member of each private topic that would get none."""
     net: NetConfig
     connect: ConnectConfig
     dht: DhtConfig
@@ -1627,7 +1627,7 @@ class PeerHealth(TypedDict, total=False):
     relay: Required[int]
     """How many of them are reached through a relay."""
     max: Required[int]
-    """Maximum number of connected peers, `max_peers` in the configuration."""
+    """Maximum number of connected peers: `max_peers` and the extra places in use."""
 
 class PeerInfo(TypedDict, total=False):
     """One peer that this node knows."""
@@ -1670,7 +1670,7 @@ class PeerLimitEvent(EventHeader, total=False):
     max_peers: Required[int]
     """The present value of `max_peers`."""
     topics: Required[int]
-    """Number of topics that can get no neighbour."""
+    """Number of topics that can get no member as a neighbour."""
 
 class PeerListParams(TypedDict, total=False):
     """Params of `peer.list`. A peer must match all filters that are set."""
