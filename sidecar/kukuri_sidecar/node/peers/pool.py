@@ -533,10 +533,6 @@ class PeerPool(Service):
         if peer.connections:
             self._eviction.count_chosen()
 
-    def _count_if_chosen(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
-        if peer.is_for_host or self.opinions.of(endpoint_id).pinned:
-            self._eviction.count_chosen()
-
     def _require_dialable(self, endpoint_id: EndpointId) -> None:
         if endpoint_id == self.own_id:
             raise InvalidPeer("this is our own endpoint id", segment="endpoint_id", reason="own id")
@@ -612,7 +608,6 @@ class PeerPool(Service):
         self._expel(endpoint_id, "disconnected by the application")
         if peer:
             peer.is_for_host = peer.is_kept = False
-            self._eviction.count_chosen()
             self.leases.forget(endpoint_id, HOST)
         if forget:
             self.book.forget(endpoint_id)
@@ -745,7 +740,7 @@ class PeerPool(Service):
             peer.connected_ms = self._wall_ms()
             peer.path = connection.path
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
-            self._count_if_chosen(endpoint_id, peer)
+            self._eviction.count_chosen(endpoint_id)
             self.leases.watch(endpoint_id, GOSSIP_ALPN)
             self.waiters.wake(endpoint_id)
         else:
@@ -767,7 +762,7 @@ class PeerPool(Service):
         self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
         peer.connected_ms = peer.path = None
         peer.vanished_at = anyio.current_time() if reason.kind is LossKind.IDLE else -inf
-        self._count_if_chosen(connection.peer, peer)
+        self._eviction.count_chosen(connection.peer)
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)
         # The peer no longer needs the connection that it dialled, but our host does.
