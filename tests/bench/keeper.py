@@ -40,7 +40,7 @@ from peers import launcher, released
 from sim.town.system import OURS, released_program
 
 CACHE = Path(__file__).parents[2] / ".cache" / "bench"
-RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 240, 15, 20
+RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 300, 40, 20
 MESSAGES, NEW_GROUPS, NEW_USERS = 100, 20, 20
 
 

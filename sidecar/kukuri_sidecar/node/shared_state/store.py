@@ -387,11 +387,20 @@ class StateStore(SqlStore):
 
     def sizes(self, kind: int, low: bytes, high: bytes, limit: int) -> list[tuple[bytes, int]]:
         """Return (position, size) of the newest writes of a range, newest first."""
+        if self._is_empty:
+            return []
         return self._query(f"SELECT position, length(write) {_IN_RANGE}", (kind, low, high, limit))
 
     def sums(self, kind: int, bounds: Sequence[bytes]) -> list[tuple[int, int]]:
         """Return (count, sum of terms) for the range between each two of the ascending ``bounds``."""
+        if self._is_empty:
+            return [(0, 0)] * (len(bounds) - 1)
         return self.at_once(lambda: sums.sums(self._query, kind, bounds, []))
+
+    @property
+    def _is_empty(self) -> bool:
+        """Many groups never use their state, and a keeper would open each one's file at every meeting."""
+        return not (self.size_bytes or self.database.is_committing)
 
     def split(self, kind: int, low: bytes, high: bytes) -> list[bytes]:
         """Return ascending bounds that divide a range into up to 16 parts of similar size."""
