@@ -240,12 +240,12 @@ async def measure(tasks, keeper, groups, arguments, show):
 
         maker = await User(OURS, seed_of(2 * count)).start(tasks, keepers=[address])
         await maker.create()
-        span = Span(keeper, [*users, maker])
+        span, own = Span(keeper, users), Span(keeper, [maker])
         for _ in range(NEW_GROUPS):
             await maker.create()
         await anyio.sleep(3)
-        span.end()
-        cost_s, size = (span.beyond(idle, name) / NEW_GROUPS for name in ("cpu_s", "bytes"))
+        cost_s = span.end().beyond(idle, "cpu_s") / NEW_GROUPS
+        size = (own.end().bytes + max(0, span.beyond(idle, "bytes"))) / NEW_GROUPS
         show("A new group", f"CPU {1e3 * cost_s:.0f} ms, {size / 1e3:.0f} kB", "under 50 kB", size < 50_000)
         show("Peak memory", f"{keeper.peak_mb:.0f} MB", "under 1,200 MB", keeper.peak_mb < 1_200)
     stopped()

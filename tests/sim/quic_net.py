@@ -185,6 +185,9 @@ class SimEndpoint:
         self._busy_until = max(now, self._busy_until) + size / self.bytes_per_s
         return self._busy_until - now
 
+    def connections_to(self, peer):
+        return [one for one in self.connections if one.peer == peer]
+
     def carried(self) -> tuple[int, int]:
         return self.sent, self.received
 

@@ -6,6 +6,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.node.replication.inbox import (
+    CROWD,
     MAX_INBOX_BYTES,
     MAX_INBOX_FRAMES,
     PAUSE_S,
@@ -116,3 +117,14 @@ async def test_pages_that_overflow_the_queue_are_fetched_again(
     await until(lambda: slow.received == said[::-1], 30)
     assert sum(not body[0] for body in slow.sent) > 2, "each overflow causes another request"
     assert slow.peers.reputation.of(a.id).faults == {}
+
+
+@pytest.mark.parametrize(("peers", "at_once"), [(CROWD, 1), (CROWD + 1, 1), (CROWD + 2, 2), (CROWD + 90, 90)])
+async def test_a_crowd_does_not_wait_for_an_iteration_each(
+    village: Village, peers: int, at_once: int
+) -> None:
+    inbox, handled = inbox_of(await village.member())
+    for number in range(peers):
+        inbox.add(number.to_bytes(32), b"frame")
+    await anyio.sleep(PAUSE_S / 2)
+    assert len(handled) == at_once
