@@ -65,7 +65,7 @@ async def test_most_peers_must_confirm_a_date_that_deletes(
     village: Village, leads_s: tuple, left: int
 ) -> None:
     member = await village.member()
-    member.peers.hellos.ahead_s = lambda: leads_s
+    member.peers.hellos.ahead_s = lambda _peers: leads_s
     await member.enter()
     store(member, b"old")
     village.skip(hours=48)
