@@ -1,4 +1,4 @@
-"""Examines one topic. It asks servers only if no neighbour answers."""
+"""Examines one topic. It checks the network only if no neighbour answers."""
 
 from __future__ import annotations
 
