@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from e2e.groups import bring, create, invite, reads, say
+from e2e.groups import bring, create, invite, put, reads, say
 from e2e.hosts import holds, until
 from e2e.kept_files import fetch, kept, share
 from kukuri_sidecar.errors import InvalidConfig, NotPermitted
@@ -370,3 +370,45 @@ async def test_a_released_member_is_served_and_a_released_node_in_keepers_gets_n
     await ada.laptop.quit()
     await ben.laptop.start()
     await reads(ben, topic, b"hello")
+
+
+@pytest.mark.parametrize("change", ["pause", "leave", "block", "unset"])
+@in_town
+async def test_a_change_of_mind_during_the_question_gives_the_keeper_nothing(town, change):
+    ada = await app(town, served := await open_keeper(town))
+    topic = (await ada.laptop.call("group.create", name="family"))["topic_id"]
+    await sleep(0.001)
+    if change == "unset":
+        await ada.call("config.set", patch={"keepers": []})
+    elif change == "block":
+        await ada.call("peer.set", endpoint_id=served.endpoint_id, blocked=True)
+    else:
+        await ada.call("topic.leave", topic_id=topic, forget=change == "leave")
+    await sleep(20)
+    assert stored(served) == set()
+    if change == "pause":
+        await ada.call("topic.join", topic_id=topic)
+        await gets(ada, topic, served, 60)
+
+
+@in_town
+async def test_an_admitted_keeper_that_is_away_gets_no_second(town):
+    served, other = await open_keeper(town), await open_keeper(town)
+    topic = await gets(ada := await app(town, served), await create(ada), served)
+    await ada.call("config.set", patch={"keepers": [served.address, other.address]})
+    await served.laptop.quit()
+    await ada.call("group.enrol", topic_id=topic)
+    await sleep(60)
+    assert stored(other) == set()
+
+
+@pytest.mark.parametrize("part", ["state", "files"])
+@in_town
+async def test_each_part_of_the_quota_is_reported_when_full(town, part):
+    ada = await app(town, served := await open_keeper(town, quota=1 << 18))
+    topic = await gets(ada, await create(ada), served)
+    for key in "abcdef":
+        data = town.rng.randbytes(21_000)
+        await (share(ada, topic, data) if part == "files" else put(ada, topic, **{key: data}))
+    await sleep(31)
+    assert await findings(ada, topic) == ["keeper_full"]
