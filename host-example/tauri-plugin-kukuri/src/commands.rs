@@ -52,6 +52,9 @@ pub(crate) async fn call<R: Runtime>(
             "a page restores with Kukuri.restore, which needs kukuri:restore",
         ));
     }
+    if sets_keepers(&method, &params) {
+        return Err(Error::new("not_allowed", "no page may set keepers"));
+    }
     for needed in needed_methods(&method, &params) {
         require(&scope, needed)?;
     }
@@ -136,6 +139,10 @@ async fn invite(kukuri: &Kukuri, scope: &Scope, limit: Duration, params: Value) 
     Ok(answer)
 }
 
+fn sets_keepers(method: &str, params: &Value) -> bool {
+    method == "config.set" && params["patch"].get("keepers").is_some()
+}
+
 /// The method, and any other whose work its params ask for.
 fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
     let removes_blobs = method == "topic.leave" && params["remove_blobs"].as_bool() == Some(true);
@@ -193,6 +200,12 @@ pub(crate) fn start(kukuri: Managed<'_, Kukuri>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn managing_does_not_cover_keepers() {
+        assert!(sets_keepers("config.set", &json!({ "patch": { "keepers": null } })));
+        assert!(!sets_keepers("config.set", &json!({ "patch": { "offline": true } })));
+    }
 
     #[test]
     fn leaving_removes_files_only_with_their_permission() {

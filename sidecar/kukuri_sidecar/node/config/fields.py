@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
+MAX_KEEPERS = 16
 MAX_BOOTSTRAP_PEERS = 64
 # Setting a bind address to this value disables IPv4 or IPv6. We cannot use null for this purpose, because
 # null in a configuration update means "unset the field".
@@ -169,7 +170,7 @@ class GossipConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 class LimitsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Limits that protect the node and its peers from overload."""
 
-    topics: Annotated[int, Meta(ge=1, le=1024, description="Maximum number of joined and paused topics.")] = (
+    topics: Annotated[int, Meta(ge=1, le=4096, description="Maximum number of joined and paused topics.")] = (
         64
     )
     publish_per_s: Annotated[
@@ -542,6 +543,14 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             "`<id>@host:port` or tickets.",
         ),
     ] = []
+    keepers: Annotated[
+        list[str],
+        Meta(
+            max_length=MAX_KEEPERS,
+            description="Tickets of keepers that run with `--enrol`. Each group that this node creates, and "
+            "its account, gets one of them. A web page cannot set this.",
+        ),
+    ] = []
     offline: Annotated[
         bool,
         Meta(
@@ -570,11 +579,19 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     persist_peers: Annotated[
         bool,
         Meta(
-            description="Store in the profile up to 1024 peers for 30 days, the settings of `peer.set`, and "
+            description="Store in the profile the known peers for 30 days, the settings of `peer.set`, and "
             "topics joined with `remember`. Their members and peers connected with `persist` do not expire."
         ),
     ] = True
-    max_peers: Annotated[int, Meta(ge=1, le=200, description="Maximum number of connected peers.")] = 50
+    max_peers: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=2048,
+            description="Maximum number of connected peers. Unless you set it, there are extra places for "
+            "keepers, the user's other devices, and one member of each private topic that would get none.",
+        ),
+    ] = 50
     net: NetConfig = NetConfig()
     connect: ConnectConfig = ConnectConfig()
     dht: DhtConfig = DhtConfig()

@@ -161,6 +161,7 @@ class Topic:
         self.access = access_to(settings.topic_id, settings.keys)
         self.new_gate: Callable[[], Gate] | None = None  # Replaces the gate of a private topic.
         self.is_open = False
+        self.is_passive = False  # As in ``JoinRequest``.
         self.joined_at = 0.0  # The time of the latest join.
         self.opened_at = 0.0  # The time of the join that began or resumed the topic.
         self.is_leaving = False  # True while we hand over what we have written, and so write no more.
@@ -210,6 +211,15 @@ class Topic:
         """Return whether a peer has proved that it can read. A released sidecar does so only by writing."""
         role = self.role_of(peer)
         return role == "member" or (role == "unknown" and peer in self.access.writers)
+
+    def is_keeper(self, peer: EndpointId) -> bool:
+        """Return whether a group's log or the peer's own proof shows it to be a keeper."""
+        is_listed = self.access.lets_in(peer) and not self.access.lets_in(peer, to_read=True)
+        return is_listed or self.roles.get(peer) == "keeper"
+
+    def is_go_between(self, peer: EndpointId) -> bool:
+        """Return whether the peer is a keeper, or another device of our user."""
+        return self.is_keeper(peer) or self.access.person_of(peer) in self.access.own_persons
 
     def expect(self, until_ms: int = 0) -> None:
         """Note that a member is likely to come, now or until a later time."""
