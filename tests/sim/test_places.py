@@ -5,7 +5,8 @@ from asyncio import sleep
 import pytest
 
 from e2e.groups import bring, create, invite, pause
-from e2e.hosts import until
+from e2e.hosts import join, until
+from kukuri_sidecar.errors import Refused
 from kukuri_sidecar.node.config import lower_layers
 from kukuri_sidecar.node.peers import sharing
 from sim.town.host import Host, machine
@@ -137,3 +138,29 @@ async def test_a_keeper_is_unreachable_only_while_it_does_not_answer(town):
     await serve(served.laptop)  # Without the invitation it answers, but becomes no neighbour.
     await sleep(15)
     assert (await findings(ada, topic), ada.laptop.neighbors(topic)) == ({}, {ben.endpoint_id})
+
+
+@in_town
+async def test_a_private_rooms_keeper_is_judged_by_the_last_dial_unless_we_block_it(town):
+    ada = await person(town)
+    served = await keeper_of(town, ada, topic := await join(ada, **town.new_room()))
+    await served.laptop.kill()
+    await sleep(60)
+    assert (await findings(ada, topic, timeout_ms=0))["keeper_unreachable"] == [served.endpoint_id]
+    await ada.call("peer.set", endpoint_id=served.endpoint_id, blocked=True)
+    assert "keeper_unreachable" not in await findings(ada, topic)
+
+
+@in_town
+async def test_only_a_proven_caller_gets_in_when_the_hosts_peers_have_all_places(town, monkeypatch):
+    ada, ben, stranger = await person(town, **shrink(monkeypatch)), await person(town), await person(town)
+    monkeypatch.setattr(sharing, "FREE_PLACES", 0)
+    await bring(ada, topic := await create(ada), ben)
+    await ben.laptop.quit()
+    await ada.call("topic.join", topic_id=topic, bootstrap=[stranger.endpoint_id])
+    for _ in range(2):
+        await ada.call("peer.connect", peer=(await person(town)).address)
+    with pytest.raises(Refused):
+        await stranger.laptop.call("peer.connect", peer=ada.address)
+    await ben.laptop.start()
+    assert await town.talk([(topic, [ada.laptop, ben.laptop])]) < 10

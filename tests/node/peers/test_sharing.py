@@ -226,6 +226,15 @@ async def test_a_stranger_has_three_seconds_but_yields_to_a_member_at_once(world
     assert sum(room.neighbors(ada) for room in rooms) == 9
 
 
+async def test_a_peer_that_the_host_has_let_go_frees_its_place(world):
+    ada, friend = await world.node(max_peers=1), await world.node()
+    await ada.peers.connect(friend.hint, 1)
+    await Room(0).enter(ada)
+    assert ada.topics.starved() == 1
+    await ada.peers.disconnect(friend.id, forget=False)
+    await until(lambda: ada.topics.starved() == 0, 1)
+
+
 async def test_a_neighbours_further_connections_need_no_place(world):
     ada, friend = await echo_server(world, max_peers=1), await echo_server(world)
     await ada.peers.connect(friend.hint, 1)

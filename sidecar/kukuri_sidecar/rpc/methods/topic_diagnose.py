@@ -91,7 +91,8 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
 
     In a healthy topic, the call takes about one round trip and contacts no server. If no neighbour answers,
     it dials up to 8 known members and runs the network checks of `diagnostics.run`. A topic that was just
-    joined gets 8 s to find somebody.
+    joined gets 8 s to find somebody. A keeper that is not connected is always dialled, which may take 4 s
+    and a lookup of its address.
     """
     import anyio
 
