@@ -2,7 +2,7 @@
 
     make town ARGS="--only stories --first 7 --seeds 1 -v"
 
-Exits with 1 if a meeting is late or a budget is broken. docs/performance.md has the method.
+Exits with 1 if a meeting is late, or a promise or a budget is broken. docs/performance.md has the method.
 """
 
 import argparse
@@ -15,10 +15,10 @@ from collections import defaultdict
 from functools import partial
 from statistics import median
 
-from sim.town import bad_lines, quiet, stories, traffic
+from sim.town import bad_lines, lives, quiet, stories, traffic
 from sim.town.system import OURS, released_program
 
-PARTS = ("stories", "quiet", "lines", "traffic")
+PARTS = ("stories", "quiet", "lines", "lives", "traffic")
 
 
 def tell(teller, seed):
@@ -61,6 +61,16 @@ def report_bad_lines(pool, seeds, is_verbose):
     return not failed
 
 
+def report_lives(pool, seeds, is_verbose):
+    failed = 0
+    for seed, (events, broken) in zip(seeds, pool.imap(lives.tell, seeds), strict=True):
+        failed += bool(broken)
+        if broken or is_verbose:
+            print(f"seed {seed}: {broken or 'all is well'}\n{events}", flush=True)
+    print(f"{len(seeds) - failed} of {len(seeds)} lives with accounts keep their promises")
+    return not failed
+
+
 def report_traffic(pool, names, is_released):
     results = [pool.apply_async(count, (name, is_released)) for name in names]
     is_kept = True
@@ -86,7 +96,8 @@ def main():
     add("--released", action="store_true", help="count the traffic of version 0.4.0 instead")
     add("--workers", type=int, default=os.cpu_count(), metavar="N", help="default: one for each core")
     options = parser.parse_args()
-    released_program()
+    if options.only != ["lives"]:
+        released_program()
     gc.freeze()
     gc.set_threshold(20_000)  # as in tests/conftest.py
     results, seeds = [], range(options.first, options.first + options.seeds)
@@ -97,6 +108,8 @@ def main():
             results.append(report_stories(pool, quiet.tell, seeds, options.v))
         if "lines" in options.only:
             results.append(report_bad_lines(pool, seeds, options.v))
+        if "lives" in options.only:
+            results.append(report_lives(pool, seeds, options.v))
         if "traffic" in options.only:
             names = [name for name in traffic.LIVES if re.search(options.match, name)]
             results.append(report_traffic(pool, names, options.released))

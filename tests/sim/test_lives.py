@@ -1,0 +1,74 @@
+"""A few of the lives of `make town`, and proof that their model notices the faults of 0.6.0."""
+
+import re
+
+import pytest
+
+from peers import released
+from sim.town.lives import tell
+from sim.town.system import released_program
+
+
+async def removes_the_old_laptop_at_once(life):
+    await life.happen(life.replaces_in_haste, life.ada, many_notes=True)
+
+
+async def moves_while_the_friend_is_away(life):
+    await life.happen(life.moves, life.ada, unheard=True)
+
+
+async def joins_by_the_secret_after_a_removal(life):
+    for event in (life.links, life.loses_one, life.joins_by_secret):
+        await life.happen(event, life.ada)
+
+
+async def comes_back_uninvited(life):
+    for event in (life.leaves, life.returns):
+        await life.happen(event, life.ada, room=life.club)
+
+
+async def removes_a_laptop_from_a_paused_group(life):
+    await life.happen(life.links, life.ada)
+    await life.happen(life.loses_one, life.ada, paused=life.club)
+
+
+async def is_invited_again_with_two_devices(life):
+    await life.happen(life.links, life.ada)
+    await life.happen(life.is_removed_and_invited, life.ada, room=life.club)
+
+
+async def restores_the_second_computer(life):
+    for event in (life.links, life.loses_one, life.restores):
+        await life.happen(event, life.ada)
+
+
+async def removes_a_laptop_that_came_after_a_group(life):
+    await life.happen(life.leaves, life.ada, room=life.club)
+    await life.happen(life.links, life.ada)
+    life.ada.devices.reverse()
+    await life.happen(life.loses_one, life.ada)
+
+
+FAULTS = {
+    removes_the_old_laptop_at_once: "cannot (read|open) .* in diary",
+    moves_while_the_friend_is_away: r"Ada cannot read private message \d+ of B2 in club",
+    joins_by_the_secret_after_a_removal: "cannot read private message .* in club",
+    comes_back_uninvited: "not in the owner's lists of club, but reads",
+    removes_a_laptop_from_a_paused_group: "still in club, and no note says so",
+    is_invited_again_with_two_devices: "the group has removed this device",
+    restores_the_second_computer: "is waiting in diary",
+    removes_a_laptop_that_came_after_a_group: "stays pending in club",
+}
+
+
+@pytest.mark.parametrize("number", range(3))
+def test_a_life_keeps_its_promises(number):
+    events, broken = tell(number)
+    assert not broken, events
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("script", FAULTS)
+def test_a_life_that_0_6_0_fails(script):
+    assert re.search(FAULTS[script], str(tell(0, script, released_program(released.EIGHTH))[1]))
+    assert tell(0, script)[1] is None
