@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.memory import DhtMemory
@@ -26,6 +28,7 @@ from kukuri_sidecar.node.persistence.startup_state import StartupState
 from kukuri_sidecar.node.service import NodeContext, Service
 from kukuri_sidecar.node.topics.topic import Part, Place, Topic
 from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Restorer(Service):
@@ -47,15 +50,28 @@ class Restorer(Service):
         peers.keep(state.wanted, persist=False)
         for topic in state.topics:
             await self._topics.restore(topic, remember=topic.topic_id not in state.transient_topics)
+            if topic.is_left and topic.is_paused:  # An older version may have resumed it since.
+                with suppress(StorageError):  # A failing disk must not prevent the start.
+                    await self._topics.leave(topic.id)
         task_status.started()
 
 
 class _SavingHints(Part):
-    """Saves the addresses that a join has named before it is answered: they may be the only way back in."""
+    """Saves at once the addresses that a join names or a new member has: they may be the only way back in."""
 
     def __init__(self, topic: Topic, keeper: Keeper) -> None:
         super().__init__(topic)
         self._keeper = keeper
+        self._expects_member = False
+
+    def access_changed(self) -> None:
+        self._expects_member = True
+        self._keeper.hurry()
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        if self._expects_member:  # Its relay is saved only once it has been a neighbour.
+            self._expects_member = False
+            self._keeper.hurry()
 
     async def save(self) -> None:
         if self.topic.settings.remember and self.topic.join.named:

@@ -100,8 +100,10 @@ class RememberedTopic(Entry, frozen=True):
     group: RememberedGroup | msgspec.UnsetType = msgspec.UNSET
     joined_at_ms: int | msgspec.UnsetType = msgspec.UNSET
     expected_ms: int | msgspec.UnsetType = msgspec.UNSET
+    is_left: bool | msgspec.UnsetType = msgspec.UNSET  # The next start finishes the leave.
     lineup: Lineup | msgspec.UnsetType = msgspec.UNSET
     account: str | msgspec.UnsetType = msgspec.UNSET
+    sealed_keys_b64: tuple[bytes, ...] | msgspec.UnsetType = msgspec.UNSET
 
     @classmethod
     def of(cls, topic: Topic) -> RememberedTopic:
@@ -116,7 +118,8 @@ class RememberedTopic(Entry, frozen=True):
             members=[member.hex() for member in members],
             named=[peer.hex() for peer in topic.join.named if peer in members] or msgspec.UNSET,
             rendezvous=RememberedPlan.of(settings.rendezvous) if settings.rendezvous else None,
-            is_paused=not topic.is_open,
+            is_paused=topic.is_left or not topic.is_open,
+            is_left=topic.is_left or msgspec.UNSET,
             history=settings.history or msgspec.UNSET,
             allow_unsigned=settings.allow_unsigned or msgspec.UNSET,
             author_per_s=settings.author_per_s or msgspec.UNSET,
@@ -129,6 +132,7 @@ class RememberedTopic(Entry, frozen=True):
             expected_ms=topic.expected_ms // EXPECTED_STEP_MS * EXPECTED_STEP_MS or msgspec.UNSET,
             lineup=topic.lineup or msgspec.UNSET,
             account=settings.account or msgspec.UNSET,
+            sealed_keys_b64=settings.sealed_keys or msgspec.UNSET,
             private=RememberedKey(settings.keys.secret.hex()) if settings.keys else msgspec.UNSET,
             group=RememberedGroup(
                 keys.is_keeper,
@@ -162,6 +166,7 @@ class RememberedTopic(Entry, frozen=True):
             index=self.index or (),
             joined_at_ms=self.joined_at_ms or None,
             account=self.account or None,
+            sealed_keys=self.sealed_keys_b64 or (),
         )
 
     @property

@@ -19,9 +19,10 @@ from kukuri_sidecar.wire.account import (
     binding,
     decode_name,
     decode_report,
+    is_label,
 )
 from kukuri_sidecar.wire.hashes import content_hash
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 from kukuri_sidecar.wire.keys import verify
 
 
@@ -98,6 +99,15 @@ class Survey:
         """Return whether this device keeps a group to itself."""
         return room in self.groups and (room in self.ledger.local or self.is_split(room))
 
+    def later_keys(self, room: bytes) -> list[SealedKey]:
+        """Return the keys of the persons as whom a group has not removed this device, the likeliest first."""
+        log, reports = self.groups[room].log, self.reports.get(room, {})
+        spent = {one.person.key for one in log.devices_with(self.own_id) if one.removals}
+        spent.update(one.person.key for one in log.devices if one.person.is_ended)
+        current = {one.person for by, one in reports.items() if by in self.present and one.state == "in"}
+        keys = (one for one in self.keys.get(room, ()) if one.value[:ID_BYTES] not in spent)
+        return sorted(keys, key=lambda one: one.value[:ID_BYTES] not in current)
+
     def has_recovered(self, device: bytes) -> bool:
         """Return whether a device has joined by the secret, and so stores keys before anybody can know."""
         return any(map(homes.is_recovery, self.home.log.devices_with(device)))
@@ -120,6 +130,9 @@ class Survey:
             self._copy(SealedKey(first, value, author, kind == "copy"), second)
         elif kind == "link" and second == self.own_id and author in self.present:
             self.links.setdefault(first, []).append(value)
+        elif kind == "label" and value > ledger.labels.get(first, b""):
+            if is_label(value, homes.paper_id(self.home.log), self.home_id, first):
+                ledger.labels[first] = value
         elif kind == "former" and first in self.devices and first not in ledger.former.get(author, ()):
             if verify(EndpointId(first), binding(self.home_id, kind, author), value):
                 ledger.former.setdefault(author, set()).add(first)
