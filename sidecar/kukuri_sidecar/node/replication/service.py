@@ -103,6 +103,9 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
     ) -> None:
         """Start keeping what ``load`` has returned, and follow the topic's limits."""
 
+    async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
+        """Send what has been held back, before a pause or, if it ``is_last``, a leave."""
+
     async def release(self, topic_id: TopicId) -> None:
         """Close a topic's copy, and keep its file."""
         if copy := self.open.pop(topic_id, None):
@@ -159,7 +162,7 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
         try:
             message = self._decode(body)
-            if message and (copy := self.open.get(message.topic_id)):
+            if message and (copy := self.open.get(message.topic_id)) and not copy.unsent.take(peer, message):
                 copy.receive(peer, message)
         except DecodeError:
             self._peers.reputation.report(peer, Fault.FALSE_HISTORY)
