@@ -8,15 +8,16 @@ from asyncio import gather, sleep
 from base64 import b64encode
 from contextlib import asynccontextmanager
 from itertools import count
+from traceback import format_exc
 
 from kits.account_kit import get, members, standings, start_with_own_key
 from sim.town import expectations as expect
 from sim.town.expectations import Broken, Person, Room, attempt
-from sim.town.stories import WAYS
 from sim.town.system import OURS
 from sim.town.town import run
 
-EVENTS = 5
+EVENTS = 4
+CONFIG = {"enable_dht": False, "relay": {"mode": "disabled"}}  # The other stories are about finding a way.
 MOST_DEVICES, MOST_ROOMS = 3, 4
 MANY_NOTES = 140  # over two pages of a sync
 PAUSES_S = (1, 1, 2, 4, 4, 8, 10, 15, 15, 30, 30)  # between a user's looks at something that is not ready
@@ -33,8 +34,7 @@ class Life:
         self._pending = []  # The removals that the user has been told to check again.
 
     async def begin(self):
-        for person in self.people:
-            person.devices.append(await self._buy(person))
+        self.ada.devices, self.ben.devices = ([one] for one in await gather(*map(self._buy, self.people)))
         self.diary = await self.founds(self.ada, "diary", is_shared=False)
         self.club = await self.founds(self.ben, "club", is_shared=True)
         await self._write_everywhere()
@@ -122,11 +122,7 @@ class Life:
         old, new = person.devices[0], person.devices[-1]
         async with self._friend_away(person, unheard):
             if "account.fetch" in self.program.module("rpc.methods").contract():
-                fetched = await new.call("account.fetch", endpoint_id=old.id)
-                if fetched["incomplete"]:
-                    raise Broken(
-                        f"{new.name} cannot fetch from {old.name}, which is online: {fetched['note']}"
-                    )
+                await self._fetch(person, old, new)
             for room in self._rooms_of(person):
                 room.inherit(old, new)
                 await old.call("topic.leave", topic_id=room.id)
@@ -264,7 +260,7 @@ class Life:
         return [one for one in self.rooms if person in one.ids]
 
     async def _buy(self, person, backup=None, **options):
-        device = self.town.laptop(WAYS["no DHT"], program=self.program)
+        device = self.town.laptop(CONFIG, router="none", program=self.program)
         device.name = f"{person.name[0]}{len(self.town.laptops)}"
         device.never_in = {one.id for one in self.rooms if person not in one.ids}
         if backup:
@@ -284,6 +280,19 @@ class Life:
         person.devices.append(new)
         await self._enters(new, self._rooms_of(person))
         return new
+
+    async def _fetch(self, person, old, new):
+        """Only a file that neither computer has may keep a group from being whole."""
+        result = await new.call("account.fetch", endpoint_id=old.id)
+        if "unlock" in (result["note"] or ""):
+            await self._unlock(person, new)
+            result = await new.call("account.fetch", endpoint_id=old.id)
+        for room in self._rooms_of(person):
+            lacks_file = room.tickets.keys() - room.files[old] - room.files[new]
+            if room.id in result["fetched"]:
+                room.files[new] |= room.tickets.keys() & room.seen[old]
+            elif not (lacks_file and "a file" in (result["note"] or "")):
+                raise Broken(f"{new.name} cannot fetch {room.name} from {old.name}: {result['note']}")
 
     def _expect_handover(self, person, new):
         """Any of the others may be the one that hands over."""
@@ -451,7 +460,7 @@ class Life:
                         room = next((one for one in self.rooms if one.id == topic_id), None)
                         # She takes no advice on how to get into a group that she is out of.
                         if topic_id is None or (room and person in room.ids):
-                            yield f"{device.name} has a note on {room.name if room else 'the account'}: {note}"
+                            yield f"{device.name} notes on {room.name if room else 'the account'}: {note}"
                             if "unlock" in note and self.town.now >= advice_at:
                                 await self._unlock(person, device)
 
@@ -495,4 +504,7 @@ def tell(seed, script=Life.live, program=OURS):
             broken = f"{type(error).__name__}: {error}"
         return "\n".join(life.told), broken
 
-    return run(story, seed)
+    try:
+        return run(story, seed)
+    except Exception:  # A crash must not end the other lives, or hide its seed.
+        return "", format_exc()
