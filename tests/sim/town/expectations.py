@@ -70,8 +70,9 @@ async def read(device, room):
     return {json.loads(b64decode(one))["text"] for one in found}
 
 
-async def owners_lists(room):
-    return await room.owner.devices[0].call("group.members", topic_id=room.id)
+async def is_listed(room, person_id):
+    """Return whether any of the owner's lists shows a person."""
+    return person_id in json.dumps(await room.owner.devices[0].call("group.members", topic_id=room.id))
 
 
 async def wrong_members(room):

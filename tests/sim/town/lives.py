@@ -227,9 +227,13 @@ class Life:
             await sleep(self.rng.choice((0, 2)))
 
     async def returns(self, person, room):
-        """She tries without an invitation, which must work just if the owner's lists still show her."""
+        """She tries without an invitation, which must work exactly if the owner's lists still show her."""
         former, device = room.former_ids.pop(person), person.devices[0]
-        is_listed = former in json.dumps(await expect.owners_lists(room))
+        if await expect.is_listed(room, former) and self.rng.random() < 0.4:
+            await self._unlock(room.owner, owner := room.owner.devices[0])
+            await owner.call("group.remove", topic_id=room.id, endpoint_id=former)
+            await sleep(2)
+        is_listed = await expect.is_listed(room, former)
         await self._unlock(person, device)
         await attempt(device, "account.add", topic_id=room.id)
         if is_listed:
@@ -458,8 +462,8 @@ class Life:
                 for device in person.devices:
                     for topic_id, note in (await expect.notes(device)).items():
                         room = next((one for one in self.rooms if one.id == topic_id), None)
-                        # She takes no advice on how to get into a group that she is out of.
-                        if topic_id is None or (room and person in room.ids):
+                        # Two cures are not at hand: a backup of a lost group, and a friend's invitation.
+                        if topic_id is None or (room and (person in room.ids or "invitation" not in note)):
                             yield f"{device.name} notes on {room.name if room else 'the account'}: {note}"
                             if "unlock" in note and self.town.now >= advice_at:
                                 await self._unlock(person, device)
