@@ -8,6 +8,7 @@ from kits.group_kit import NOW_MS, admitted, contents, founded, invited, level, 
 from kukuri_sidecar.node.groups import warnings
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.private_message import EARLIER_PERSON, Heir, encode_handover
 from peers import released
 from sim.family import count, founder, guest, send, start
 from sim.town.system import released_program
@@ -28,6 +29,10 @@ async def joined(town, invitation):
 
 async def standing_by(town, invitation):
     return (await (await joined(town, invitation)).call("group.members"))["standing"]
+
+
+async def person(device):
+    return (await device.call("group.members"))["person"]
 
 
 async def remove(remover, device):
@@ -82,6 +87,48 @@ async def test_moving_keeps_private_conversations(town):
     await sleep(5)
     assert await count(new, with_person=True) == 30
     assert (await new.laptop.call("topic.join", invitation=invitation))["note"] is None
+
+
+@in_town
+async def test_a_link_hands_over_the_conversations_from_before_a_new_invitation(town):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    await send(ada, {"n": 1}, person=await person(ben))
+    await send(ben, {"n": 2}, person=ada.who)
+    await sleep(2)
+    await ada.call("group.remove", endpoint_id=ben.laptop.id)
+    await sleep(2)
+    await ben.laptop.call("topic.join", **await ada.laptop.invite(ada.topic_id))
+    await ben.call("group.wait")
+    new = await joined(town, await link(ben, private_messages=True))
+    await sleep(5)
+    assert await count(new, with_person=ada.who) == 2
+    await new.laptop.kill()
+    await new.laptop.start()
+    assert await count(new, with_person=ada.who) == 2
+    assert await count(new, with_person=True, unread=True) == 1
+
+    await remove(ada, new)
+    cleo = await guest(town, ada)
+    await new.laptop.call("topic.join", invitation=await link(cleo))
+    assert (await new.call("group.wait"))["person"] == await person(cleo)
+    assert await count(new, with_person=True) == 0
+
+
+@in_town
+async def test_a_handover_cannot_pass_a_member_off_as_an_earlier_person(town):
+    ada = await founder(town)
+    ben, laptop = await guest(town, ada), await joined(town, await link(ada))
+    await send(ben, {"n": 1})
+    lie = encode_handover({bytes.fromhex(await person(ben)) + EARLIER_PERSON: bytes.fromhex(ada.who)})
+    options = {"neighbors_only": False, "queue": True, "queue_ttl_s": None, "confirm": False}
+    with ada.laptop._running():
+        topics, heir = ada.laptop.sidecar.node.topics, Heir.fromhex(laptop.laptop.id)
+        topics.publish(bytes.fromhex(ada.topic_id), lie, to_person=heir, **options)
+    await sleep(5)
+    await ben.call("topic.leave")
+    await sleep(2)
+    assert await count(laptop, unread=True) == 1
 
 
 @in_town

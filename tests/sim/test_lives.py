@@ -37,6 +37,11 @@ async def is_invited_again_with_two_devices(life):
     await life.happen(life.is_removed_and_invited, life.ada, room=life.club)
 
 
+async def moves_after_a_new_invitation(life):
+    await life.happen(life.is_removed_and_invited, life.ada, room=life.club)
+    await life.happen(life.moves, life.ada)
+
+
 async def restores_the_second_computer(life):
     for event in (life.links, life.loses_one, life.restores):
         await life.happen(event, life.ada)
@@ -56,6 +61,7 @@ FAULTS = {
     comes_back_uninvited: "not in the owner's lists of club, but reads",
     removes_a_laptop_from_a_paused_group: "still in club, and no note says so",
     is_invited_again_with_two_devices: "the group has removed this device",
+    moves_after_a_new_invitation: "cannot read private message .* in club",
     restores_the_second_computer: "is waiting in diary",
     removes_a_laptop_that_came_after_a_group: "stays pending in club",
 }

@@ -31,6 +31,8 @@ MAX_ADDED_BYTES = _HEAD.size + MAX_BOXES * BOX_BYTES + _EMPTY_TEXT_BYTES
 _NONCE = bytes(NONCE_BYTES)  # Each key encrypts once.
 # A handover's binding ends with this, so that no version takes it for a message.
 HANDOVER = b"/handover"
+# In a handover, this follows the key of an earlier person, in the place of a session and a number.
+EARLIER_PERSON = b"\xff" * 8
 _NUMBER_BYTES = ID_BYTES + 8  # an author, a session and a number in it
 _SECRET = struct.Struct(f"{_NUMBER_BYTES}s{KEY_BYTES}s")
 

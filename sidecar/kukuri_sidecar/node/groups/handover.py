@@ -13,7 +13,7 @@ from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.log import Grant
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import TIME_BYTES
-from kukuri_sidecar.wire.private_message import Heir, encode_handover
+from kukuri_sidecar.wire.private_message import EARLIER_PERSON, Heir, encode_handover
 from kukuri_sidecar.wire.reconcile import Kind
 
 STEP_ROWS = 64
@@ -52,12 +52,14 @@ class Handover:
             yield SYNC_POLL_S if history.exchange.partners else RETRY_S
         while history.opener and history.opener.is_before(store.last):
             yield SYNC_POLL_S
-        after, last, secrets = 0, store.last, dict[bytes, bytes]()
+        after, last, person = 0, store.last, device.person.key
+        secrets = {one + EARLIER_PERSON: person for one in self._access.own_persons if one != person}
         while (rows := store.arrived(after, last, STEP_ROWS)) or not history.is_whole:
             for row in rows:
                 after, envelope = row.arrival, parse_envelope(row.content)
                 opened = envelope and row.kind == Kind.MESSAGE and self._access.open_with_secret(envelope)
-                if envelope and opened and device.person.key in (envelope.person, opened[0].to_person):
+                # A friend chooses his message's number and secret, which must not pass for a person.
+                if opened and not row.position.endswith(EARLIER_PERSON):
                     secrets[row.position[TIME_BYTES:]] = opened[1]
                 if len(secrets) == MESSAGE_SECRETS:
                     yield from self._send(device, secrets)

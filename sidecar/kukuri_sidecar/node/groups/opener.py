@@ -17,17 +17,21 @@ from kukuri_sidecar.node.history.topic_history import TopicHistory
 from kukuri_sidecar.node.replication.follower import Follower
 from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.proto.group.private import has_no_device
 from kukuri_sidecar.proto.history.store import Row
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.history import TIME_BYTES, position_of
+from kukuri_sidecar.wire.ids import ID_BYTES
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.private_message import EARLIER_PERSON, decode_handover, encode_handover
 from kukuri_sidecar.wire.private_topic import KEY_BYTES
 from kukuri_sidecar.wire.reconcile import Kind
 
 STEP_MESSAGES = 32  # Trying the keys on so many takes about 5 ms.
 LAG_ROWS = 256  # Fewer rows are read again at the next start, so that a message costs no writes of its own.
 _PROGRESS = b""  # Under this key the secrets have how far we have read, and with which keys.
+_EARLIER = b"earlier"  # Under this one they have the earlier persons, as a handover names them.
 
 
 class Opener:
@@ -53,6 +57,8 @@ class Opener:
         if (view := self._present_view()) != self._view or self._rows is None:
             saved, store = self._store.secrets.get(_PROGRESS) or b"", self._store
             self._view = view
+            for number, later in decode_handover(store.secrets.get(_EARLIER) or b"").items():
+                self._access.earlier_persons[number[:ID_BYTES]] = later
             self._work.stop()
             self._done = int.from_bytes(saved[len(view) :]) if saved.startswith(view) else 0
             self._rows = Follower(
@@ -90,7 +96,7 @@ class Opener:
     def _present_view(self) -> bytes:
         """Return what changes whenever a message that we could not open may have become readable."""
         key, lacking = self._person_key(), self._group.keyring.lacking()
-        keys = (*self._access.own_persons, key.endpoint_id if key else b"", *lacking)
+        keys = (*self._access.device_persons, key.endpoint_id if key else b"", *lacking)
         return content_hash(b"".join(keys))[:8]
 
     def _person_key(self) -> SecretKey | None:
@@ -125,13 +131,17 @@ class Opener:
     def _secrets_from(self, row: Row, key: SecretKey | None) -> Iterator[tuple[bytes, bytes | None]]:
         """Yield the secrets that a row gives us, with their messages' numbers; None for a vain attempt."""
         access, envelope = self._access, parse_envelope(row.content)
-        is_own = envelope is not None and envelope.person in access.own_persons
+        is_own = envelope is not None and envelope.person in access.device_persons
         if not (envelope and (key or is_own) and (layer := access.layer_of(envelope))):
             return
         secret = layer.secret_for(key) if key else None
         yield row.position[TIME_BYTES:], secret if layer.read(secret, access.own_persons) else None
         for device in (self._group.device, *self._group.keyring.former) if is_own else ():
-            yield from layer.handed_over(device).items()
+            for number, value in layer.handed_over(device).items():
+                if number.endswith(EARLIER_PERSON):
+                    self._save_person(number[:ID_BYTES], value)
+                else:
+                    yield number, value
 
     def _save(self, number: bytes, secret: bytes) -> None:
         """A secret may come before its message."""
@@ -142,6 +152,13 @@ class Opener:
         self._store.secrets.unsaved[number] = _masked(secret, number, self._group.device)
         if row:
             self._history.arrive_again(row)
+
+    def _save_person(self, earlier: bytes, later: bytes) -> None:
+        """A stolen device could name a member, whose messages would then pass for ours."""
+        if has_no_device(self._group, earlier):
+            (persons := self._access.earlier_persons)[earlier] = later
+            entries = {one + EARLIER_PERSON: ours for one, ours in persons.items()}
+            self._store.secrets.unsaved[_EARLIER] = encode_handover(entries)
 
     def _saved(self, envelope: Envelope) -> Iterator[bytes]:
         number = position_of(envelope)[TIME_BYTES:]

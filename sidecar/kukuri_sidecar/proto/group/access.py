@@ -39,6 +39,7 @@ class GroupAccess(TopicAccess):
         self.has_deferred = False  # Set when an envelope had to wait for a record or a secret.
         # Yields what may be the secret of a private message that has no box for this device.
         self.saved_secrets: Callable[[Envelope], Iterable[bytes]] = lambda _: ()
+        self.earlier_persons: dict[bytes, bytes] = {}  # Handovers have named them, each as one of ours.
         self._group = group
         self._own_persons: tuple[int, tuple[bytes, ...]] = (0, ())  # With the size of what it comes from.
         self._gone = (0, frozenset[bytes]())  # With the size of the log that it holds for.
@@ -57,6 +58,13 @@ class GroupAccess(TopicAccess):
     @property
     def own_persons(self) -> tuple[bytes, ...]:
         """The persons that this device's user is or has been, the present one first."""
+        ours = self.device_persons
+        earlier = (one for one, later in self.earlier_persons.items() if later in ours and one not in ours)
+        return (*ours, *(one for one in earlier if private.has_no_device(self._group, one)))
+
+    @property
+    def device_persons(self) -> tuple[bytes, ...]:
+        """Those of ``own_persons`` that this device itself has been."""
         if self._own_persons[0] != (size := len(self._group.log.entries) + len(self._group.sealed_keys)):
             self._own_persons = size, private.own_persons(self._group)
         return self._own_persons[1]

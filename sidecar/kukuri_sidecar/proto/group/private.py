@@ -90,6 +90,12 @@ def own_persons(group: Group) -> tuple[bytes, ...]:
     return tuple(dict.fromkeys(reversed(persons)))
 
 
+def has_no_device(group: Group, person: bytes) -> bool:
+    """Return whether the log has this person, but no active device of theirs."""
+    is_known = any(one.kind == "person" for one in group.log.by_key.get(person, ()))
+    return is_known and all(one.person.key != person for one in group.roster.active.values())
+
+
 def is_first_device(grant: Grant) -> bool:
     """Return whether a device has come together with its person, and so was there for every message."""
     return grant.made[0] in grant.person.made
