@@ -195,6 +195,19 @@ async def test_a_group_that_the_remover_has_left_says_how_to_finish(town):
         await laptop.call("account.link")
 
 
+@pytest.mark.parametrize("is_heard", [True, False])
+@in_town
+async def test_a_group_that_is_left_after_a_removal_warns_only_if_nobody_has_heard(town, is_heard):
+    ada, laptop, ben, club, _ = await family(town)
+    await sleep(2)
+    for one in [laptop] if is_heard else [laptop, ben]:
+        await one.quit()
+    await ada.call("account.remove", endpoint_id=laptop.id)
+    await ada.call("topic.leave", topic_id=club)
+    await sleep(2)
+    assert ("may still be" in str((await get(ada, "rooms"))[0]["note"])) != is_heard
+
+
 @in_town
 async def test_a_device_that_is_linked_again_stays_out_of_the_groups_it_has_left(town):
     ada, laptop, ben, club, _ = await family(town)

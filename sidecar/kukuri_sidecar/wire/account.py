@@ -43,6 +43,7 @@ class Report(Struct, frozen=True, array_like=True):
     directions: Directions = Directions()
     lineup: OptionalId = b""  # A hash of the members at the time of ``directions``.
     known: bytes | None = None  # Once it has left: the start of the id of each device that it knew by then.
+    cleared: bytes = b""  # The start of the id of each removed device that it has seen shut out.
 
 
 class SealedKey(Struct, frozen=True, array_like=True):

@@ -73,6 +73,18 @@ def is_unheard(survey: Survey, room: bytes, group: Group) -> bool:
     return any(_is_unheard(survey, room, _reach(survey, group, one)) for one in survey.ledger.removed)
 
 
+def cleared(survey: Survey, room: bytes) -> bytes:
+    """Return the devices whose removal from one of our groups is finished, for after we have left it."""
+    inside = (one for one in sorted(survey.ledger.removed) if survey.state_of(room, one) == "in")
+    group = survey.groups[room]
+    return b"".join(one[:KNOWN_BYTES] for one in inside if not _is_pending(survey, room, group, one))
+
+
+def is_cleared(survey: Survey, room: bytes, device: bytes) -> bool:
+    """Return whether a report calls a removal finished. That may be a lie, so it only ends a note."""
+    return any(device[:KNOWN_BYTES] in one.cleared for one in survey.reports[room].values())
+
+
 def _could_have_entered(survey: Survey, room: bytes, device: bytes) -> bool:
     """Its own silence may be a lie, so all others must have left the group before they knew of it."""
     ledger, reports = survey.ledger, dict(survey.reports.get(room, {}))

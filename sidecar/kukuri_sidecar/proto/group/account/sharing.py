@@ -11,6 +11,7 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.group import bound_links
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.proto.group.account.home import paper_id
+from kukuri_sidecar.proto.group.account.removing import cleared
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
@@ -82,7 +83,7 @@ def _report(survey: Survey, room: bytes, own: Grant, old: Report) -> Report:
     directions = survey.driver.directions(room)
     if lineup == old.lineup and len(directions.members) <= len(old.directions.members):
         directions = replace(directions, members=old.directions.members)
-    return Report("in", own.person.key, old.has_key, directions, lineup)
+    return Report("in", own.person.key, old.has_key, directions, lineup, cleared=cleared(survey, room))
 
 
 def known(survey: Survey, room: bytes, report: Report) -> bytes | None:

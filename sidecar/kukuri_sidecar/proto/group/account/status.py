@@ -126,7 +126,8 @@ def _room_note(survey: Survey, room: bytes) -> str | None:
             return BORROWED
     if survey.is_member and not (group and group.own) and not survey.is_wanted(room):
         inside = {one for one in survey.devices if survey.state_of(room, one) == "in"}
-        if inside & survey.ledger.removed and not inside & survey.present:
+        due = [one for one in inside & survey.ledger.removed if not removing.is_cleared(survey, room, one)]
+        if due and not inside & survey.present:
             return UNREACHED
     return UNCOPIED if room in survey.uncopied else None
 
