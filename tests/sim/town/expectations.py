@@ -32,6 +32,7 @@ class Room:
     seen: dict = field(default_factory=lambda: defaultdict(set))  # what each device must go on showing
     barred: dict = field(default_factory=lambda: defaultdict(set))  # what each device must never show
     tickets: dict = field(default_factory=dict)  # by the file's text
+    parties: dict = field(default_factory=dict)  # the ids of a private file's two people, by its text
     files: dict = field(default_factory=lambda: defaultdict(set))  # the texts of those that each device holds
 
     @property
@@ -99,9 +100,15 @@ async def losses(room):
             yield f"{person.name} cannot read {_some(lacking)} in {room.name}"
 
 
-async def open_files(device, room):
+async def open_files(person, room):
     """This leaves copies, which would hide a later loss, so a life does it rarely."""
-    for text in sorted(set().union(*(room.files[one] for one in room.devices)) & room.seen[device]):
+    device, held = person.devices[0], set()
+    for holder, name in room.ids.items():
+        for text in set().union(*(room.files[one] for one in holder.devices)):
+            # The guide on theft says that a friend under a new id is not asked for a private file.
+            if holder is person or name in room.parties.get(text, [name]):
+                held.add(text)
+    for text in sorted(held & room.seen[device]):
         file = await attempt(device, "blob.get", topic_id=room.id, ticket=room.tickets[text])
         if not file or b64decode(file["data_b64"]).decode() != text:
             raise Broken(f"{device.name} cannot open {text} in {room.name}")

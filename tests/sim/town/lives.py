@@ -200,7 +200,7 @@ class Life:
 
     async def opens_files(self, person):
         for room in self._rooms_of(person):
-            await expect.open_files(person.devices[0], room)
+            await expect.open_files(person, room)
 
     # --- groups ---------------------------------------------------------------------------------------------
 
@@ -420,6 +420,7 @@ class Life:
         to = room.ids.get(friend, room.ids[person])
         text, data = await self._compose(device, room, "private message", has_file, for_person=to)
         await device.call("group.send_private", topic_id=room.id, person=to, payload_b64=data)
+        room.parties[text] = list(room.ids.values())
         for reader, name in room.ids.items():
             room.private[reader].add(text)
             if name not in known_removals:
