@@ -81,6 +81,8 @@ class Keeper:
 
     @property
     def cpu_s(self):
+        if self._process.returncode is not None:
+            return 0.0  # That of the next run, so far.
         fields = Path(f"/proc/{self._process.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -190,11 +192,14 @@ async def measure(tasks, keeper, groups, arguments, show):
             await user.restore(group, address)
         return user
 
-    async def returned(name, span, before_s=0.0):
+    async def returned(name, span):
         kept = await keeper.kept(users)
-        took_s = before_s + span.end().s
+        took_s = span.end().s
         value = f"{kept} in {took_s:.0f} s; CPU: keeper {span.cpu_s:.1f} s, users {span.users_s:.1f} s"
         show(name, value, f"{count} in {RETURN_S} s", kept == count and took_s <= RETURN_S)
+
+    def peaked():
+        show("Peak memory", f"{keeper.peak_mb:.0f} MB", "under 1,200 MB", keeper.peak_mb < 1_200)
 
     def stopped():
         show("Stop", f"{keeper.stop_s:.1f} s, exit code {keeper.code}", "exit code 0", keeper.code == 0)
@@ -226,17 +231,12 @@ async def measure(tasks, keeper, groups, arguments, show):
         for friend in friends:
             await friend.go_online()
             await anyio.sleep(0.1)
+        with anyio.fail_after(60):
+            while any(friend.stored < 2 for friend in friends):  # noqa: ASYNC110
+                await anyio.sleep(0.1)
         await anyio.sleep(3)
         cost_ms = 1e3 * span.end().beyond(idle, "cpu_s") / len(friends)
-        read = sum(
-            sum(len(one.store) for one in friend.node.history.open.values()) == 2 for friend in friends
-        )
-        show(
-            "A friend's arrival",
-            f"CPU {cost_ms:.0f} ms; {read} have caught up",
-            str(len(friends)),
-            read == len(friends),
-        )
+        show("A friend arrives and catches up", f"CPU {cost_ms:.0f} ms")
 
         maker = await User(OURS, seed_of(2 * count)).start(tasks, keepers=[address])
         await maker.create()
@@ -247,12 +247,14 @@ async def measure(tasks, keeper, groups, arguments, show):
         cost_s = span.end().beyond(idle, "cpu_s") / NEW_GROUPS
         size = (own.end().bytes + max(0, span.beyond(idle, "bytes"))) / NEW_GROUPS
         show("A new group", f"CPU {1e3 * cost_s:.0f} ms, {size / 1e3:.0f} kB", "under 50 kB", size < 50_000)
-        show("Peak memory", f"{keeper.peak_mb:.0f} MB", "under 1,200 MB", keeper.peak_mb < 1_200)
+        peaked()
     stopped()
     if not arguments.no_restart:
         await keeper.write(users)
+        span = Span(keeper, users)
         async with keeper.running():
-            await returned("Restart while all are online: messages kept", Span(keeper, users), keeper.start_s)
+            await returned("Restart while all are online: messages kept", span)
+            peaked()
         stopped()
 
 

@@ -57,6 +57,10 @@ class User:
         self._module, self.seed, self.topic_ids = program.module, seed, []
         self._module("net.network_watch").TICK_S = 3_600  # Nobody sleeps here.
 
+    @property
+    def stored(self):
+        return sum(len(one.store) for one in self.node.history.open.values())
+
     async def start(self, tasks, **config):
         options = self._module("node.startup").NodeOptions(
             ephemeral=True, secret_key_seed=self.seed, config=NO_SERVERS | config

@@ -107,7 +107,7 @@ class Rooms:
                 room.neighbor_up(peer)
         joined = self._owner.joined.values()
         may_forward = (
-            self._owner.keeper_bytes is None
+            not self.is_keeper(topic)
             and len(joined) > 1
             and any(one.settings.mirror_bytes and not self.is_keeper(one) for one in joined)
         )
