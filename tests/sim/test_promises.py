@@ -10,6 +10,7 @@ from kukuri_sidecar.errors import NotDelivered
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.groups.conversations import Conversations
 from kukuri_sidecar.node.groups.opener import _masked
+from kukuri_sidecar.proto.group.access import GroupAccess
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.family import count, founder, guest, send, start
 from sim.town.stories import WAYS
@@ -72,7 +73,7 @@ def test_a_link_that_was_used_twice_hands_over_only_after_a_decision():
     ada = group_kit.founded()
     members = [group_kit.admitted(ada) for _ in range(2)]
     ticket = ada.invite("device", 1, group_kit.NOW_MS)[1]
-    conversations = Conversations(ada, None, None, {}, None, None)
+    conversations = Conversations(ada, GroupAccess(ada), None, {}, None, None)
     conversations.notes += [one.id for one in ada.log.grants.values() if one.kind == "link"]
     group_kit.level(ada, *members)
     for member in members:  # Neither knows whom the other admits.

@@ -24,7 +24,6 @@ from kukuri_sidecar.node.persistence.memory import (
     OPINIONS_FILE,
     PEERS_FILE,
     RECORDS_FILE,
-    SAVE_INTERVAL_S,
     TOPICS_FILE,
     Keeper,
     Memory,
@@ -454,27 +453,15 @@ class TestKeeper:
     async def test_it_saves_now_and_then(
         self, profile: Profile, kept: Kept, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        naps: list[float] = []
-        saved = anyio.Event()
-
-        async def nap(seconds: float) -> None:
-            naps.append(seconds)
-            if len(naps) == 1:
-                kept.peers = [peer(1)]
-            elif len(naps) == 2:
-                kept.peers = [peer(2)]
-            else:
-                saved.set()
-                await anyio.sleep_forever()
-
-        monkeypatch.setattr("kukuri_sidecar.node.persistence.memory.anyio.sleep", nap)
+        monkeypatch.setattr("kukuri_sidecar.node.persistence.memory.SAVE_INTERVAL_S", 0.01)
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(kept.keeper.run)
-            with anyio.fail_after(10):
-                await saved.wait()
+            for number in (1, 2):
+                kept.peers = [peer(number)]
+                with anyio.fail_after(10):
+                    while load(profile)[1] != kept.peers:  # noqa: ASYNC110
+                        await anyio.sleep(0.01)
             tasks.cancel_scope.cancel()
-        assert naps == [SAVE_INTERVAL_S] * 3
-        assert load(profile)[1] == [peer(2)]
 
     @pytest.mark.anyio
     @pytest.mark.parametrize(("name", "other"), [(PEERS_FILE, "bans.json"), ("bans.json", PEERS_FILE)])
