@@ -77,6 +77,8 @@ class Copy:
             log.seek(0)
             output = log.read()
         failed = re.search(r"^(?:FAILED|ERROR) (\S+::[^\s\[]+)", output, re.MULTILINE)
+        if not isinstance(tests, str):  # A dropped guard may break what a test file builds on import.
+            failed = failed or re.search(r"^ERROR (\S+\.py) ", output, re.MULTILINE)
         if run.returncode and not failed:
             raise ValueError(f"{tests} cannot run:\n{output}")
         return failed and failed[1]
