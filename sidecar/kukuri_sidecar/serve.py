@@ -186,7 +186,9 @@ def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
         help="also keep the topics' files, up to this size in all, such as 5G or 500M",
     )
     enrolled = keeper.add_argument_group("groups of apps that have this keeper's ticket in `keepers`")
-    enrolled.add_argument("--enrol", action="store_true", help="take new groups from anybody who asks")
+    enrolled.add_argument(
+        "--enrol", "--enroll", action="store_true", help="take new groups from anybody who asks"
+    )
     enrolled.add_argument("--quota", metavar="SIZE", help="the space for each; default: as before, or 256M")
     enrolled.add_argument(
         "--total", metavar="SIZE", help="take no new ones at 80%% of this size; default: the disk's space"

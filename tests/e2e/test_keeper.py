@@ -181,6 +181,7 @@ async def test_bad_options_are_refused(line):
     assert "no topic to keep" in await refusal(*line)
     for option, size in (("--quota", (1 << 20) - 1), ("--quota", (1 << 40) + 1), ("--total", 0)):
         assert f"{option}: " in await refusal(*line, "--enrol", option, str(size))
+    assert "between 1M and 1T" in await refusal(*line, "--enroll", "--quota", "256")
     line += ["--topic", "lobby"]
     assert "one IPv4" in await refusal(*line, "--bind", "127.0.0.1:0", "--bind", "127.0.0.2:0")
     assert "bind_v4" in await refusal(*line, "--bind", "127.0.0.1:65536")

@@ -104,7 +104,7 @@ async def test_friends_who_are_never_online_together_get_messages_and_files(town
     assert await fetch(ben, topic, photo) == b"a rose" * 99
     late = await create(ben)
     await sleep(2)
-    assert (await findings(ben, late), await invitations(ben, late)) == (["keeper_full"], [])
+    assert (await findings(ben, late), await invitations(ben, late)) == (["keeper_refused"], [])
     assert holds(served.laptop._profile, b"the salaries", b"a rose") == []
     with pytest.raises(NotPermitted):
         await ben.laptop.call("group.enrol", topic_id=topic)
@@ -119,6 +119,8 @@ async def test_keepers_are_asked_in_the_groups_order(town, trouble):
     topic = await create(ada)
     with pytest.raises(InvalidConfig):
         await ada.laptop.call("group.enrol", topic_id=topic)
+    with pytest.raises(InvalidConfig, match="use only the `ticket`"):
+        await ada.laptop.call("config.set", patch={"keepers": [await invite(ada, await create(ada))]})
     await ada.call("config.set", patch={"keepers": [one.address for one in both]})
     first, second = sorted(both, key=lambda one: rank(bytes.fromhex(topic), bytes.fromhex(one.endpoint_id)))
     if trouble == "no place":
@@ -412,3 +414,30 @@ async def test_each_part_of_the_quota_is_reported_when_full(town, part):
         await (share(ada, topic, data) if part == "files" else put(ada, topic, **{key: data}))
     await sleep(31)
     assert await findings(ada, topic) == ["keeper_full"]
+    told = (await ada.call("topic.diagnose", topic_id=topic))["findings"]
+    assert [one for one in told if "operator" not in one["remedy"]] == []
+
+
+@in_town
+async def test_a_keeper_that_has_only_its_identity_left_is_reported_and_filled_again(town):
+    served = await open_keeper(town)
+    ada, ben = await app(town, served), await app(town, served)
+    await bring(ada, topic := await gets(ada, await create(ada), served), ben)
+    await ben.laptop.quit()
+    await say(ada, topic, b"hello")
+    assert await kept(ada, topic, photo := await share(ada, topic, b"a rose")) == "kept"
+    await served.laptop.quit()
+    for path in list(served.laptop._profile.rglob("*")):
+        if path.is_file() and path.name != "identity.json":
+            path.unlink()
+    served = await serve(served.laptop, enrol=True)
+    await sleep(60)
+    assert await findings(ada, topic) == ["keeper_refused"]
+    await ada.call("group.enrol", topic_id=topic)
+    await gets(ada, topic, served)
+    await sleep(10)
+    assert (await kept(ada, topic, photo), await findings(ada, topic)) == ("kept", [])
+    await ada.laptop.quit()
+    await ben.laptop.start()
+    assert b"hello" in await ben.wait_messages(topic, 2)
+    assert await fetch(ben, topic, photo) == b"a rose"

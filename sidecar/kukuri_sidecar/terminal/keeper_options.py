@@ -77,7 +77,8 @@ def read_size(text: str, option: str = "--files") -> int:
         raise UnusableInput(f"{option}: give a size, such as 5G, 1.5G or 500M")
     size = int(float(f"{match[1]}.{match[2] or 0}") * 1024 ** " kmgt".index(match[3] or " "))
     if 0 < size < LEAST_FILES_BYTES or size > MOST_FILES_BYTES:
-        raise UnusableInput(f"{option}: between 1K and 1024T expected; a number without a unit counts bytes")
+        bounds = "1M and 1T" if option == "--quota" else "1K and 1024T"
+        raise UnusableInput(f"{option}: between {bounds} expected; a number without a unit counts bytes")
     return size
 
 

@@ -26,8 +26,9 @@ def validate_config(config: Config) -> None:
             try:
                 parse_peer(text)
             except DecodeError as exc:
+                advice = "; use only the `ticket` that `serve keeper` prints" if field == "keepers" else ""
                 raise InvalidConfig(
-                    f"{field}[{index}]: not an endpoint id, address or ticket ({exc.reason})",
+                    f"{field}[{index}]: not an endpoint id, address or ticket ({exc.reason}){advice}",
                     field=field,
                     index=index,
                 ) from None

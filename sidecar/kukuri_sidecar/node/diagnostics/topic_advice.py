@@ -55,6 +55,11 @@ TEXTS = {  # code: (message, remedy)
         "A keeper of this room is full, so new messages may reach only the members who are online.",
         "Ask its operator to raise its limits, or add another keeper.",
     ),
+    "keeper_refused": (
+        "A device in `keepers` answers, but has not taken this group, or no longer has it.",
+        "Ask its operator whether it runs with `--enrol`, has space, and has not deleted the group. "
+        "If it has lost its data, an admin must enrol the group again.",
+    ),
     "keeper_unreachable": (
         "A keeper of this room does not answer, so new messages may reach only the members who are online.",
         "Ask its operator whether it is running. If it is gone for good, remove it and add another.",

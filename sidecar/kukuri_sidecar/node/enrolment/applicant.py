@@ -62,16 +62,23 @@ class Applicant:
         await _mark(membership, len(membership.group.log.entries))
         self.wake()
 
-    async def troubles(self, membership: Membership, deadline: float) -> dict[EndpointId, Answer]:
-        """Return why keepers have not taken a group, and at which it has reached its quota."""
+    async def troubles(self, membership: Membership, deadline: float) -> dict[EndpointId, str]:
+        """Return a finding's code for each keeper that has not taken a group, has lost it, or is full."""
         topic_id, peers = membership.topic.topic_id, self._groups.peers
-        found = dict(self._answers.get(topic_id, {}))
+        found = {
+            keeper: "keeper_unreachable" if answer == "away" else "keeper_refused"
+            for keeper, answer in self._answers.get(topic_id, {}).items()
+        }
         for keeper in [one for one in membership.people.keepers if one in self._keepers]:
             wait_s = min(
                 deadline - anyio.current_time(), patience_s(DIAGNOSIS_S, peers.expected_rtt_s(keeper))
             )
-            if await self._send(keeper, Request(Step.CHECK, topic_id), wait_s) == "full":
-                found[keeper] = "full"
+            answer = await self._send(keeper, Request(Step.CHECK, topic_id), wait_s)
+            if answer == "full":
+                found[keeper] = "keeper_full"
+            # A neighbour says no while it saves its admission, and so does an app that acts as a keeper.
+            elif answer == "no" and membership.group.is_in and keeper not in membership.topic.join.neighbors:
+                found[keeper] = "keeper_refused"
         return found
 
     async def run(self) -> None:

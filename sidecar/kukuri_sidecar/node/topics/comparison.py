@@ -44,7 +44,7 @@ class Comparison(Part):
         """Return what keeps data from passing between us and a neighbour."""
         ours = self._ours()
         if theirs := self.theirs.get(peer):
-            return list(mismatches(ours, theirs))
+            return list(mismatches(ours, theirs, is_keeper=self.topic.is_keeper(peer)))
         offers = Capability(0) if ours.is_visitor else self._offers.get(peer, Capability(0))
         missed = {
             "state": Capability.STATE in offers and not ours.state_bytes,

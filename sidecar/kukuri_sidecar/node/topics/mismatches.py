@@ -20,11 +20,17 @@ class Mismatch(NamedTuple):
     remedy: str
 
 
-def mismatches(ours: ShownSettings, theirs: ShownSettings) -> Iterator[Mismatch]:
+def mismatches(ours: ShownSettings, theirs: ShownSettings, *, is_keeper: bool = False) -> Iterator[Mismatch]:
     """Yield what keeps data from us, and then what keeps it from the neighbour."""
     if not (ours.is_visitor or theirs.is_visitor):
         yield from _losses(ours, theirs, is_ours=True)
-        yield from _losses(theirs, ours, is_ours=False)
+        for one in _losses(theirs, ours, is_ours=False):
+            # Members who matched a keeper's limits would lose data themselves.
+            if is_keeper and one.code in ("state_smaller", "history_shorter"):
+                message = one.message.replace(THEM.capitalize(), "A keeper")
+                yield one._replace(message=message, remedy="Ask its operator to raise its limits.")
+            else:
+                yield one
 
 
 def left_out(setting: str, *, is_ours: bool) -> Mismatch:

@@ -111,10 +111,7 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
         deadline = anyio.current_time() + params.timeout_ms / MS_PER_S
         if membership and node.enrolment.keepers:
             troubles = await node.enrolment.applicant.troubles(membership, deadline)
-            diagnosis.of_enrolment = [
-                finding("keeper_unreachable" if answer == "away" else "keeper_full", [keeper])
-                for keeper, answer in troubles.items()
-            ]
+            diagnosis.of_enrolment = [finding(code, [keeper]) for keeper, code in troubles.items()]
         await diagnosis.probe(params.timeout_ms / MS_PER_S)
     if call.server.node.topics.find(topic_id) is not topic:
         raise UnknownTopic("this topic was left during the diagnosis")
