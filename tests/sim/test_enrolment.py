@@ -32,6 +32,14 @@ async def restart(served, *lines, **options):
     return await serve(served.laptop, *lines, **options)
 
 
+async def wipe(served):
+    await served.laptop.quit()
+    for path in list(served.laptop._profile.rglob("*")):
+        if path.is_file() and path.name != "identity.json":
+            path.unlink()
+    return await serve(served.laptop, enrol=True)
+
+
 async def app(town, *keepers, config=NO_SERVERS, router="none"):
     host = Host(town.laptop(config | {"keepers": [one.address for one in keepers]}, router=router))
     await host.laptop.start()
@@ -426,11 +434,7 @@ async def test_a_keeper_that_has_only_its_identity_left_is_reported_and_filled_a
     await ben.laptop.quit()
     await say(ada, topic, b"hello")
     assert await kept(ada, topic, photo := await share(ada, topic, b"a rose")) == "kept"
-    await served.laptop.quit()
-    for path in list(served.laptop._profile.rglob("*")):
-        if path.is_file() and path.name != "identity.json":
-            path.unlink()
-    served = await serve(served.laptop, enrol=True)
+    served = await wipe(served)
     await sleep(60)
     assert await findings(ada, topic) == ["keeper_refused"]
     await ada.call("group.enrol", topic_id=topic)
@@ -441,3 +445,19 @@ async def test_a_keeper_that_has_only_its_identity_left_is_reported_and_filled_a
     await ben.laptop.start()
     assert b"hello" in await ben.wait_messages(topic, 2)
     assert await fetch(ben, topic, photo) == b"a rose"
+
+
+@in_town
+async def test_an_unlock_brings_the_account_back_to_a_keeper_that_has_lost_it(town):
+    ada = await app(town, served := await open_keeper(town))
+    secret, topic = (await ada.call("account.create"))["recovery"], await create(ada)
+    await sleep(10)
+    served = await wipe(served)
+    await ada.call("account.unlock", recovery=secret)
+    await ada.call("account.lock")
+    await sleep(30)
+    await ada.laptop.kill()
+    new = await app(town, served)
+    await new.call("account.join", secret=secret)
+    await sleep(20)
+    assert [one["topic_id"] for one in (await new.call("account.get"))["rooms"]] == [topic]

@@ -185,6 +185,10 @@ class Account:
         except NotPermitted as error:
             raise refusal("recovery", error.message) from None
         await self._work()
+        home = self._driver.home
+        # The keeper may have lost its disk, and the host cannot name the home in `group.enrol`.
+        if any(one in self._enrolment.keepers for one in home.people.keepers):
+            await self._enrolment.applicant.enrol(home)
 
     async def lock(self) -> None:
         """Finish what needs the secret, and forget it even if that fails."""
