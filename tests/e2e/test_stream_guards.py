@@ -137,6 +137,16 @@ async def test_a_strangers_silent_streams_take_no_places():
         await web.pair(await ben.call("stream.forward", peer=ada.address, topic_id=topic, alpn="web"))
 
 
+async def test_a_wrong_preamble_is_refused_at_its_first_byte():
+    async with node() as ada, scripted() as peer, local() as web:
+        topic = (await ada.call("topic.join", key_hex=KEY))["topic_id"]
+        await ada.call("stream.listen", topic_id=topic, alpn="web", preamble="hello", **web.place)
+        connection, heard = await dial(peer, ada)
+        connection.send(stream := connection.open_bi(), wire.head(KEYS, peer.id, id_of(ada), "web") + b"x")
+        await heard.until(lambda: resets(heard) == {stream: Code.NOT_ADMITTED})
+        assert web.is_untouched()
+
+
 async def test_a_service_speaks_first_also_on_a_stream_that_a_later_one_has_overtaken():
     async with node() as ada, scripted() as peer, local() as web:
         await ada.call("stream.listen", public=True, alpn="web", **web.place)

@@ -1,12 +1,13 @@
 """Ada moves to a new computer. No group is called whole while the old one holds more of it."""
 
-from asyncio import gather, sleep
+from asyncio import create_task, gather, sleep
 from base64 import b64decode, b64encode
 
 import pytest
 
 from kits.account_kit import events, get, group, link, members, restart, shows, start, until
 from kukuri_sidecar.errors import UnknownMember
+from kukuri_sidecar.proto.group.account import survey
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.wire.account import encode_name
 from peers import released
@@ -182,6 +183,8 @@ async def test_only_the_old_computer_can_tell_that_a_private_message_is_for_othe
         ("history", "limits"),
         ("state", "limits"),
         ("disk", "health.get"),
+        ("full", "cannot be read or saved"),
+        ("silent", "has not said"),
     ],
 )
 @in_town
@@ -205,10 +208,37 @@ async def test_an_obstacle_is_named(town, case, why):
         history = old.sidecar.node.history.open[bytes.fromhex(topic)]
         await history.flush()
         history.store.is_readable, history.saver = False, None  # The saver would mend it at once.
+    elif case == "full":
+        await old.call("topic.join", topic_id=topic, state={"max_bytes": 4096})
+        for key in "abc":
+            await new.call("state.set", topic_id=topic, key=key, value_b64=b64(bytes(3000)))
+    elif case == "silent":
+        with old._running():
+            old.sidecar.node.accounts.current.close()
     else:
         await say(old, topic, await add(old, topic, b"photo"))
         await old.call("blob.clear", topic_id=topic)
     await fetch(new, old, topic, why)
+
+
+@in_town
+async def test_a_device_that_goes_during_the_files_is_not_said_to_lack_them(town):
+    old, new, topic, _ = await diary(town)
+    await say(old, topic, await add(old, topic, bytes(200_000)))
+    await link(old, new)
+    fetching = create_task(fetch(new, old, topic, "other device was not reached"))
+    while not (fetching.done() or any(one["files"] for one in events(new, "account.fetching"))):  # noqa: ASYNC110
+        await sleep(0.01)
+    await old.kill()
+    await fetching
+
+
+@in_town
+async def test_a_group_whose_key_has_found_no_place_in_the_account_is_incomplete(town, monkeypatch):
+    monkeypatch.setattr(survey, "MAX_KEYS", 0)
+    old, new, topic, _ = await diary(town)
+    await link(old, new)
+    await fetch(new, old, topic, "export it")
 
 
 @in_town

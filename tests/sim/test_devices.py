@@ -6,7 +6,9 @@ import pytest
 
 from kits.group_kit import NOW_MS, admitted, contents, founded, invited, level, talk
 from kukuri_sidecar.node.groups import warnings
+from kukuri_sidecar.node.topics.envelopes import Series
 from kukuri_sidecar.proto.group.group import Group
+from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.private_message import EARLIER_PERSON, Heir, encode_handover
 from peers import released
@@ -129,6 +131,25 @@ async def test_a_handover_cannot_pass_a_member_off_as_an_earlier_person(town):
     await ben.call("topic.leave")
     await sleep(2)
     assert await count(laptop, unread=True) == 1
+
+
+@in_town
+async def test_a_friends_message_is_not_handed_over_as_an_earlier_person(town):
+    ada = await founder(town)
+    ben, topic_id = await guest(town, ada), bytes.fromhex(ada.topic_id)
+    await send(ben, {"n": 1}, person=ada.who)
+    envelopes = ben.laptop.sidecar.node.topics._publisher.envelopes
+    envelopes._renewed[topic_id] = int.from_bytes(EARLIER_PERSON[:4]) ^ Series.PRIVATE
+    envelopes._next_seq[topic_id, Series.PRIVATE] = int.from_bytes(EARLIER_PERSON[4:])
+    await send(ben, {"n": 2}, person=ada.who)
+    await sleep(5)
+    assert await count(ada, with_person=True) == 2
+    node = (await joined(town, await link(ada, private_messages=True))).laptop.sidecar.node
+    await sleep(5)
+    store, heir = node.history.open[topic_id].store, node.groups.open[topic_id]
+    layers = (heir.access.layer_of(parse_envelope(row.content)) for row in store.arrived(0, store.last, 100))
+    numbers = [one for layer in layers if layer for one in layer.handed_over(heir.group.device)]
+    assert [one.endswith(EARLIER_PERSON) for one in numbers] == [False]
 
 
 @in_town

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from kits.scripted_caller import NOT_HELD, add, outsider, private_room, sealed_name, topic_of
-from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.errors import ModeMismatch, SidecarError
 from kukuri_sidecar.node.blobs import uploads
 from kukuri_sidecar.node.room_files.constants import FILES_STREAM
 from kukuri_sidecar.wire import room_files as wire
@@ -15,7 +15,7 @@ from kukuri_sidecar.wire.blob_request import BUSY, UNAVAILABLE
 from kukuri_sidecar.wire.history import TIME_BYTES
 from kukuri_sidecar.wire.ids import BlobHash
 from kukuri_sidecar.wire.room_files import ANSWER, BLOB_HEAD, PIECE_BYTES, SKIPPED, Resume, Status
-from sim.family import send, start
+from sim.family import founder, send, start
 from sim.town.internet import Line
 from sim.town.town import in_town
 
@@ -152,4 +152,17 @@ async def test_a_keeper_takes_only_current_references_of_members_and_only_what_f
             FILES_STREAM, wire.encode_frame(wire.Tell(keys.topic_id, 1, [replace(reference, names=[name])]))
         )
         assert (await sam.sealed(name))[0] == status, what
+    await sam.write(FILES_STREAM, wire.encode_frame(wire.Tell(keys.topic_id, 1, [replace(kept, names=[])])))
+    assert (await sam.sealed(*kept.names))[0] == Status.HELD, "only said to be retracted"
     assert await sam.references() == b""
+
+
+@in_town
+async def test_a_groups_keeper_is_told_why_it_gets_no_file(town):
+    ada, kim = await founder(town), await start(town)
+    invitation = (await ada.call("topic.invite", role="keeper"))["invitation"]
+    kim.topic_id = await kim.laptop.join(invitation=invitation, presence=None)
+    await kim.call("group.wait")
+    ticket = (await ada.call("blob.add", data_b64="AAAA"))["ticket"]
+    with pytest.raises(ModeMismatch, match="a keeper can neither"):
+        await kim.call("blob.get", ticket=ticket)

@@ -158,6 +158,18 @@ def test_the_seed_of_an_earlier_link_admits_no_twin(life):
     life.check_thief()
 
 
+def test_two_devices_meet_by_the_secret_although_each_has_removed_another(life):
+    phone, laptop, _ = life.devices
+    first, second = Device(life, "first"), Device(life, "second")
+    for new, old in ((first, phone), (second, laptop)):
+        new.enter_secret()
+        tell(old, new)
+        remove(new, old)
+    tell(first, second)
+    assert first.id in second.account.status().devices
+    assert second.id in first.account.status().devices
+
+
 def test_leaving_before_the_others_have_come_keeps_the_person(life):
     phone = life.devices[0]
     life.invite(life.friend, phone, room := life.found_room(life.friend), "member")

@@ -143,6 +143,7 @@ def test_a_person_goes_with_a_last_device_that_leaves_but_not_with_a_lost_one(is
     linked = admitted(first, "device")
     first.leave()
     level(owner, first, linked)
+    assert len(owner.roster.persons()) == 2
     if is_lost:
         remove(owner, linked, device_only=True)
     else:
