@@ -35,6 +35,7 @@ FILES_PART, HISTORY_PART, STATE_PART, LOG_PART = 2, 4, 8, 32
 OPEN_BELOW = 0.8  # The rest of the total is for the growth of the groups that are there.
 WAIT_S = 50.0  # With the time to erase it, a group that does not admit us is gone within a minute.
 POLL_S, MEASURE_S = 2.0, 30.0
+JOINED_TOGETHER = 32  # A join takes many turns of the event loop, and returning members make each one long.
 USED_STEP_MS = 3_600_000  # A finer time of use would rewrite the table all day.
 
 _T = TypeVar("_T")
@@ -74,14 +75,20 @@ class Enrolled:
 
     async def resume(self) -> list[str]:
         """Serve the saved groups, and return why some are not served."""
-        problems = []
-        for row in list(self.rows.values()):
+        problems, rows = list[str](), list(self.rows.values())
+
+        async def join(row: Row) -> None:
             try:
                 await self._join(row)
             except SidecarError as exc:
                 problems.append(f"the enrolled group {row.group_id.short()} is not served: {exc.message}")
             if row.state == "waiting":
                 self._node.enrolment.start_task(partial(self._await_admission, row))
+
+        for at in range(0, len(rows), JOINED_TOGETHER):
+            async with anyio.create_task_group() as tasks:
+                for row in rows[at : at + JOINED_TOGETHER]:
+                    tasks.start_soon(join, row)
         if self.rows or self._terms.is_open:
             with _logged():
                 await self._measure()
