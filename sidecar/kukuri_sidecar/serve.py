@@ -41,7 +41,7 @@ DEFAULT_PUTS_PER_S = 10
 # A keeper has this long to leave its topics and save their history; after the last time it is ended.
 KEEPER_STOP_S, KEEPER_STOP_PER_TOPIC_S, KEEPER_END_S = 5.0, 0.01, 60.0
 STDERR_FLUSH_S = 0.1
-DEFAULT_KEPT_TOPICS = 3_100
+DEFAULT_KEPT_TOPICS = 3_000
 KEEPER_PREFIX = "kukuri-sidecar serve keeper: "
 TOLD_PROBLEMS = 20  # The wrong file would otherwise fill the log with one warning per line.
 # Key: a reason of ``EndWatch`` that may surprise an operator. Value: what it means.

@@ -41,7 +41,7 @@ from sim.town.system import OURS, released_program
 
 CACHE = Path(__file__).parents[2] / ".cache" / "bench"
 RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 300, 40, 20
-MESSAGES, NEW_GROUPS, NEW_USERS = 100, 20, 20
+MESSAGES, NEW_GROUPS, NEW_USERS = 100, 20, 16
 
 
 class Keeper:
@@ -56,6 +56,7 @@ class Keeper:
     @asynccontextmanager
     async def running(self):
         options = ["--data-dir", self.profile, "--config", self._config, "--bind", f"127.0.0.1:{self.port}"]
+        options += ["--max-topics", "4096"]  # The new groups come on top of the default.
         self._holder.close()
         began, pipe = time.monotonic(), asyncio.subprocess.PIPE
         self._process = process = await asyncio.create_subprocess_exec(

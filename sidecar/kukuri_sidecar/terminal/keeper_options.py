@@ -22,8 +22,8 @@ from kukuri_sidecar.terminal.keeper_topics import GivenTopics
 from kukuri_sidecar.terminal.session import profile_path
 from kukuri_sidecar.wire.pasted import clean_address
 
-# Every member that is online may want a connection, so a keeper takes as many as the configuration allows.
-DEFAULTS: Layer = {"max_peers": 1_100, "limits": {"topics": DEFAULT_KEPT_TOPICS}}
+# Every member that is online may want a connection. `make bench-keeper` shows that one core serves so many.
+DEFAULTS: Layer = {"max_peers": 1_024, "limits": {"topics": DEFAULT_KEPT_TOPICS}}
 # A forgotten unit must not delete what a keeper holds.
 LEAST_FILES_BYTES, MOST_FILES_BYTES = 1 << 10, 1 << 50
 LEAST_QUOTA_BYTES, MOST_QUOTA_BYTES = 1 << 20, 1 << 40
