@@ -185,6 +185,10 @@ class SimEndpoint:
         self._busy_until = max(now, self._busy_until) + size / self.bytes_per_s
         return self._busy_until - now
 
+    @property
+    def peer_count(self):
+        return len({one.peer for one in self.connections})
+
     def connections_to(self, peer):
         return [one for one in self.connections if one.peer == peer]
 

@@ -187,6 +187,11 @@ class QuicEndpoint:
         """The live connections."""
         return iter(list(self._connections.values()))
 
+    @property
+    def peer_count(self) -> int:
+        """The number of peers that have a live connection."""
+        return len(self._by_peer)
+
     def connections_to(self, peer: EndpointId) -> Sequence[Connection]:
         """Return the live connections to one peer, oldest first."""
         return self._by_peer.get(peer, ())

@@ -96,7 +96,7 @@ class Links:
 
     async def wait_acknowledged(self) -> None:
         """Wait until all connected peers have acknowledged all our data. There is no timeout."""
-        while self.backlog_bytes:
+        while any(link.backlog_bytes and link is self.get(link.peer) for link in self._links.values()):
             self._progress = anyio.Event()
             await self._progress.wait()
 

@@ -104,7 +104,7 @@ class PeerPool(Service):
         )
         self.shares = self._eviction.shares
         self.on_opinion.connect(self._eviction.count_chosen)
-        self.admission = PeerAdmission(config, lambda: self._eviction.taken)
+        self.admission = PeerAdmission(config, lambda: self._endpoint.peer_count)
         self._punches = HolePuncher(config, self._rate_limit, context.timer_queue)
         self.hellos = Hellos(context)
         self._upgrades = PathUpgrades(
@@ -314,6 +314,10 @@ class PeerPool(Service):
     def roll_call(self, endpoint_ids: Iterable[EndpointId]) -> None:
         """Connect to those of the peers that are still at a known address, whatever their backoff."""
         self._dials.roll_call(one for one in endpoint_ids if not self.reputation.refuses(one))
+
+    def hang_up(self) -> None:
+        """Close all connections, and answer nobody from now on."""
+        self._endpoint.set_offline(True)
 
     def let_go(self, *, but: Collection[EndpointId]) -> None:
         """Cancel the dials and close the connections that we began and that nobody needs."""

@@ -63,7 +63,7 @@ class TopicStreams:
     def __init__(self, peers: PeerPool, config: Config) -> None:
         self.counters = StreamCounters()
         self.circles = Circles()
-        self.is_corked = self.is_stopping = False
+        self.is_corked = False
         self._peers = peers
         self._links = peers.links
         self.rtt_s = peers.links.rtt_s
@@ -282,9 +282,6 @@ class TopicStreams:
         link = self._links.get(peer)
         if link is None:
             return not self.circles.is_passive(item.topic_id) and self._wait_for(peer, item)
-        # We will not call after a restart, and members call only a neighbour that has gone without a goodbye.
-        if self.is_stopping and self.circles.is_passive(item.topic_id):
-            return True
         # The peer may have joined only now, or have left and forgotten our proof.
         gate = self._gates.get(item.topic_id) if is_greeting else None
         if gate and (link in gate.proven or peer in gate.waiting):

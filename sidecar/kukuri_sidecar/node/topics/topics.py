@@ -68,6 +68,7 @@ from kukuri_sidecar.wire.private_topic import KEY_BYTES, TopicKeys
 
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
 LEAVE_S = 0.2  # And this much before it for leaving the topics.
+PASSIVE_STOP_S = 2.0  # Among a keeper's many peers one is always slow, and its files need the time.
 SETTLE_POLL_S = 0.02
 PRIVATE_TOPICS_SHOW = (
     "whoever gets a private topic's key reads all its messages, also earlier ones, and cannot be removed",
@@ -174,16 +175,22 @@ class Topics(Service):
 
     async def stop(self, deadline: float) -> None:
         """Let the neighbours fetch what they lack, leave all topics, and wait for the last QUIC ACKs."""
+        if any(topic.is_passive for topic in self._topics.values()):
+            deadline = min(deadline, anyio.current_time() + PASSIVE_STOP_S)
         with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S - LEAVE_S):
             while not self._is_settled():  # noqa: ASYNC110 - a neighbour also gets stuck by time
                 await anyio.sleep(SETTLE_POLL_S)
-        self.streams.is_stopping = True
-        for topic in list(self._topics.values()):
+        for topic in [one for one in self._topics.values() if not one.is_passive]:
             self._close(topic, TopicState.LEFT)
         self._let_go()
         with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S):
             await self._peers.links.wait_acknowledged()
         self.is_flushed = self._peers.links.backlog_bytes == 0
+        if passive := [one for one in self._topics.values() if one.is_passive]:
+            # We will not call after a restart, and members wait only for a neighbour that said no goodbye.
+            self._peers.hang_up()
+            for topic in passive:
+                self._close(topic, TopicState.LEFT)
 
     # --- methods called on behalf of the application and by other services -----------------------------
 

@@ -45,6 +45,7 @@ VERSION_NEGOTIATIONS_PER_S = 10
 RESETS_PER_S = 10  # Stateless resets have a low rate limit, because they may go to a spoofed address.
 # Checking whether a datagram is a stateless reset scans all connections, so these checks are rate-limited.
 RESET_CHECKS_PER_S = 100
+CONNECTIONS_PER_CHECK = 200  # A longer scan counts as several.
 REFUSALS_PER_S = 40  # Rate limit on our CONNECTION_REFUSED replies.
 MAX_PREFIXES = 512  # Size of the LRU table that holds one handshake rate limiter per IP prefix.
 
@@ -97,9 +98,9 @@ class HandshakeAdmission:
         """Apply the rate limit for datagrams that match no connection; return False if it is exceeded."""
         return self._unknown_datagrams.take(now)
 
-    def may_check_reset(self, now: float) -> bool:
+    def may_check_reset(self, now: float, connections: int) -> bool:
         """Apply the rate limit for stateless reset checks; return False if it is exceeded."""
-        return self._reset_checks.take(now)
+        return self._reset_checks.take(now, max(1, connections / CONNECTIONS_PER_CHECK))
 
     def answer_stray(self, data: bytes, address: Address, now: float) -> None:
         """Answer a short-header packet of an unknown connection with a stateless reset."""

@@ -292,7 +292,7 @@ class EndpointCore:
             self.counters.strangers_dropped += 1
             return None
         if not data[0] & 0x80:
-            if admission.may_check_reset(now):
+            if admission.may_check_reset(now, len(self.connections)):
                 token = data[-TOKEN_BYTES:]
                 for connection in self.connections:
                     if (connection.address == address or connection.is_stalled) and any(
