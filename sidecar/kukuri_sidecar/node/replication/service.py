@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
@@ -10,7 +11,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.node.disk import Disk, Save
+from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.protocols import StreamHandler
@@ -172,7 +173,7 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
             self._peers.reputation.report(peer, Fault.FALSE_HISTORY)
 
 
-async def _together(steps: list[Save]) -> None:
+async def _together(steps: list[Callable[[], Coroutine[object, object, None]]]) -> None:
     """Thousands of copies would take seconds if each waited for the storage thread by itself."""
     for at in range(0, len(steps), STOPPED_TOGETHER):
         async with anyio.create_task_group() as tasks:
