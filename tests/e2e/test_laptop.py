@@ -175,7 +175,9 @@ async def test_addresses_are_published_only_after_the_relay_has_failed(relay_is)
                 try:
                     host.move()
                     await until(has_no_relay, "lost relay")
-                    for _ in range(8):
+                    # On a busy machine, a fixed number of look-ups would outlast the node's patience.
+                    resume_at = anyio.current_time() + 2
+                    while anyio.current_time() < resume_at:
                         assert not await names_addresses()
                 finally:
                     served.process.send_signal(signal.SIGCONT)
