@@ -9,13 +9,16 @@ from typing import Protocol
 import anyio
 
 from kukuri_sidecar.node.topics.topic import Topic
-from kukuri_sidecar.proto.history.exchange import REFRESH_S, REPEAT_S, HistoryExchange, HistoryMessage
+from kukuri_sidecar.proto.history.exchange import REPEAT_S, HistoryExchange, HistoryMessage
 from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S, Handover
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import Outline, Survey
 
 QUIET_S = 2.0  # Unless the host waits, one comparison covers the writes of this long.
 NEXT_PEER_S = 0.5  # One neighbour's answer is enough, so each further one is asked this much later.
+# A neighbour with lower limits may never take an entry. So after the first of these times, we ask it only
+# for the second after it has fetched or offered something.
+EAGER_S, STIRRED_S = 20.0, 5.0
 STEP_ROWS, STEP_S = 256, 0.002
 MAX_COMPARED = 16_384  # One comparison holds about this many positions in memory.
 SAVED_ROWS = 4_096  # Reading fewer rows of others again after a restart is cheaper than a commit.
@@ -51,6 +54,7 @@ class Unsent:
         self._steps: Iterator[float] | None = None
         self._handovers: dict[EndpointId, Handover] = {}
         self._began_at = self._awaited_until = -inf
+        self._stirred_at: dict[EndpointId, float] = {}
 
     async def exists(self) -> bool:
         """Return whether an entry of ours may be on this device alone."""
@@ -74,9 +78,12 @@ class Unsent:
         if not self._steps and copy.exchange.partners and copy.topic.access.name != "keeper":
             self._steps = self._work()
             self._book(QUIET_S)
+        elif self._steps and (now := anyio.current_time()) >= self._began_at + EAGER_S:
+            self._began_at = now - EAGER_S + STIRRED_S  # The change may have replaced the lacking entry.
+            self._book(QUIET_S)
 
     def look_anew(self) -> None:
-        """End the long pauses, as there is a new neighbour."""
+        """Ask again, as there is a new neighbour."""
         self._began_at = anyio.current_time()
         self.look()
         self._book(NEXT_PEER_S)
@@ -93,12 +100,20 @@ class Unsent:
         if handover and isinstance(message, Outline) and handover.on_outline(message, now):
             self._book(0.0)
             return True
+        if handover and not isinstance(message, Outline | Survey):
+            if not self._may_ask(peer, now):
+                self._book(REPEAT_S)
+            self._stirred_at[peer] = now
         return False
 
     def forget(self) -> None:
         """Begin anew, as a repair has added rows under any numbers."""
         self._sent, self._steps, self._handovers = 0, None, {}
         self._copy.save_sent(0)
+
+    def _may_ask(self, peer: EndpointId, now: float) -> bool:
+        stirred_until = self._stirred_at.get(peer, -inf) + STIRRED_S
+        return now < max(self._awaited_until, self._began_at + EAGER_S, stirred_until)
 
     def _read(self, after: int) -> OwnRows:
         own, until = self._copy.own_rows(after, STEP_ROWS)
@@ -156,12 +171,15 @@ class Unsent:
             )
             self._handovers = {peer: self._handovers.get(peer) or begin() for peer in peers}
             stepped_at = {peer: stepped_at.get(peer, -inf) for peer in peers}
-            # A neighbour with lower limits may never take an entry, so repeats come ever later.
+            self._stirred_at = {peer: at for peer, at in self._stirred_at.items() if peer in peers}
             is_awaited, age_s = now < self._awaited_until, now - self._began_at
-            wait_s = pause_s = min(max(LOOK_AGAIN_S, age_s / 4), REPEAT_S if is_awaited else REFRESH_S)
+            wait_s, pause_s = inf, min(max(LOOK_AGAIN_S, age_s / 4), REPEAT_S if is_awaited else QUIET_S)
             for rank, (peer, handover) in enumerate(self._handovers.items()):
                 if handover.is_done:
                     return
+                if handover.repeats and not self._may_ask(peer, now):
+                    continue
+                wait_s = min(wait_s, pause_s)
                 due_at = max(handover.due_at, stepped_at[peer] + pause_s * handover.repeats)
                 if (
                     now >= due_at
