@@ -12,9 +12,10 @@ from kukuri_sidecar.node.backup.amounts import MARK_CHARS
 from kukuri_sidecar.node.backup.archive import Summary
 from kukuri_sidecar.node.backup.checks import Findings, is_sound_copy
 from kukuri_sidecar.node.backup.contents import INDEX_NAME, is_allowed, size_if_known
-from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, MAX_TOPICS, PRIVATE_TOPICS_FILE, TOPICS_FILE
+from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE
 from kukuri_sidecar.wire.hashes import content_hash
 
+MAX_TOPICS = 1_024  # The summary names only so many, as no version reads a larger manifest.
 # With this, a summary of the most topics fits into the manifest that 0.3.0 accepts.
 LISTED_MARKS = 100
 _KINDS = {"group": 1, "history": 2, "state": 4}
