@@ -85,6 +85,8 @@ async def test_a_narrow_path_is_not_taken_and_is_left_when_it_narrows(town):
             await owner.say(friends.topic_id, payload := town.rng.randbytes(3_000))
             await friends.all_hear(owner, payload)
         await sleep(45)
+        for _ in range(120):  # Small packets keep a narrowed path in use for 20 to 100 s.
+            await sleep(await path_of(ben) != path)
         assert await path_of(ben) == path
     await friends.judge()
 

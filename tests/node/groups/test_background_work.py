@@ -50,7 +50,7 @@ def test_a_handover_waits_for_the_whole_history(history, part, name, value):
     done, part = [], getattr(history, part)
     ready = getattr(part, name)
     setattr(part, name, value)
-    Handover(history, Mock(), Mock(), done.append).start(Mock(id=b"device"))
+    Handover(history, Mock(own_persons=()), Mock(), done.append).start(Mock(id=b"device"))
     take_steps(history)
     assert not done
     setattr(part, name, ready)

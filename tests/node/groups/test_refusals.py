@@ -219,7 +219,7 @@ def handed_secrets(device):
 
 
 @in_town
-async def test_a_handover_has_only_the_standing_messages_of_the_present_person(town):
+async def test_a_handover_has_only_the_standing_messages_of_its_user(town):
     ada = await founder(town)
     ben = await guest(town, ada)
     await send(ben, b"as his former person", person=ada.who)
@@ -232,8 +232,8 @@ async def test_a_handover_has_only_the_standing_messages_of_the_present_person(t
     await ben.call("topic.retract", message_id=await send(ben, b"taken back", person=ada.who))
     await send(ben, b"handed over", person=ada.who)
     laptop = await enter(await start(town), await invitation(ben, role="device", private_messages=True))
-    assert [await count(one, with_person=True) for one in (ben, laptop)] == [2, 1]
-    assert len(handed_secrets(laptop)) == 1
+    assert [await count(one, with_person=True) for one in (ben, laptop)] == [2, 2]
+    assert len(handed_secrets(laptop)) == 3, "two messages, and his former person"
 
 
 @in_town

@@ -37,7 +37,9 @@ def test_who_is_dialled_within_a_minute(
     book.learn(PEER, [host], origin)
     book.proof = lambda _: (host, 0) if was_reached else None
     peer = Mock(is_iroh=is_iroh, backoff=DialBackoff())
-    absences = Absences(Mock(rng=rng, config=Mock(connect=ConnectConfig())), {PEER: peer}, book, Mock())
+    absences = Absences(
+        Mock(rng=rng, config=Mock(connect=ConnectConfig(), max_peers=50)), {PEER: peer}, book, Mock()
+    )
     for _ in range(dials):
         now += QUICK_S
         absences.failed(PEER, peer, error)
