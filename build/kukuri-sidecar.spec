@@ -5,6 +5,8 @@ import os
 import sys
 from pathlib import Path
 
+import PyInstaller
+
 sys.path[:0] = [SPECPATH, os.path.join(SPECPATH, "..", "sidecar")]
 import sbom
 import version_info
@@ -47,7 +49,10 @@ analysis = Analysis(
 analysis.scripts = [script for script in analysis.scripts if script[0] not in ("pyi_rth_inspect", "pyi_rth_pkgutil")]
 
 papers = sbom.collect(
-    [source for _, source, _ in (*analysis.pure, *analysis.binaries, *analysis.datas) if source],
+    [
+        PyInstaller.__file__,  # stands for its loader, which EXE adds
+        *(source for _, source, _ in (*analysis.scripts, *analysis.pure, *analysis.binaries, *analysis.datas) if source),
+    ],
     __version__,
     Path(SPECPATH, "..", "LICENSE"),
     Path(workpath, "papers"),

@@ -1,8 +1,8 @@
 """Software bill of materials of a frozen build: a CycloneDX 1.6 document and all licence texts.
 
-Python packages list the code compiled into them (PEP 770); Debian and conda know the packages of their
-libraries; for other systems only a library's name is known. The output does not depend on the time or the
-place of the build.
+Some Python packages list the code compiled into them (PEP 770), and we look for it in the others. Debian and
+conda know the packages of their libraries; for other systems only a library's name is known. The output does
+not depend on the time or the place of the build.
 """
 
 import json
@@ -18,6 +18,12 @@ from pathlib import Path
 from typing import Any
 
 Component = dict[str, Any]  # a CycloneDX component
+
+# Only a part of these tools gets into the program, and it has a licence of its own.
+PARTS = {
+    "pyinstaller": ("only its loader", "GPL-2.0-or-later WITH Bootloader-exception"),
+    "pyinstaller-hooks-contrib": ("only its runtime hooks", "Apache-2.0"),
+}
 
 
 def collect(sources: Iterable[str], version: str, own_licence: Path, target: Path) -> list[tuple[str, str]]:
@@ -56,6 +62,8 @@ def _bundled(sources: set[Path]) -> Iterable[tuple[Component, list[Path]]]:
     for found in distributions():
         files = {Path(str(found.locate_file(file))).resolve() for file in found.files or ()}
         if files & sources:
+            for module in sorted(path for path in files & sources if path.suffix in (".so", ".pyd")):
+                yield from _linked_into(module, found, files)
             sources -= files
             yield _package(found), [path for path in files if _is_licence(path)]
             for document in sorted(path for path in files if path.parent.name == "sboms"):
@@ -70,15 +78,35 @@ def _bundled(sources: set[Path]) -> Iterable[tuple[Component, list[Path]]]:
                 yield from _debian(source)
 
 
+def _linked_into(
+    module: Path, package: Distribution, files: set[Path]
+) -> Iterable[tuple[Component, list[Path]]]:
+    """Return the libraries inside an extension module that its package does not declare."""
+    code = module.read_bytes()
+    if module.name.startswith("_sodium."):
+        # The module lacks the function that tells the version, but PyNaCl's changelog begins with the newest.
+        (version, *_) = re.findall(r"libsodium`* to (\d[\w.-]*\w)", package.read_text("METADATA") or "")
+        texts = [path for path in files if _is_licence(path) and "libsodium" in path.name]
+        yield _component("library", "libsodium", version, "ISC", f"pkg:generic/libsodium@{version}"), texts
+    if module.name.startswith("_cffi_backend.") and not re.search(rb"libffi[\w.-]*\.(so|dylib|dll)", code):
+        about = {"description": "linked into cffi, which does not tell the version"}
+        yield _component("library", "libffi", None, "MIT", "pkg:generic/libffi") | about, []
+    for commit in sorted({one.decode() for one in re.findall(rb"/rustc/([0-9a-f]{40})", code)}):
+        purl = f"pkg:github/rust-lang/rust@{commit}#library"
+        yield _component("library", "rust-std", commit, "MIT OR Apache-2.0", purl), []
+
+
 def _package(found: Distribution) -> Component:
     about = found.metadata
     name = re.sub(r"[-_.]+", "-", about["Name"]).lower()
+    purl = f"pkg:pypi/{name}@{found.version}"
+    if name in PARTS:
+        part, terms = PARTS[name]
+        return _component("library", name, found.version, terms, purl) | {"description": part}
     classifiers = [line for line in about.get_all("Classifier", []) if line.startswith("License ::")]
     licence = about.get("License-Expression") or about.get("License") or " ".join(classifiers)
     licence = licence if len(licence) < 100 else classifiers[0]  # some packages put the whole text there
-    return _component(
-        "library", name, found.version, licence.rpartition(":: ")[2], f"pkg:pypi/{name}@{found.version}"
-    )
+    return _component("library", name, found.version, licence.rpartition(":: ")[2], purl)
 
 
 def _conda(prefix: Path, sources: set[Path]) -> Iterable[tuple[Component, list[Path]]]:

@@ -133,9 +133,14 @@ def test_it_tells_what_is_in_it_with_every_licence(binary: Path) -> None:
         "msgspec",
         "pynacl",
     }
-    assert not packages & {"hypothesis", "iroh", "pyinstaller", "pytest", "setuptools", "trio"}
+    assert not packages & {"hypothesis", "iroh", "pytest", "setuptools", "trio"}
     licences = {path.stem for path in (program(binary).parent / "_internal" / "licences").iterdir()}
-    assert licences >= packages | {"kukuri-sidecar", "python"}
+    assert licences >= packages | {"kukuri-sidecar", "python", "libsodium"}
+    parts = {part["name"]: part for part in document["components"]}
+    assert parts["libsodium"]["version"].startswith("1.0.")
+    assert "Bootloader-exception" in str(parts["pyinstaller"]["licenses"])
+    assert parts.keys() >= {"pyinstaller-hooks-contrib", "rust-std"}
+    assert "libffi" in parts or sys.platform == "darwin"
 
 
 # --- serving -----------------------------------------------------------------------------------------------

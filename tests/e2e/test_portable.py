@@ -48,7 +48,8 @@ def test_it_knows_version_and_licence_of_every_library(platform: str) -> None:
         if "blessing" in str(part["licenses"]):
             continue  # SQLite is in the public domain
         assert len((texts / f"{name}.txt").read_text()) > 200, name
-    assert not [part["name"] for part in parts if "version" not in part or "pkg:deb/" in part.get("purl", "")]
+    assert {part["bom-ref"] for part in parts if "version" not in part} <= {"pkg:generic/libffi"}
+    assert not [part["name"] for part in parts if "pkg:deb/" in part.get("purl", "")]
 
 
 @each
