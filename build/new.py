@@ -114,6 +114,7 @@ def make_project(folder: Path, template: Template, frozen: Path) -> None:
             (folder / name).write_bytes(data)
         install = install_with_npm if "package.json" in files else install_with_pip
         install(folder, target, packages.without_links(program))
+    print(f"\n{packages.needs(target, program)}")
     print("\nYour project is ready, and its README says how to go on. Start it with:\n")
     print(f"  cd {shlex.quote(folder.as_posix())} && {template.start}\n")
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-from packages import NODE, VERSION, Entry, node_program, npm_sources, read_program, without_links
+from packages import NODE, VERSION, Entry, needs, node_program, npm_sources, read_program, without_links
 
 
 def main(out: Path, frozen: Path) -> None:
@@ -16,6 +16,7 @@ def main(out: Path, frozen: Path) -> None:
     shutil.rmtree(out, ignore_errors=True)
     unpack(npm_sources(NODE, {"version": VERSION}), out)
     unpack(node_program(VERSION, target, without_links(program)), out / "node_modules" / target.npm_name)
+    print(needs(target, program), file=sys.stderr)  # `npm pack` prints its result on stdout.
 
 
 def unpack(entries: Iterable[Entry], folder: Path) -> None:

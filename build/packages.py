@@ -33,6 +33,7 @@ NPM_FOLDERS = ("inspector", "page", "stores", "vite")  # the subfolders that are
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 VERSION = PROJECT["version"]
 TIME = 315_532_800  # 1980, the first year that a zip file can hold
+PORTABLE_GLIBC = 28  # build/freeze_for.sh allows no newer glibc than 2.28
 EXECUTABLE, PLAIN = 0o755, 0o644
 ENTRY_POINTS = b"""[console_scripts]
 kukuri-sidecar = kukuri_client.find:main
@@ -110,6 +111,7 @@ def main() -> None:
             ways["pip install"] = [write_wheel(out, version, target, without_links(program))]
         if arguments.archive:
             write_archive(out, version, target, program)
+        advice.append(needs(target, program))
         advice.append(f"In your project, on {target.triple}, type one of:")
         advice += [
             f"  {command} {shlex.join(file.as_posix() for file in files)}" for command, files in ways.items()
@@ -121,6 +123,24 @@ def main() -> None:
     ]
     (out / "SHA256SUMS").write_text("".join(sums))
     print(*advice, sep="\n")
+
+
+def needs(target: Target, program: list[Entry]) -> str:
+    """Say which system the program needs, and how to build for older ones."""
+    start = f"The program for {target.triple} needs"
+    if target.npm_os == "win32":
+        return f"{start} Windows 10 or newer."
+    if target.npm_os == "darwin":
+        return f"{start} macOS {oldest_macos(program).replace('_', '.')} or newer."
+    minor = int(oldest_glibc(program).partition("_")[2])
+    text = f"{start} glibc 2.{minor} or newer."
+    if minor <= PORTABLE_GLIBC:
+        return text
+    chosen = f"PLATFORMS={'linux-64' if target.npm_cpu == 'x64' else 'linux-aarch64'}"
+    return (
+        f"{text} It does not start on an older Linux.\n"
+        f"Before you ship it, run `make portable {chosen}` and `make packages {chosen}` in the clone."
+    )
 
 
 def write_archive(out: Path, version: str, target: Target, program: list[Entry]) -> None:

@@ -96,6 +96,23 @@ def test_a_program_tells_where_it_runs(
     assert not pip_takes(wheel, older, tmp_path / "older")
 
 
+@pytest.mark.parametrize(
+    ("triple", "library", "needed", "remedy"),
+    [
+        ("x86_64-unknown-linux-gnu", elf(62, "2.36"), "glibc 2.36", ["linux-64"]),
+        ("aarch64-unknown-linux-gnu", elf(183, "2.29"), "glibc 2.29", ["linux-aarch64"]),
+        ("x86_64-unknown-linux-gnu", elf(62, "2.9"), "glibc 2.28", []),
+        ("x86_64-apple-darwin", b"", "macOS 10.13", []),
+    ],
+    ids=["Debian 12", "arm64", "portable", "macOS"],
+)
+def test_the_packer_names_the_oldest_system(tmp_path, capfd, triple, library, needed, remedy):
+    pack(tmp_path, {"kukuri-sidecar": PROGRAMS[triple], "_internal/library": library}, "--only-npm")
+    said = capfd.readouterr().out
+    assert f"needs {needed} or newer" in said
+    assert re.findall(r"make portable PLATFORMS=([\w-]+)", said) == remedy
+
+
 def test_pyinstaller_finds_the_hook_of_the_wheel_and_the_hook_the_program(tmp_path: Path) -> None:
     program = {"kukuri-sidecar": PROGRAMS["x86_64-unknown-linux-gnu"], "_internal/module.abi3.so": b""}
     (wheel,) = pack(tmp_path, program).glob("*.whl")
