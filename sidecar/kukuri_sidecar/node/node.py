@@ -28,6 +28,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.third_party_addresses import server_may_dial
 from kukuri_sidecar.node.persistence.persistence import Autosave, Restorer
 from kukuri_sidecar.node.persistence.startup_state import StartupState
+from kukuri_sidecar.node.profile_mark import ProfileMark
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.reachability.address_discovery import AddressDiscovery
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
@@ -77,6 +78,7 @@ class Node:
         )
         add = context.add
 
+        self.mark = add(ProfileMark(state.profile)) if state.profile else None
         if HAS_SYSTEM_PROXY:
             from kukuri_sidecar.node.system_proxy_watch import SystemProxyWatch
 
@@ -137,6 +139,12 @@ class Node:
         )
         self.enrolment = add(Enrolment(self.groups))
         self.accounts = add(Accounts(self.room_files, self.enrolment, events, state.topics, self.own_ticket))
+
+    def tick(self) -> None:
+        """Call this every second. It drives the checks that have no timer of their own, to save wake-ups."""
+        self.insight.tick()
+        if self.mark:
+            self.mark.tick()
 
     def own_ticket(self) -> str:
         """Return this node's ticket, even before it knows an address."""

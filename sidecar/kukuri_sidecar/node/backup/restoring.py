@@ -17,6 +17,7 @@ from kukuri_sidecar.node.backup.encryption import DAMAGED, decrypted
 from kukuri_sidecar.node.backup.new_device import settle_device
 from kukuri_sidecar.node.backup.summary import judge_index_again
 from kukuri_sidecar.node.blobs.files import require_space, typed_errors
+from kukuri_sidecar.node.profile_mark import MARK_FILE
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import (
@@ -31,7 +32,7 @@ from kukuri_sidecar.node.storage.profile import (
 WAS_DAMAGED = "the profile was damaged when this backup was made: look for one with `.kept-` in its name"
 SKIPPED = "files of stored folders that are left out, as this system refuses their names: {}, such as {!r}"
 _REFUSED_NAME = (errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG)
-_IGNORED = {LOCK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"}
+_IGNORED = {LOCK_FILE, MARK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost+found"}
 
 
 def restore(

@@ -379,7 +379,9 @@ def _storage(facts: Facts) -> HealthVerdict:
         return HealthVerdict("disabled", "an ephemeral profile keeps nothing")
     if facts.trouble:
         state: State = "failed" if facts.trouble.loses_data else "degraded"
-        return HealthVerdict(state, facts.trouble.value, StorageError.kind)
+        return HealthVerdict(
+            state, facts.trouble.value, StorageError.kind, is_certain=facts.trouble is Trouble.SHARED
+        )
     if facts.backups:
         return HealthVerdict("ok", "a damaged file was replaced, and is kept as *.corrupt")
     return (

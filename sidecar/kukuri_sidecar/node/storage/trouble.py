@@ -9,6 +9,10 @@ from enum import StrEnum
 class Trouble(StrEnum):
     """A cause and its remedy, for health and the result of ``shutdown``. The most serious comes first."""
 
+    SHARED = (
+        "another computer has opened this profile too, which loses data: close the application on both, "
+        "and give each a profile on its own disk"
+    )
     FULL = "the profile cannot be written, because the disk is full: free some space"
     FAILED = "the profile cannot be written: check the disk and the permissions of the folder"
     BUSY = "the profile cannot be written, because another program has locked a file: close that program"
