@@ -1,4 +1,4 @@
-"""All that 0.4.0 and 0.5.0 have stored opens. Version 0.4.0 also talks to us, and spares our new formats."""
+"""All that 0.4.0 to 0.6.0 have stored opens. They also talk to us, and 0.4.0 spares our new formats."""
 
 import json
 import sqlite3
@@ -38,14 +38,28 @@ async def found(host, topic, **filters):
     return [b64decode(one["payload_b64"]) for one in page["messages"]]
 
 
+async def is_in_its_group(host):
+    return [one["status"] for one in (await host.call("account.get"))["rooms"]] == ["in"]
+
+
 async def has_rows(profile, table):
     (path,) = profile.glob("history-*.sqlite2")
     with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as sql:
         return sql.execute(f"SELECT count(*) FROM {table}").fetchone()[0] > 0  # noqa: S608
 
 
-@pytest.mark.parametrize("source", ["profile", "backup", "backup with a password"])
-@pytest.mark.parametrize("commit", [released.SIXTH, released.SEVENTH], ids=["0.4.0", "0.5.0"])
+@pytest.mark.parametrize(
+    ("commit", "source"),
+    [
+        (released.SIXTH, "profile"),
+        (released.SIXTH, "backup with a password"),
+        (released.SEVENTH, "profile"),
+        (released.SEVENTH, "backup"),
+        (released.EIGHTH, "profile"),
+        (released.EIGHTH, "backup with a password"),
+    ],
+    ids=lambda value: value[:7].strip(),
+)
 async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
     profile, backup = tmp_path / "profile", {"path": named(tmp_path / "backup")}
     backup |= {"password": "correct horse"} if "password" in source else {}
@@ -70,10 +84,14 @@ async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
             await old.wait("topic.message", message_id=quote)
             await ben.call("topic.retract", topic_id=topic, message_id=quote)
             await trashes(old, len(b"regretted"))
+            await until(partial(has_rows, profile, "terms"), "saved index")
+            if has_account := commit == released.EIGHTH:
+                recovery = (await old.call("account.create"))["recovery"]
+                store = (await old.call("account.get"))["store"]
+                await put(old, store, theme=b"dark")
             link = await invite(old, topic)
             history = await found(old, topic)
             members = await roles(old, topic)
-            await until(partial(has_rows, profile, "terms"), "saved index")
             await old.call("profile.backup", files=True, **backup)
 
         async with sidecar() as ours:
@@ -115,6 +133,13 @@ async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
             async with node() as cy:
                 await enter(cy, link, ours.address)
                 await reads(cy, topic, LATER, *history)
+            if has_account:
+                await ours.call("account.unlock", recovery=recovery)
+                async with node() as laptop:
+                    await laptop.call("account.join", secret=(await ours.call("account.link"))["link"])
+                    await until(partial(is_in_its_group, laptop), "the account's group")
+                    await shows(laptop, store, theme=b"dark")
+                    await has_private(laptop, topic, b"to Ben", b"from Ben", b"upgraded")
 
 
 @pytest.mark.parametrize("owner", ["ours", "0.4.0"])

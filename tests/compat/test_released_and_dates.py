@@ -13,9 +13,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.long]
 AHEAD_S = 10  # Every release allows for such a clock, but not for this and the whole lead together.
 
 
-@pytest.mark.parametrize(
-    "commit", [*released.COMMITS, released.SIXTH, released.SEVENTH], ids=lambda commit: commit[:7]
-)
+@pytest.mark.parametrize("commit", released.ALL, ids=lambda commit: commit[:7])
 async def test_it_takes_our_answer_to_a_member_whose_clock_is_fast(commit):
     topic = new_topic()
     async with (

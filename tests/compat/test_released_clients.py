@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 import time
@@ -92,6 +93,25 @@ def test_rooms_talk_share_and_come_back(languages: tuple[str, str], tmp_path: Pa
             assert len(ada.call("topic.history", topic_id=topic)["messages"]) == 5
             ada.ask("leave", topic_id=topic)
         assert ada.call("topic.list")["topics"] == []
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="a shell script stands for the program")
+@pytest.mark.parametrize("language", ["node", "python"])
+def test_the_clients_of_0_6_0_pass_their_own_tests_of_accounts(language: str, tmp_path: Path) -> None:
+    folder, program, mark = released.folder_of(released.EIGHTH), tmp_path / "sidecar", tmp_path / "started"
+    ours = shlex.join(["env", f"PYTHONPATH={ROOT}/sidecar", *command()])
+    program.write_text(f'#!/bin/sh\ntouch {shlex.quote(str(mark))}\nexec {ours} "$@"\n')
+    program.chmod(0o755)
+    options = ["-m", "not long", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner"]
+    line = {
+        "node": ["node", "packages/node/test/account.test.mjs"],
+        "python": [sys.executable, "-m", "pytest", *options, "tests/packages/test_python_account.py"],
+    }[language]
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("KUKURI_", "PYTEST_"))}
+    env |= {"KUKURI_SIDECAR_BIN": str(program), "KUKURI_TEST_GUARD": "1", "KUKURI_TEST_REAL_STARTS": "1"}
+    env["PYTHONPATH"] = f"{folder}/packages/python:{released.python_path(folder)}"
+    subprocess.run(line, cwd=folder, env=env, check=True, timeout=10 * DEADLINE_S)
+    assert mark.exists()
 
 
 @pytest.mark.parametrize(

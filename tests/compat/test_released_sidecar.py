@@ -26,7 +26,7 @@ async def talk(topic: str, *pair: Sidecar, size: int = 3_000) -> None:
         assert (event["state"], event["acked_by"]) == ("acked", 1)
 
 
-@pytest.mark.parametrize("commit", [*released.COMMITS, released.SIXTH, released.SEVENTH])
+@pytest.mark.parametrize("commit", released.ALL)
 def test_each_release_gets_the_aioquic_that_it_pins(commit: str) -> None:
     folder = released.folder_of(commit)
     code = "import aioquic, kukuri_sidecar.proto.quic.endpoint; print(aioquic.__version__)"

@@ -10,9 +10,7 @@ from peers.sidecar import node
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
 
-@pytest.mark.parametrize(
-    "commit", [*released.COMMITS, released.SIXTH, released.SEVENTH], ids=lambda commit: commit[:7]
-)
+@pytest.mark.parametrize("commit", released.ALL, ids=lambda commit: commit[:7])
 async def test_its_profile_opens_whole(tmp_path, commit):
     profile, letter = str(tmp_path / "profile"), tmp_path / "letter"
     letter.write_text("Dear Ben")

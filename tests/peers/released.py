@@ -34,6 +34,7 @@ SIXTH = "95503a679722ad9cd952bb1a39664591c9e0c693"  # 0.4.0, the first with priv
 SEVENTH = "796073f7a2d74dd8ff69a449ca45f167f0cbf8ee"  # 0.5.0, the first with edits and streams
 EIGHTH = "10967c14841adbdec55c7babf7c8f14fc3a15118"  # 0.6.0, the first with accounts
 COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
+ALL = (*COMMITS, SIXTH, SEVENTH, EIGHTH)
 WITH_GROUPS = (FOURTH, FIFTH)
 WITHOUT_GROUPS = (FIRST, SECOND, THIRD)  # and without shared state
 WITHOUT_ROOMS = (FIRST, SECOND)
@@ -114,5 +115,5 @@ def _unpack(commit: str, folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    for one in (*COMMITS, SIXTH, SEVENTH, EIGHTH):
+    for one in ALL:
         print(shlex.join(command("--frozen" in sys.argv, one)))
