@@ -9,15 +9,23 @@ from types import SimpleNamespace
 from fuzz.script import Script, written
 from kits.group_kit import NOW_MS, founded
 from kukuri_sidecar.proto.group.account.core import found
-from kukuri_sidecar.proto.group.account.home import paper_id
+from kukuri_sidecar.proto.group.account.home import paper_id, paper_key
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.wire.account import Directions, Report, binding, encode_name, encode_report, seal
+from kukuri_sidecar.wire.account import (
+    Directions,
+    Report,
+    binding,
+    encode_label,
+    encode_name,
+    encode_report,
+    seal,
+)
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.account_devices import Device, meet
 
 SECRET = bytes(32)
-KINDS = ("room", "link", "key", "copy", "former", "release")
+KINDS = ("room", "link", "key", "copy", "former", "release", "label")
 OWN_ROOM, UNLOCKED, RAW = 8, 16, 32
 _unknown_group = cache(founded)
 
@@ -71,6 +79,11 @@ class HomeMachine:
             reader, use = (ours.id, "link") if kind == "link" else (paper_id(ours.account.home.log), "key")
             bound_to = binding(self.life.home, use, room)
             value = seal(value[:32].ljust(32), value[32:], reader, bound_to, self.life.rng.getrandbits)
+        if kind == "label":
+            signed = encode_label(
+                paper_key(SECRET), self.life.home, ours.id, NOW_MS, value.decode(errors="replace")
+            )
+            return encode_name(kind, ours.id), value if command & RAW else signed
         ids = {"room": [room], "link": [room, ours.id], "former": [ours.id], "release": [ours.id, room]}
         return encode_name(kind, *ids.get(kind, [room, content_hash(room + value)])), value
 
@@ -81,7 +94,7 @@ def home_seeds() -> list[bytes]:
     person, access = bytes(group.own.person.key), group.keys.secret[32:]
     report = encode_report(Report("in", person, True, Directions("choir")))
     key = person + access + group.keys.person
-    values = (person + access + bytes(64), key, key, bytes(64), bytes(64))
+    values = (person + access + bytes(64), key, key, bytes(64), bytes(64), b"Laptop")
     return [
         written(flags, report, flags | kind, value)
         for flags in (UNLOCKED, OWN_ROOM)

@@ -40,6 +40,8 @@ NOW_MS = 1_700_000_000_000
 _ACCESS, _KEY, _ID = TopicAccess(TopicId(bytes(32))), bytes(KEY_BYTES), bytes(range(32))
 _FULL_MARK = ReadMark(1, {number.to_bytes(12): (1, NOW_MS - number) for number in range(MAX_SESSIONS)})
 _MARK_BASE = encode_whole(ReadMark(5))[0]
+_PAPER, _SECRET_TEXT = SecretKey(_KEY), account_secret.encode_secret(_ID)
+_LABEL = account.encode_label(_PAPER, _ID, _ID, NOW_MS, "Ada's ばら")
 _FULL_PIECE = bytes(PIECE_BYTES)
 
 
@@ -89,6 +91,8 @@ def _message_search(data: bytes) -> None:
 def _private_ticket(data: bytes) -> None:
     """The bytes as a message that names files, and as the ticket that a host takes out of it."""
     assert private_files.private_names_in(data) <= tickets_in(data).keys()
+    for lock in private_files.locks_in(data).values():
+        assert private_files.encode_private_ticket(lock, "").encode() in data
     text = data.decode(errors="replace")
     with suppress(DecodeError):
         lock, ticket = private_files.split_ticket(text)
@@ -142,7 +146,11 @@ def _account_entry(data: bytes) -> None:
         report = account.decode_report(data)
         assert account.decode_report(account.encode_report(report)) == report
     with suppress(DecodeError):
-        account.decode_ledger(data)
+        ledger = account.decode_ledger(data)
+        assert account.decode_ledger(account.encode_ledger(ledger)) == ledger
+    with suppress(DecodeError):
+        answer = account.decode_answer(data)
+        assert account.decode_answer(account.encode_answer(answer)) == answer
     assert account.unseal(data, SecretKey(_KEY), b"") in (b"", _ID)
 
 
@@ -151,7 +159,23 @@ def _account_secret(data: bytes) -> None:
         assert account_secret.decode_secret(data.decode(errors="replace")) == _ID
 
 
+def _account_secret_in_text(data: bytes) -> None:
+    """What stands before a secret, a zero byte, and what follows it."""
+    before, _, after = data.decode(errors="replace").partition("\0")
+    text = f"{before} {_SECRET_TEXT} {after}"
+    assert account_secret.reveals_secret(text)
+    assert account_secret.decode_secret(text) == _ID
+
+
+def _account_label(data: bytes) -> None:
+    """No change keeps the signature, and a host can be told of any saved label."""
+    assert account.is_label(data, _PAPER.endpoint_id, _ID, _ID) == (data == _LABEL)
+    msgspec.json.encode(account.decode_label(data))
+
+
 CONTENTS: dict[str, Target] = {
+    "account_label": _account_label,
+    "account_secret_in_text": _account_secret_in_text,
     "account_entry": _account_entry,
     "account_secret": _account_secret,
     "read_mark": _read_mark,
@@ -193,9 +217,21 @@ def content_seeds() -> dict[str, list[bytes]]:
             account.encode_name("link", _ID, _ID),
             account.encode_report(report := account.Report("in", _ID, True, account.Directions("a", (_ID,)))),
             account.encode_ledger(account.Ledger(rooms={_ID: report}, stored={_ID: {_ID}})),
+            account.encode_name("label", _ID),
+            account.encode_report(account.Report("left", known=_ID[:8], cleared=_ID[:16])),
+            account.encode_ledger(account.Ledger(behind={_ID}, labels={_ID: _LABEL})),
+            account.encode_answer(account.Answer(True, False, 300, _ID)),
             account.seal(_ID, _ID, SecretKey(_KEY).endpoint_id, b"", lambda bits: bits),
         ],
-        "account_secret": [account_secret.encode_secret(_ID).encode()],
+        "account_secret": [
+            _SECRET_TEXT.encode(),
+            f"Mine:\n> {_SECRET_TEXT.lower()}\n{_SECRET_TEXT}.".encode(),
+        ],
+        "account_secret_in_text": [
+            b"My KUKURI-SECRET:\n>\0\nKeep it safe.",
+            "<p>「\0」<br/>=\n&gt;".encode(),
+        ],
+        "account_label": [_LABEL, _LABEL[:8] + _LABEL[-64:]],
         "read_mark": [
             encode_whole(ReadMark(floor_ms, {bytes([at]) * 12: (at, NOW_MS + at) for at in range(count)}))[0]
             for floor_ms, count in ((0, 0), (NOW_MS - 1, 1), (NOW_MS, 5))

@@ -26,7 +26,13 @@ from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.receipts import Receipts
 from kukuri_sidecar.wire import group_log as wire
 from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
-from kukuri_sidecar.wire.private_message import Heir, decode_boxed, encode_boxed, encode_handover
+from kukuri_sidecar.wire.private_message import (
+    EARLIER_PERSON,
+    Heir,
+    decode_boxed,
+    encode_boxed,
+    encode_handover,
+)
 from samples.vector_files import load
 
 
@@ -205,7 +211,10 @@ def group_seeds() -> dict[str, list[bytes]]:
     return {
         "invitation": [decode_base32(text.removeprefix(PREFIX))[:-4] for text in texts],
         "private_message": [private.seal_for(owner, grant.person.key, b"psst", b"", Random(1).getrandbits)],
-        "private_handover": [encode_handover({bytes([at]) * 40: bytes(32) for at in range(3)})],
+        "private_handover": [
+            encode_handover({bytes([at]) * 40: bytes(32) for at in range(3)}),
+            encode_handover({grant.person.key + EARLIER_PERSON: owner.own.person.key}),
+        ],
         "saved_receipts": [written(RECEIPT + grant.key + owner.log.entries[-1].id, SWEPT, NOTE)],
         "group_record": records,
         "group_frame": frames,

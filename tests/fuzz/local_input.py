@@ -84,6 +84,7 @@ def local_seeds() -> dict[str, list[bytes]]:
     )
     groups = json.loads((Path(__file__).parents[1] / "compat/group-1/groups.json").read_text())
     group = groups["topics"][0] | {"lineup": msgspec.to_builtins(quiet_time(_GROUP, None)[0])}
+    group["enrolling"] = 3
     group["group"]["bound_hex"] = "ab" * 96
     hint = RememberedHint(ENDPOINT_ID.hex(), ["a.example:1"], ["https://r.example/"], [], True, NOW_MS)
     return {

@@ -16,7 +16,7 @@ from kukuri_sidecar.wire import bencode, hpke
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
-from kukuri_sidecar.wire.enrolment import decode_request as decode_enrolment
+from kukuri_sidecar.wire.enrolment import decode_request, encode_request
 from kukuri_sidecar.wire.history import decode_history
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.mutable_item import MutableItem
@@ -42,6 +42,10 @@ def _state(data: bytes) -> None:
     write, access = parse_write(data), TopicAccess(TopicId(bytes(32)))
     for item in write.items:
         open_item(access, write.envelope, item)
+
+
+def _enrolment(data: bytes) -> None:
+    assert data.startswith(encode_request(decode_request(data)))
 
 
 def _decoder(decode: Callable[[bytes], object]) -> Target:
@@ -104,7 +108,7 @@ PARSERS: dict[str, Target] = {
         **{name: _decoder(decode) for name, decode in BYTES.items()},
         **{f"text_{name}": _text_decoder(decode) for name, decode in TEXT.items()},
         "delivery": _decoder(decode_delivery),
-        "enrolment": _decoder(decode_enrolment),
+        "enrolment": _decoder(_enrolment),
         "direct": _decoder(decode_direct),
         "requests": _decoder(decode_note),
         "history": _decoder(decode_history),

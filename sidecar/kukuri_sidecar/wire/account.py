@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeVar
 
 import msgspec
 from msgspec import Meta, Struct, field
@@ -23,7 +23,7 @@ _NAME = re.compile(
 )
 
 KNOWN_BYTES = 8  # Ours: a false match only makes a removal report one more group as pending.
-_ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
+_T = TypeVar("_T")
 
 
 class Directions(Struct, frozen=True, array_like=True):
@@ -84,7 +84,13 @@ class Ledger(Struct):
 
 
 _encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode
-_reports = msgspec.msgpack.Decoder(Report)
+
+
+def _decode(data: bytes, type_: type[_T], what: str) -> _T:
+    try:
+        return msgspec.msgpack.decode(data, type=type_)
+    except (msgspec.MsgspecError, RecursionError, UnicodeError):
+        raise DecodeError("account", 0, f"not {what}") from None
 
 
 def encode_name(kind: str, *ids: bytes) -> bytes:
@@ -107,10 +113,7 @@ def encode_report(report: Report) -> bytes:
 
 def decode_report(value: bytes) -> Report:
     """Reverse ``encode_report``. Raises DecodeError."""
-    try:
-        return _reports.decode(value)
-    except _ERRORS:
-        raise DecodeError("account", 0, "not a report") from None
+    return _decode(value, Report, "a report")
 
 
 def encode_answer(answer: Answer) -> bytes:
@@ -120,10 +123,7 @@ def encode_answer(answer: Answer) -> bytes:
 
 def decode_answer(value: bytes) -> Answer:
     """Reverse ``encode_answer``. Raises DecodeError."""
-    try:
-        return msgspec.msgpack.decode(value, type=Answer)
-    except _ERRORS:
-        raise DecodeError("account", 0, "not an answer") from None
+    return _decode(value, Answer, "an answer")
 
 
 def encode_label(paper: SecretKey, home: bytes, device: bytes, linked_ms: int, name: str) -> bytes:
@@ -149,10 +149,7 @@ def encode_ledger(ledger: Ledger) -> bytes:
 
 def decode_ledger(data: bytes) -> Ledger:
     """Reverse ``encode_ledger``. Raises DecodeError."""
-    try:
-        return msgspec.msgpack.decode(data, type=Ledger)
-    except _ERRORS:
-        raise DecodeError("account", 0, "not a ledger") from None
+    return _decode(data, Ledger, "a ledger")
 
 
 def binding(home: bytes, kind: str, *ids: bytes) -> bytes:
