@@ -24,7 +24,7 @@ from kits.backup_kit import failing_sqlite
 from kits.needs import has
 from kukuri_sidecar.errors import FileError, FileExists, HostIdentity, StorageError
 from kukuri_sidecar.node.backup import contents, databases, encryption, restoring, scratch, summary, writing
-from kukuri_sidecar.node.backup.archive import Member, packed, unpacked
+from kukuri_sidecar.node.backup.archive import MAX_TOPICS, Member, packed, unpacked
 from kukuri_sidecar.node.backup.pages import pages_of
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.blobs import long_paths
@@ -273,17 +273,13 @@ def test_files_at_their_own_paths_are_counted(old):
 
 @pytest.mark.parametrize("step", [-1, 0, 1])
 def test_the_largest_summary_fits_the_manifest(step):
-    names = [f"state-{one:08x}" for one in range(summary.MAX_TOPICS + step)]
+    names = [f"state-{one:08x}" for one in range(MAX_TOPICS + step)]
     marks = names[: summary.LISTED_MARKS + step]
-    largest = summary.summary(
-        "a" * 64, [*names, "topics.json", "private-topics.json", "groups.json"], marks, marks
-    )
-    assert (
-        len(largest.topics) - summary.MAX_TOPICS
-        == len(largest.damaged) - summary.LISTED_MARKS
-        == min(step, 0)
-    )
-    assert unpacked(filter(None, packed([], largest)))[0] == largest
+    lists = ["topics.json", "private-topics.json", "groups.json", "enrolled.sqlite"]
+    largest = summary.summary("a" * 64, names + lists, marks, marks)
+    read = unpacked(filter(None, packed([], largest)))[0]
+    assert len(read.topics) - MAX_TOPICS == len(read.damaged) - summary.LISTED_MARKS == min(step, 0)
+    assert (read == largest) == (step <= 0)
 
 
 @pytest.mark.long

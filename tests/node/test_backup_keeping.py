@@ -19,12 +19,13 @@ from e2e import groups
 from e2e.hosts import until
 from kits.backup_kit import MESSAGES, NOTES, PICTURES, failing_sqlite, fill, night, put_notes, quiet
 from kukuri_sidecar.errors import DiskFull
-from kukuri_sidecar.node.backup import databases, earlier, encryption, restoring, summary, writing
+from kukuri_sidecar.node.backup import archive, databases, earlier, encryption, restoring, summary, writing
 from kukuri_sidecar.node.backup.amounts import Amount
 from kukuri_sidecar.node.backup.archive import SMALL_BYTES, packed, unpacked
 from kukuri_sidecar.node.backup.new_device import settle_device
 from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.trees import is_tree_of
+from kukuri_sidecar.node.servers.enrolled_table import TABLE_FILE, EnrolledTable, Row
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.bao import GROUP_BYTES, group_values, tree_of
@@ -338,6 +339,46 @@ def test_damage_beyond_the_listed_files_is_new_damage():
     names = list(map(str, range(summary.LISTED_MARKS + 2)))
     before, now = (set(summary.summary(None, [], some).damaged) for some in (names[:-1], names))
     assert not now <= before
+
+
+def log_of(folder, number):
+    return folder / f"group-{number:08x}{'0' * 56}.log"
+
+
+def leave(folder, topic):
+    for path in (*folder.glob(f"*-{topic}.*"), *folder.glob("topic-traces.json")):
+        path.unlink()
+    (folder / "groups.json").write_text('{"version":1,"topics":[]}')
+
+
+CHANGES_AMONG_MANY = {
+    "a topic is joined": (lambda ada, last: shutil.copy(log_of(ada, 1), log_of(ada, 0)), None),
+    "the last one is left": (leave, None),
+    "its log is lost": (lambda ada, last: (ada / f"group-{last}.log").unlink(), "the profile lacks"),
+    "its state is emptied": (lambda ada, last: lose_keys(ada, NOTES), "state is gone"),
+}
+
+
+@pytest.mark.parametrize("step", [-1, 0, 1])
+@pytest.mark.parametrize("case", CHANGES_AMONG_MANY)
+def test_topics_that_the_manifest_cannot_name_are_compared_too(ada, monkeypatch, case, step):
+    monkeypatch.setattr(archive, "MAX_TOPICS", 3)
+    last, (happen, reason) = topic_of(ada), CHANGES_AMONG_MANY[case]
+    for number in range(1, archive.MAX_TOPICS + step):
+        shutil.copy(ada / f"group-{last}.log", log_of(ada, number))
+    night(ada, files=False)
+    before = ada.with_name("backup").read_bytes()
+    happen(ada, last)
+    warnings = night(ada, files=False).warnings
+    assert list(copies(ada).values()) == ([before] if reason else []), warnings
+    assert not reason or reason in " ".join(warnings)
+
+
+def test_a_keeper_that_has_lost_its_enrolled_groups_keeps_the_backup(ada):
+    EnrolledTable(ada).add(Row(bytes(32), bytes(32), bytes(32), None, 1, 1, "kept"))
+    assert [night(ada, files=False).kept_as for _ in range(2)] == [None, None]
+    (ada / TABLE_FILE).unlink()
+    assert night(ada, files=False).kept_as
 
 
 # --- two devices, one path ----------------------------------------------------------------------------------

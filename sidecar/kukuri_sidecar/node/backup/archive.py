@@ -6,7 +6,7 @@ import os
 import tarfile
 import time
 from collections.abc import Iterable, Iterator
-from itertools import chain
+from itertools import chain, islice
 from typing import NamedTuple
 
 import msgspec
@@ -20,6 +20,7 @@ from kukuri_sidecar.node.storage.profile import FILE_MODE
 
 MANIFEST, CHECKSUM, VERSION = "kukuri-backup.json", "kukuri-backup.blake3", 1
 SMALL_BYTES = 16 << 10  # The most that a name or the manifest may take.
+MAX_TOPICS = 1_024  # The manifest names only so many, as no version reads a larger one.
 _END = bytes(2 * tarfile.BLOCKSIZE)
 
 
@@ -42,6 +43,11 @@ class Summary(msgspec.Struct, omit_defaults=True):
     host_id: str | None = None
     amounts: dict[str, Amount] | None = None
 
+    @property
+    def may_be_cut(self) -> bool:
+        """Whether the backup with this manifest may have further topics."""
+        return len(self.topics) >= MAX_TOPICS
+
 
 class _Version(msgspec.Struct):
     version: int
@@ -53,6 +59,8 @@ class _Manifest(_Version):
 
 def packed(members: Iterable[Member], summary: Summary | None = None) -> Iterator[bytes]:
     """Yield the chunks of an archive."""
+    if summary:
+        summary = msgspec.structs.replace(summary, topics=dict(islice(summary.topics.items(), MAX_TOPICS)))
     hasher, manifest = blake3(), msgspec.json.encode(_Manifest(VERSION, summary))
     if summary and len(manifest) > SMALL_BYTES:  # The next backup then counts them in the archive.
         manifest = msgspec.json.encode(_Manifest(VERSION, msgspec.structs.replace(summary, amounts=None)))

@@ -112,7 +112,7 @@ class Comparison:
             is_encrypted = file.read(len(MAGIC)) == MAGIC
             file.seek(0)
             found, members = unpacked(decrypted(file, self._password if is_encrypted else None))
-            if found and (found.amounts is not None or self._is_other(found)):
+            if found and not found.may_be_cut and (found.amounts is not None or self._is_other(found)):
                 return found
             return self._measured(found, members)
 
@@ -139,8 +139,9 @@ class Comparison:
                         _count(name, copy, tally)
             for _ in chunks:
                 pass
-        found = found or summary(endpoint_in(identity), names)
-        found.amounts = tally.amounts()
+        seen = summary(endpoint_in(identity), names)
+        found = found or seen
+        found.topics, found.amounts = seen.topics | found.topics, tally.amounts()
         return found
 
     def _stepped(self, chunks: Iterator[bytes]) -> Iterator[bytes]:

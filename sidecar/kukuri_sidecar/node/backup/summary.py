@@ -11,11 +11,10 @@ from pathlib import Path
 from kukuri_sidecar.node.backup.amounts import MARK_CHARS
 from kukuri_sidecar.node.backup.archive import Summary
 from kukuri_sidecar.node.backup.checks import Findings, is_sound_copy
-from kukuri_sidecar.node.backup.contents import INDEX_NAME, is_allowed, size_if_known
+from kukuri_sidecar.node.backup.contents import ENROLLED, INDEX_NAME, is_allowed, size_if_known
 from kukuri_sidecar.node.persistence.memory import GROUPS_FILE, PRIVATE_TOPICS_FILE, TOPICS_FILE
 from kukuri_sidecar.wire.hashes import content_hash
 
-MAX_TOPICS = 1_024  # The summary names only so many, as no version reads a larger manifest.
 # With this, a summary of the most topics fits into the manifest that 0.3.0 accepts.
 LISTED_MARKS = 100
 _KINDS = {"group": 1, "history": 2, "state": 4}
@@ -44,9 +43,10 @@ def summary(
     """Return the summary of a profile that has these files."""
     topics: dict[str, int] = {}
     for found in map(_OF_TOPIC.match, sorted(names)):
-        if found and (found[2] in topics or len(topics) < MAX_TOPICS):
+        if found:
             topics[found[2]] = topics.get(found[2], 0) | _KINDS[found[1]]
     lists = [name for name in (TOPICS_FILE, PRIVATE_TOPICS_FILE, GROUPS_FILE) if name in names]
+    lists += filter(ENROLLED.fullmatch, names)
     return Summary(endpoint_id, lists, topics, _marks(damaged), _marks(repairs))
 
 
