@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import RelayUnavailable
 from kukuri_sidecar.net.relay_link import RelayLink
 from kukuri_sidecar.proto.buckets import TokenBucket
@@ -83,7 +84,7 @@ class RelayPaths:
         # The relay connections and the cancel scopes of their tasks, both keyed by canonical relay URL.
         self._links: dict[str, RelayLink] = {}
         self._cancel_scopes: dict[str, anyio.CancelScope] = {}
-        self._paths: dict[SocketAddr, tuple[str, EndpointId]] = {}
+        self._paths: BoundedMap[SocketAddr, tuple[str, EndpointId]] = BoundedMap(MAX_PATHS)
         self._at_stand_in: set[str] = set()  # The connections whose name last led to a stand-in address.
         self._openings = TokenBucket(OPENINGS_PER_S, OPENING_BURST)
         self._tasks: TaskGroup | None = None
@@ -246,10 +247,7 @@ class RelayPaths:
     def _address(self, key: str, peer: EndpointId) -> SocketAddr:
         relay = blake2b(key.encode(), digest_size=2).digest()
         address = SocketAddr.from_packed(NETWORK + relay + peer[:8], PORT)
-        self._paths.pop(address, None)
-        if len(self._paths) >= MAX_PATHS:
-            del self._paths[next(iter(self._paths))]
-        self._paths[address] = (key, peer)
+        self._paths.renew(address, (key, peer))
         return address
 
     async def _live(self, link: RelayLink, scope: anyio.CancelScope) -> None:

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Hashable
 from math import inf, nextafter
 
+from kukuri_sidecar.bounded_map import BoundedMap
+
 ROUNDING_S = 1e-9  # Waits below this are floating-point error and count as zero.
+ROUNDING_TOKENS = 1e-9  # With this, ten refills of 0.1 make one whole token.
 
 
 class TokenBucket:
@@ -27,6 +30,13 @@ class TokenBucket:
         # Rounding errors could make the result slightly negative.
         self._tokens = max(0.0, self._tokens - tokens)
         return True
+
+    def take_up_to(self, now: float, tokens: int, share: float = 1.0) -> int:
+        """Take up to so many whole tokens from the top ``share`` of the bucket; return how many."""
+        self._fill(now)
+        taken = min(tokens, max(0, int(self._tokens - (1 - share) * self._burst + ROUNDING_TOKENS)))
+        self._tokens = max(0.0, self._tokens - taken)
+        return taken
 
     def charge(self, now: float, tokens: float) -> float:
         """Take ``tokens`` even if that leaves a debt; return the seconds until the debt is paid."""
@@ -62,13 +72,12 @@ class BucketPerKey:
     An evicted key starts again with a full bucket.
     """
 
-    __slots__ = ("_buckets", "_burst", "_most", "_rate")
+    __slots__ = ("_buckets", "_burst", "_rate")
 
     def __init__(self, rate_per_s: float, burst: float, most: int) -> None:
         self._rate = rate_per_s
         self._burst = burst
-        self._most = most
-        self._buckets: dict[Hashable, TokenBucket] = {}
+        self._buckets: BoundedMap[Hashable, TokenBucket] = BoundedMap(most)
 
     def __len__(self) -> int:
         return len(self._buckets)
@@ -79,8 +88,4 @@ class BucketPerKey:
 
     def of(self, key: Hashable) -> TokenBucket:
         """Return the token bucket for ``key``, creating it if needed, and mark it as most recently used."""
-        bucket = self._buckets.pop(key, None) or TokenBucket(self._rate, self._burst)
-        if len(self._buckets) >= self._most:
-            del self._buckets[next(iter(self._buckets))]
-        self._buckets[key] = bucket
-        return bucket
+        return self._buckets.renew(key, self._buckets.get(key) or TokenBucket(self._rate, self._burst))

@@ -13,6 +13,7 @@ from math import inf
 
 from msgspec import Struct, field
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -94,7 +95,7 @@ class Score:
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
         # The least recently active peer comes first, for eviction.
-        self._ratings: dict[EndpointId, _Rating] = {}
+        self._ratings: BoundedMap[EndpointId, _Rating] = BoundedMap(MAX_RATED)
 
     def __len__(self) -> int:
         return len(self._ratings)
@@ -179,7 +180,5 @@ class Score:
         rating = self._ratings.pop(peer, None) or _Rating(now, now)
         rating.fade(now)
         rating.heard_at = now
-        if len(self._ratings) >= MAX_RATED:
-            del self._ratings[next(iter(self._ratings))]
-        self._ratings[peer] = rating
+        self._ratings.add(peer, rating)
         return rating

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kukuri_sidecar.bounded_map import BoundedMap
+
 # Failures are tracked for this many recently queried servers; a typical configuration has only a few.
 MAX_SERVERS = 32
 
@@ -18,7 +20,8 @@ class Tally:
         self.ok_at: float | None = None  # Time of the last answer, in monotonic seconds.
         self.last_error: str | None = None  # The error kind of the last failed query.
         self.last_reason = ""  # Its cause in words, if known.
-        self.failing: dict[str, int] = {}  # Number of consecutive failures of each server.
+        # Number of consecutive failures of each server.
+        self.failing: BoundedMap[str, int] = BoundedMap(MAX_SERVERS)
 
     def asked(self) -> None:
         """Count a query that is being sent."""
@@ -41,7 +44,4 @@ class Tally:
         self.failing.clear()
 
     def _note(self, server: str, failures: int) -> None:
-        self.failing.pop(server, None)
-        self.failing[server] = failures
-        if len(self.failing) > MAX_SERVERS:
-            del self.failing[next(iter(self.failing))]
+        self.failing.renew(server, failures)

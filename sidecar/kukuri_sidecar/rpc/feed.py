@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterable
 import msgspec
 
 from kukuri_sidecar import events
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import InvalidParams, LimitReached, UnknownSubscription
 from kukuri_sidecar.rpc.event_queue import MAX_EVENTS, MAX_TOPICS, TYPE_NAMES, EventQueue
 from kukuri_sidecar.rpc.handovers import Handovers
@@ -70,7 +71,7 @@ class Feed:
         # report is allowed, earliest first. Key: (event type, peer or topic id).
         self._states: dict[tuple[str, str], _State] = {}
         self._held = 0
-        self._missed: dict[str, int] = {}
+        self._missed: BoundedMap[str, int] = BoundedMap(MAX_MISSED_TOPICS)
         self.taken = 0  # counts the events dequeued for sending, excluding notices of dropped events
         self.lost = 0
 
@@ -339,9 +340,7 @@ class Feed:
         self.lost += 1
         if topic_id is not None:
             count = self._missed.pop(topic_id, 0) + 1
-            while len(self._missed) >= MAX_MISSED_TOPICS:
-                del self._missed[next(iter(self._missed))]
-            self._missed[topic_id] = count
+            self._missed.add(topic_id, count)
 
 
 def _trim(passive: EventQueue, ts_ms: int) -> None:

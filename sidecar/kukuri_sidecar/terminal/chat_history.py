@@ -16,6 +16,7 @@ from itertools import islice
 from queue import Empty, Queue
 from typing import Protocol
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.terminal.host import Host, Json, RpcError, SidecarGone
 
 PAGE_MESSAGES = 50
@@ -50,7 +51,7 @@ class ChatHistory:
         self._events: Queue[Json | None] = Queue()
         self._lock = threading.Lock()
         self._own: deque[str] = deque(maxlen=PAGE_MESSAGES)
-        self._printed: dict[str, Json] = {}
+        self._printed: BoundedMap[str, Json] = BoundedMap(KNOWN_MESSAGES)
         self._missed: dict[str, Json] = {}
         self._late_at = self._missed_at = 0.0  # When a late message last came, and last one to be printed.
         self._newest: list[_Key] = []  # A heap of the last page; /more goes on below it.
@@ -246,9 +247,7 @@ class ChatHistory:
         if ordered := in_authors_order(messages) if is_past else list(messages):
             self._screen.show(ordered, is_past=is_past)
         for message in ordered:
-            self._printed[message["message_id"]] = message
-            if len(self._printed) > KNOWN_MESSAGES:
-                del self._printed[next(iter(self._printed))]
+            self._printed.add(message["message_id"], message)
 
 
 def _status(synced: Json) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Literal, NamedTuple
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.common_types import Access
 from kukuri_sidecar.errors import ModeMismatch
 from kukuri_sidecar.wire.envelope import FLAG_GROUP, FLAG_SEALED, Envelope, seal, verify_envelope
@@ -40,7 +41,8 @@ class TopicAccess:
 
     def __init__(self, topic_id: TopicId) -> None:
         self.topic_id = topic_id
-        self.writers: dict[EndpointId, None] = {}  # Who has shown a private topic's key in an envelope.
+        # Who has shown a private topic's key in an envelope.
+        self.writers: BoundedMap[EndpointId, None] = BoundedMap(MAX_WRITERS)
 
     @property
     def is_admitted(self) -> bool:
@@ -217,9 +219,7 @@ class SharedKeyAccess(TopicAccess):
         return self._keys.seal(secret.endpoint_id, payload, _nonce(random_bits)), flags | FLAG_SEALED
 
     def _note(self, author: EndpointId) -> None:
-        self.writers[author] = None
-        if len(self.writers) > MAX_WRITERS:
-            del self.writers[next(iter(self.writers))]
+        self.writers.add(author, None)
 
 
 def _nonce(random_bits: Callable[[int], int]) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -26,7 +27,7 @@ class Freshness:
     def __init__(self, wall_ms: WallMs) -> None:
         self._wall_ms = wall_ms
         # ``_newest[endpoint id][source name]`` is the newest record timestamp seen, in Unix microseconds.
-        self._newest: dict[EndpointId, dict[str, int]] = {}
+        self._newest: BoundedMap[EndpointId, dict[str, int]] = BoundedMap(MAX_REMEMBERED)
 
     def restore(self, known: Iterable[tuple[EndpointId, int]]) -> None:
         """Load the saved timestamp of each endpoint's newest address record.
@@ -48,11 +49,9 @@ class Freshness:
         if self.is_future(timestamp_us):
             return True
         newest = self._newest.pop(endpoint_id, None)
-        if newest is None and len(self._newest) >= MAX_REMEMBERED:
-            del self._newest[next(iter(self._newest))]
         # A remembered timestamp lies in the future if our clock has been set back since.
         newest = {one: stamp_us for one, stamp_us in (newest or {}).items() if not self.is_future(stamp_us)}
-        self._newest[endpoint_id] = newest
+        self._newest.add(endpoint_id, newest)
         of_source = newest.get(source, -1)
         least = max(of_source, max(newest.values(), default=-1) - MAX_LAG_US)
         newest[source] = max(of_source, timestamp_us)

@@ -16,6 +16,7 @@ from math import inf
 import anyio
 from msgspec import Struct, field
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import IdentityMismatch, LimitReached, Refused, SidecarError
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.chosen import is_chosen
@@ -62,7 +63,7 @@ class Absences:
         self._context = context
         self._records = records
         self._book = book
-        self._announced: dict[SocketAddr, _Announced] = {}
+        self._announced: BoundedMap[SocketAddr, _Announced] = BoundedMap(MAX_SILENT_ADDRESSES)
 
     def fill(self) -> Fill:
         """Return the usage of each limit."""
@@ -196,9 +197,7 @@ class Absences:
 
     def unanswered(self, address: SocketAddr) -> None:
         """Begin the pause after a silent dial of an announced address."""
-        known = self._announced[address] = self._announced.pop(address, _Announced())
-        if len(self._announced) > MAX_SILENT_ADDRESSES:
-            del self._announced[next(iter(self._announced))]
+        known = self._announced.add(address, self._announced.pop(address, _Announced()))
         known.backoff.unanswered(anyio.current_time(), self._context.config.connect, self._context.rng)
         self._renew(address, known)
 

@@ -39,6 +39,7 @@ from math import inf
 
 from msgspec import Struct, field
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.gossip.limits import Places
 from kukuri_sidecar.proto.quic.admission import is_loopback, prefix_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -81,7 +82,7 @@ class Shares(Places):
         self._rooms: dict[TopicId, _Room] = {}
         self._peers: dict[EndpointId, dict[TopicId, _Room]] = {}
         self._held: dict[EndpointId, None] = {}
-        self._left_alone: dict[EndpointId, float] = {}
+        self._left_alone: BoundedMap[EndpointId, float] = BoundedMap(MAX_LEFT_ALONE)
         self._keeps: dict[EndpointId, int] | None = None  # A cache, as gossip asks for every candidate.
 
     @property
@@ -153,10 +154,7 @@ class Shares(Places):
 
     def leave_alone(self, peer: EndpointId, now: float) -> None:
         """Note that the peer has no place for us."""
-        self._left_alone.pop(peer, None)
-        self._left_alone[peer] = now + LEAVE_ALONE_S
-        if len(self._left_alone) > MAX_LEFT_ALONE:
-            del self._left_alone[next(iter(self._left_alone))]
+        self._left_alone.renew(peer, now + LEAVE_ALONE_S)
 
     def is_left_alone(self, peer: EndpointId, now: float) -> bool:
         """Return whether the peer has lately had no place for us."""

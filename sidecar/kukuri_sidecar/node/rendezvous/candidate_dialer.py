@@ -15,6 +15,7 @@ from typing import Protocol, TypeAlias
 
 import anyio
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import DialTimeout, SidecarError
 from kukuri_sidecar.events import Emit, PeerFoundEvent
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -96,7 +97,8 @@ class CandidateDialer:
         # Number of recently dialled ports per IP address.
         self._per_host: Counter[str] = Counter()
         self._waiting: dict[SocketAddr, None] = {}
-        self._silent: dict[SocketAddr, None] = {}  # The addresses that ``unanswered`` has been told of.
+        # The addresses that ``unanswered`` has been told of.
+        self._silent: BoundedMap[SocketAddr, None] = BoundedMap(MAX_REMEMBERED)
         self._redials = BucketPerKey(REDIALS_PER_HOST / ASK_AGAIN_S, REDIALS_PER_HOST, MAX_REMEMBERED)
         self._running: set[SocketAddr] = set()
         self._dialling = 0
@@ -234,9 +236,7 @@ class CandidateDialer:
         is_new = address not in self._silent and (
             self._is_isolated() or all(other.host != address.host for other in self._silent)
         )
-        self._silent[address] = None
-        if len(self._silent) > MAX_REMEMBERED:
-            del self._silent[next(iter(self._silent))]
+        self._silent.add(address, None)
         self._on_silence(address)
         self._unanswered(is_new)
 

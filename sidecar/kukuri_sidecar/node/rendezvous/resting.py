@@ -14,6 +14,7 @@ from zlib import crc32
 import anyio
 from msgspec import Struct
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.node.config.chosen import is_chosen
 from kukuri_sidecar.proto.buckets import TokenBucket
 
@@ -66,7 +67,7 @@ class Rest:
         self._search = search
         self._is_findable = is_findable
         self._wakes = TokenBucket(WAKES_PER_S, WAKES_BURST)
-        self._silent_at: dict[SocketAddr, float] = {}
+        self._silent_at: BoundedMap[SocketAddr, float] = BoundedMap(KEPT_ADDRESSES)
         self._was_resting = False
         self._announces_until = -inf
         self.wake()
@@ -79,9 +80,7 @@ class Rest:
         """Wake for a new address that does not answer: its router may let us in only once it dials us."""
         now = anyio.current_time()
         is_new = now >= self._silent_at.pop(address, -inf) + NEW_AGAIN_S
-        self._silent_at[address] = now
-        if len(self._silent_at) > KEPT_ADDRESSES:
-            del self._silent_at[next(iter(self._silent_at))]
+        self._silent_at.add(address, now)
         if is_new and self._was_resting:
             self._owes_wake, self._announces_until = True, now + AWAKE_S
 

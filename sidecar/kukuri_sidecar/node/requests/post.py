@@ -7,6 +7,7 @@ from typing import Protocol
 
 import anyio
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import NotDelivered, PeerBlocked, SidecarError
 from kukuri_sidecar.events import Event
 from kukuri_sidecar.node.direct.messenger import Messenger
@@ -53,7 +54,7 @@ class Post:
         # For connected peers that have sent a note: the tag that each would have in each of our topics. So a
         # false tag costs one look-up.
         self._tags: dict[EndpointId, dict[bytes, Desk]] = {}
-        self._frame_limits: dict[EndpointId, int] = {}
+        self._frame_limits: BoundedMap[EndpointId, int] = BoundedMap(MAX_KNOWN_MEMBERS)
 
     def send(
         self,
@@ -135,6 +136,4 @@ class Post:
         self._tags.clear()
 
     def _know(self, peer: EndpointId, frame_bytes: int) -> None:
-        self._frame_limits[peer] = max(frame_bytes, self._frame_limits.pop(peer, 0))
-        if len(self._frame_limits) > MAX_KNOWN_MEMBERS:
-            del self._frame_limits[next(iter(self._frame_limits))]
+        self._frame_limits.add(peer, max(frame_bytes, self._frame_limits.pop(peer, 0)))

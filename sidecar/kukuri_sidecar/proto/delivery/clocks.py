@@ -6,6 +6,7 @@ and answer on. So no neighbour can make a recording look fresh, and no node adju
 
 from __future__ import annotations
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.delivery.log import ENTRY_BYTES, MAX_DOUBTED_BYTES, Logged, Session
 from kukuri_sidecar.proto.delivery.state import Doubt, TopicState
 from kukuri_sidecar.proto.patience import patience_s
@@ -29,7 +30,8 @@ class Clocks:
 
     def __init__(self, topic: TopicState) -> None:
         self._topic = topic
-        self._routes: dict[bytes, EndpointId] = {}  # Key: the nonce of a question. Value: who asked us.
+        # Key: the nonce of a question. Value: who asked us.
+        self._routes: BoundedMap[bytes, EndpointId] = BoundedMap(MAX_ROUTES)
 
     def flaw(self, session: Session, envelope: Envelope) -> Flaw | None:
         """Judge a timestamp by the author's clock as far as we know it, and otherwise by ours."""
@@ -109,9 +111,7 @@ class Clocks:
             return
         onward = session.author if session.author in topic.neighbors else session.upstream
         if onward and onward != peer and topic.driver.speaks(onward):
-            if len(self._routes) >= MAX_ROUTES:
-                del self._routes[next(iter(self._routes))]
-            self._routes[query.nonce] = peer
+            self._routes.add(query.nonce, peer)
             topic.driver.send(onward, query)
 
     def on_proof(self, proof: ClockProof) -> Doubt | None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.dht.subnets import network_of
 from kukuri_sidecar.wire.addr import SocketAddr
 
@@ -21,7 +22,7 @@ class AddressVote:
     __slots__ = ("_votes", "host", "port")
 
     def __init__(self) -> None:
-        self._votes: dict[str, SocketAddr] = {}
+        self._votes: BoundedMap[str, SocketAddr] = BoundedMap(MAX_VOTES)
         self.host: str | None = None
         """Our public IP address according to the majority of DHT nodes; None until there is a majority."""
         self.port: int | None = None
@@ -41,10 +42,7 @@ class AddressVote:
     def vote(self, voter: SocketAddr, seen: SocketAddr) -> bool:
         """Record that the node ``voter`` sees us at ``seen``; return whether the majority address changed."""
         network = network_of(voter.host)
-        self._votes.pop(network, None)
-        self._votes[network] = seen
-        if len(self._votes) > MAX_VOTES:
-            del self._votes[next(iter(self._votes))]
+        self._votes.renew(network, seen)
         if seen == (self.host, self.port):
             return False
         before = (self.host, self.port)

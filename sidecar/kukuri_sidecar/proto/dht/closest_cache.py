@@ -5,6 +5,7 @@ A repeated look-up, such as an hourly republish, then takes one round trip inste
 
 from __future__ import annotations
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import Target
 
@@ -21,7 +22,7 @@ class ClosestCache:
     __slots__ = ("_entries",)
 
     def __init__(self) -> None:
-        self._entries: dict[Target, tuple[float, tuple[NodeInfo, ...]]] = {}
+        self._entries: BoundedMap[Target, tuple[float, tuple[NodeInfo, ...]]] = BoundedMap(MAX_TARGETS)
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -30,9 +31,7 @@ class ClosestCache:
         """Cache ``nodes`` as the closest responsive nodes to ``target``."""
         self._entries.pop(target, None)
         if nodes:
-            self._entries[target] = now + KEEP_S, nodes[:MAX_NODES]
-        if len(self._entries) > MAX_TARGETS:
-            del self._entries[next(iter(self._entries))]
+            self._entries.add(target, (now + KEEP_S, nodes[:MAX_NODES]))
 
     def get(self, target: Target, now: float) -> tuple[NodeInfo, ...]:
         """Return the cached closest nodes to ``target``, or an empty tuple if there is no unexpired entry."""

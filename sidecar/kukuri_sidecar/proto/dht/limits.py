@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from math import inf
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 
@@ -102,7 +103,7 @@ class ServeLimits:
     def __init__(self, config: DhtCoreConfig) -> None:
         self._counts: dict[str, int] = {}
         self._window_ends = -inf
-        self._blocked: dict[str, float] = {}
+        self._blocked: BoundedMap[str, float] = BoundedMap(MAX_BLOCKED)
         self.configure(config)
 
     def configure(self, config: DhtCoreConfig) -> None:
@@ -124,9 +125,7 @@ class ServeLimits:
             return False
         self._counts[host] = count
         if count > self._config.host_queries_per_10_s:
-            self._blocked[host] = now + self._config.block_s
-            if len(self._blocked) > MAX_BLOCKED:
-                del self._blocked[next(iter(self._blocked))]
+            self._blocked.add(host, now + self._config.block_s)
             return False
         return True
 

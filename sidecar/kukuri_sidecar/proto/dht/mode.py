@@ -7,6 +7,7 @@ networks.
 
 from __future__ import annotations
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.dht.config import Mode
 from kukuri_sidecar.proto.dht.subnets import network_of
 
@@ -24,7 +25,7 @@ class ModeKeeper:
     def __init__(self, mode: Mode) -> None:
         self._mode = mode
         self._up_at: float | None = None
-        self._contacted: dict[str, None] = {}
+        self._contacted: BoundedMap[str, None] = BoundedMap(MAX_CONTACTED)
         self._strangers: dict[str, None] = {}
         self.is_serving = mode == "server"
 
@@ -51,10 +52,7 @@ class ModeKeeper:
         """
         if self._mode == "auto" and not self.is_serving:
             network = network_of(host)
-            self._contacted.pop(network, None)
-            self._contacted[network] = None
-            if len(self._contacted) > MAX_CONTACTED:
-                del self._contacted[next(iter(self._contacted))]
+            self._contacted.renew(network, None)
 
     def __len__(self) -> int:
         return len(self._contacted)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.dht.distance import ID_BITS
 from kukuri_sidecar.wire.ids import Target
 
@@ -25,7 +26,7 @@ class NetworkSize:
 
     def __init__(self) -> None:
         # The latest size estimate per target, so that a target that is looked up often counts only once.
-        self._samples: dict[Target, float] = {}
+        self._samples: BoundedMap[Target, float] = BoundedMap(SAMPLES)
 
     def observe(self, target: Target, distances: Sequence[int]) -> None:
         """Update the size estimate with the result of one look-up.
@@ -37,10 +38,7 @@ class NetworkSize:
             return
         squares = sum(i * i for i in range(1, len(distances) + 1))
         weighted = sum(i * distance for i, distance in enumerate(distances, 1))
-        self._samples.pop(target, None)
-        self._samples[target] = squares * (1 << ID_BITS) / max(1, weighted)
-        if len(self._samples) > SAMPLES:
-            del self._samples[next(iter(self._samples))]
+        self._samples.renew(target, squares * (1 << ID_BITS) / max(1, weighted))
 
     @property
     def nodes(self) -> int | None:

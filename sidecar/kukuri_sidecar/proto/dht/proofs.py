@@ -6,6 +6,7 @@ most three times the size of the query.
 
 from __future__ import annotations
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.wire.addr import SocketAddr
 
 MAX_PROVEN = 512
@@ -21,17 +22,14 @@ class ValidatedAddresses:
     __slots__ = ("_proven",)
 
     def __init__(self) -> None:
-        self._proven: dict[SocketAddr, float] = {}
+        self._proven: BoundedMap[SocketAddr, float] = BoundedMap(MAX_PROVEN)
 
     def __len__(self) -> int:
         return len(self._proven)
 
     def add(self, addr: SocketAddr, now: float) -> None:
         """Treat ``addr`` as validated (not spoofed) for the next ``PROVEN_S`` seconds."""
-        self._proven.pop(addr, None)
-        self._proven[addr] = now + PROVEN_S
-        if len(self._proven) > MAX_PROVEN:
-            del self._proven[next(iter(self._proven))]
+        self._proven.renew(addr, now + PROVEN_S)
 
     def holds(self, addr: SocketAddr, now: float) -> bool:
         """Return whether ``addr`` was validated in the last ten minutes."""

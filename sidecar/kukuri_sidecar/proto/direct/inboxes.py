@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Generic, TypeVar
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.direct.limits import (
     MAX_IDLE_INBOXES,
@@ -29,7 +30,7 @@ class PeerInbox(Generic[_LinkT]):
         self.epoch = epoch
         self.queue: deque[tuple[DirectMessage, _LinkT]] = deque()
         # The payload hashes of recently delivered messages, by message id. They serve to detect duplicates.
-        self.delivered: dict[str, int] = {}
+        self.delivered: BoundedMap[str, int] = BoundedMap(MAX_IDS)
 
     def objection(self, message: DirectMessage) -> DirectStatus | None:
         """Return the reason to reject ``message``, or None if it can be delivered to the application."""
@@ -51,7 +52,7 @@ class PeerInboxes(Generic[_LinkT]):
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
         self.active: dict[EndpointId, PeerInbox[_LinkT]] = {}
-        self.idle: dict[EndpointId, PeerInbox[_LinkT]] = {}
+        self.idle: BoundedMap[EndpointId, PeerInbox[_LinkT]] = BoundedMap(MAX_IDLE_INBOXES)
         self.queued = 0
         self.queued_bytes = 0
 
@@ -65,9 +66,7 @@ class PeerInboxes(Generic[_LinkT]):
     def close(self, peer: EndpointId) -> None:
         """Mark a disconnected peer's inbox as evictable, unless the inbox still has queued messages."""
         if peer in self.active and not self.active[peer].queue:
-            self.idle[peer] = self.active.pop(peer)
-            if len(self.idle) > MAX_IDLE_INBOXES:
-                del self.idle[next(iter(self.idle))]
+            self.idle.add(peer, self.active.pop(peer))
 
     def push(self, inbox: PeerInbox[_LinkT], message: DirectMessage, link: _LinkT) -> bool:
         """Queue a message, or return False if that would exceed a limit."""
@@ -88,7 +87,5 @@ class PeerInboxes(Generic[_LinkT]):
         self.queued -= 1
         self.queued_bytes -= len(message.payload)
         if status is DirectStatus.DELIVERED:
-            inbox.delivered[message.message_id] = hash(message.payload)
-            if len(inbox.delivered) > MAX_IDS:
-                del inbox.delivered[next(iter(inbox.delivered))]
+            inbox.delivered.add(message.message_id, hash(message.payload))
         return message, link

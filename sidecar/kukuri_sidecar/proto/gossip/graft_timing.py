@@ -6,6 +6,7 @@ fixed timeouts (80 and 40 ms) have this problem in topics with many publishers.
 
 from __future__ import annotations
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import MessageId
 
@@ -38,7 +39,7 @@ class GraftTiming:
         self._samples: list[float] = []
         self._count = 0
         # Key: the id of a payload that we fetched by Graft. Value: the arrival time of its first IHave.
-        self._repairs: dict[MessageId, float] = {}
+        self._repairs: BoundedMap[MessageId, float] = BoundedMap(MAX_REMEMBERED_REPAIRS)
         self._late = 1.0  # Moving average of the share of payloads that arrived after their IHave.
         self._patience_s = config.graft_timeout_s
         self.retry_s = config.graft_retry_s
@@ -65,9 +66,7 @@ class GraftTiming:
 
     def repaired(self, message_id: MessageId, heard_at: float) -> None:
         """Record that we fetched a payload by Graft. ``heard_at`` is the time of its first IHave."""
-        self._repairs[message_id] = heard_at
-        if len(self._repairs) > MAX_REMEMBERED_REPAIRS:
-            del self._repairs[next(iter(self._repairs))]
+        self._repairs.add(message_id, heard_at)
 
     def came_again(self, message_id: MessageId, now: float) -> None:
         """Use a duplicate payload to adapt the Graft timeout.

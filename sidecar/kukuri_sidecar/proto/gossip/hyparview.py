@@ -11,6 +11,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.core import Rng, pick, sample
 from kukuri_sidecar.proto.gossip.asked import Asked
 from kukuri_sidecar.proto.gossip.config import MembershipConfig
@@ -24,7 +25,7 @@ from kukuri_sidecar.proto.gossip.events import (
     Send,
     TurnedAway,
 )
-from kukuri_sidecar.proto.gossip.limits import Buckets, PeerPolicy, TopicCounters
+from kukuri_sidecar.proto.gossip.limits import PeerPolicy, TopicCounters
 from kukuri_sidecar.proto.gossip.passive_view import PassiveView
 from kukuri_sidecar.proto.gossip.requests import Request, Requests
 from kukuri_sidecar.proto.gossip.seekers import Seekers
@@ -131,13 +132,9 @@ class HyParView:
         # The neighbors whose next Neighbor may be a reply to our answer, however late it comes.
         self._may_echo: set[EndpointId] = set()
         self._holds: dict[EndpointId, _Hold] = {}
-        self._joins = Buckets(
-            per_s=config.joins_per_peer_s, burst=config.joins_burst, limit=config.max_peer_buckets
-        )
-        self._high_requests = Buckets(
-            per_s=config.high_requests_per_peer_s,
-            burst=config.high_requests_burst,
-            limit=config.max_peer_buckets,
+        self._joins = BucketPerKey(config.joins_per_peer_s, config.joins_burst, config.max_peer_buckets)
+        self._high_requests = BucketPerKey(
+            config.high_requests_per_peer_s, config.high_requests_burst, config.max_peer_buckets
         )
         self._shuffle_at = now + config.shuffle_interval_s
         self._shuffle_delay_s = config.first_shuffle_s
@@ -314,7 +311,7 @@ class HyParView:
     def _on_join(self, sender: EndpointId, data: bytes | None, now: float, out: list[GossipEffect]) -> bool:
         # A joining peer is accepted even if a random neighbor must be evicted (HyParView paper, p. 6). Above
         # its rate limit it gets no more than a request of low priority: a free slot, and no ForwardJoin.
-        is_within_rate = self._joins.take(sender, now)
+        is_within_rate = self._joins.of(sender).take_up_to(now, 1)
         if not is_within_rate and sender in self.active and self._has_just_answered(sender, now):
             self._counters.joins_refused += 1
             return True
@@ -376,7 +373,7 @@ class HyParView:
                 self._answer(sender, Priority.LOW if was_asked else message.priority, now, out)
             return True
         priority = message.priority
-        if request is None and (is_echo or not self._high_requests.take(sender, now)):
+        if request is None and (is_echo or not self._high_requests.of(sender).take_up_to(now, 1)):
             priority = Priority.LOW
         # A low-priority request needs a free slot; a high-priority request may evict a neighbor.
         if not self._add_active(sender, priority, now, out):

@@ -9,39 +9,9 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
+from kukuri_sidecar.bounded_map import BoundedMap
+from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
-
-
-class Buckets:
-    """One token bucket per peer, initially full.
-
-    At most ``limit`` buckets are kept; the least recently used is evicted.
-    """
-
-    __slots__ = ("_burst", "_levels", "_limit", "_rate")
-
-    def __init__(self, *, per_s: float, burst: float, limit: int) -> None:
-        self._rate = per_s
-        self._burst = burst
-        self._limit = limit
-        # Key: a peer. Value: (tokens left, time of the last update).
-        self._levels: dict[EndpointId, tuple[float, float]] = {}
-
-    def __len__(self) -> int:
-        return len(self._levels)
-
-    def take(self, peer: EndpointId, now: float, want: int = 1, share: float = 1.0) -> int:
-        """Take up to ``want`` whole tokens from the top ``share`` of the bucket; return how many."""
-        level, then = self._levels.pop(peer, (self._burst, now))
-        level = min(self._burst, level + (now - then) * self._rate)
-        granted = min(want, max(0, int(level - (1 - share) * self._burst + _ROUNDING)))
-        self._levels[peer] = (max(0.0, level - granted), now)
-        if len(self._levels) > self._limit:
-            del self._levels[next(iter(self._levels))]
-        return granted
-
-
-_ROUNDING = 1e-9  # Tolerance for floating-point error, so that ten refills of 0.1 make one whole token.
 
 
 class GraftAnswers:
@@ -51,14 +21,13 @@ class GraftAnswers:
     may fetch the same payload.
     """
 
-    __slots__ = ("_of_one", "_rate", "_records", "_times")
+    __slots__ = ("_of_one", "_rate", "_times")
 
     def __init__(self, *, per_s: float, of_one: int, records: int, peers: int) -> None:
         self._of_one = of_one
-        self._records = records
-        self._rate = Buckets(per_s=per_s, burst=per_s, limit=peers)
+        self._rate = BucketPerKey(per_s, per_s, peers)
         # How often each peer has requested each message, least recently requested first.
-        self._times: dict[tuple[EndpointId, MessageId], int] = {}
+        self._times: BoundedMap[tuple[EndpointId, MessageId], int] = BoundedMap(records)
 
     def __len__(self) -> int:
         return len(self._times)
@@ -72,10 +41,8 @@ class GraftAnswers:
         """Count a Graft from ``peer``; return whether the limits allow us to answer it with the payload."""
         key = (peer, message_id)
         times = self._times.pop(key, 0)
-        self._times[key] = times + 1
-        if len(self._times) > self._records:
-            del self._times[next(iter(self._times))]
-        return times < self._of_one and self._rate.take(peer, now, 1, share) > 0
+        self._times.add(key, times + 1)
+        return times < self._of_one and self._rate.of(peer).take_up_to(now, 1, share) > 0
 
 
 class Total(Struct):

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import inf
 
+from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.gossip.announcements import Announcements
 from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.proto.gossip.copies import Copies
 from kukuri_sidecar.proto.gossip.events import Delivered, GossipEffect, PromisesBroken, Send
 from kukuri_sidecar.proto.gossip.graft_timing import MAX_REMEMBERED_REPAIRS, GraftTiming
-from kukuri_sidecar.proto.gossip.limits import Buckets, GraftAnswers, TopicCounters, Total
+from kukuri_sidecar.proto.gossip.limits import GraftAnswers, TopicCounters, Total
 from kukuri_sidecar.proto.gossip.missing_payloads import MissingPayload, MissingPayloads
 from kukuri_sidecar.proto.gossip.offers import Offers
 from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache, TopicPayloads
@@ -147,9 +148,7 @@ class PlumTree:
         # Tracks a lazy neighbor that may replace an eager neighbor, as (lazy id, eager id, count). ``count``
         # is how many times in a row the lazy neighbor reported the lower hop count.
         self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
-        self._ids_rate = Buckets(
-            per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
-        )
+        self._ids_rate = BucketPerKey(config.ids_per_peer_s, config.ids_per_peer_s, config.max_strangers)
         self._answers = GraftAnswers(
             per_s=config.graft_answers_s,
             of_one=config.max_graft_answers,
@@ -333,8 +332,9 @@ class PlumTree:
         if not news:
             return
         own, forwarded = [item for item in news if not item[1]], [item for item in news if item[1]]
-        allowed = own[: self._ids_rate.take(sender, now, len(own))]
-        allowed += forwarded[: self._ids_rate.take(sender, now, len(forwarded), self._config.forwarded_share)]
+        rate = self._ids_rate.of(sender)
+        allowed = own[: rate.take_up_to(now, len(own))]
+        allowed += forwarded[: rate.take_up_to(now, len(forwarded), self._config.forwarded_share)]
         counters.announced_ignored += len(news) - len(allowed)
         for message_id, hops in allowed:
             missing = self._missing.add(sender, message_id, hops, now)

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng, pick
 from kukuri_sidecar.proto.gossip.config import ProbeConfig
@@ -72,14 +73,14 @@ class Probe:
         self._counters = counters
         # Current and former neighbors, kept so that we can reach them again after a network partition. The
         # least recently updated peer comes first.
-        self._members: dict[EndpointId, _Member] = {}
+        self._members: BoundedMap[EndpointId, _Member] = BoundedMap(config.max_remembered)
         # Ordered set of the topic members that peer discovery has found, oldest first.
-        self._discovered: dict[EndpointId, None] = {}
+        self._discovered: BoundedMap[EndpointId, None] = BoundedMap(config.max_discovered)
         # A sample of recent broadcasts, as (time seen, id), oldest first. We later check whether these
         # broadcasts also reached other peers.
         self._messages: deque[tuple[float, MessageId]] = deque()
         # Our unanswered probes, oldest first. Key: the probed peer. Value: the id in the IHave that we sent.
-        self._probed: dict[EndpointId, MessageId] = {}
+        self._probed: BoundedMap[EndpointId, MessageId] = BoundedMap(MAX_PROBED)
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now
         self._has_network_changed = False
@@ -101,10 +102,8 @@ class Probe:
 
     def remember(self, peer: EndpointId, data: bytes | None, now: float) -> None:
         """Remember a current or former neighbor and its addresses, to reach it again after a partition."""
-        old = self._members.pop(peer, None)
-        self._members[peer] = _Member(now, data or (old.data if old else None))
-        if len(self._members) > self._config.max_remembered:
-            del self._members[next(iter(self._members))]
+        old = self._members.get(peer)
+        self._members.renew(peer, _Member(now, data or (old.data if old else None)))
 
     def learn_data(self, peer: EndpointId, data: bytes) -> None:
         """Update the stored addresses of a current or former neighbor. Any other peer is ignored."""
@@ -119,10 +118,7 @@ class Probe:
     def discovered(self, peers: Iterable[EndpointId]) -> None:
         """Remember newly discovered topic members, to test later whether they are in another partition."""
         for peer in peers:
-            self._discovered.pop(peer, None)
-            self._discovered[peer] = None
-            if len(self._discovered) > self._config.max_discovered:
-                del self._discovered[next(iter(self._discovered))]
+            self._discovered.renew(peer, None)
 
     def lonely(self, now: float) -> None:
         """Try to rejoin the topic within one second, because we have lost our last neighbor."""
@@ -189,10 +185,7 @@ class Probe:
         out: list[GossipEffect],
     ) -> None:
         self._counters.probes += 1
-        self._probed.pop(target, None)
-        self._probed[target] = message_id
-        if len(self._probed) > MAX_PROBED:
-            del self._probed[next(iter(self._probed))]
+        self._probed.renew(target, message_id)
         membership.hold(target, now, out, is_choice=False)
         self._emit_address(target, out)
         out.append(Send((target,), self._topic_id, IHave(((message_id, PROBE_ROUND),))))

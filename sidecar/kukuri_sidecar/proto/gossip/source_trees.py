@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from math import inf
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.wire.gossip_messages import TREE_BYTES, Gossip
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
@@ -38,7 +39,7 @@ class SourceTrees:
     def __init__(self) -> None:
         # Key: the id of one publisher's broadcast tree. Value: the neighbors that we can skip, because
         # another peer forwards that publisher's messages to them.
-        self._served: dict[bytes, set[EndpointId]] = {}
+        self._served: BoundedMap[bytes, set[EndpointId]] = BoundedMap(MAX_TREES)
         # Key: a neighbor that recently missed a payload. Value: the time until which we forward all payloads
         # to that neighbor, even those that it should get from another peer.
         self._doubted: dict[EndpointId, float] = {}
@@ -57,9 +58,7 @@ class SourceTrees:
             return
         served = self._served.get(tree)
         if served is None:
-            if len(self._served) >= MAX_TREES:
-                del self._served[next(iter(self._served))]
-            served = self._served[tree] = set()
+            served = self._served.add(tree, set())
         served.add(sender)
 
     def served(self, message: Gossip) -> set[EndpointId] | None:

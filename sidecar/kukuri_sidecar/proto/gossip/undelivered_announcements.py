@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Container
 from math import inf
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 # We penalize peers that announce a payload but never deliver it. We track at most this many undelivered
@@ -34,7 +35,7 @@ class UndeliveredAnnouncements:
         self._patience_s = patience_s
         self._promises: deque[tuple[float, MessageId, EndpointId]] = deque(maxlen=MAX_UNKEPT)
         # When each peer last sent us a payload, oldest first. Cleared once no announcement is pending.
-        self._brought_at: dict[EndpointId, float] = {}
+        self._brought_at: BoundedMap[EndpointId, float] = BoundedMap(MAX_BRINGERS)
         self.due = inf
 
     def __len__(self) -> int:
@@ -56,10 +57,7 @@ class UndeliveredAnnouncements:
         A peer that delivers some payloads may be overloaded rather than lying. We therefore do not penalize
         it for earlier IHaves whose payloads never arrive.
         """
-        self._brought_at.pop(peer, None)
-        if len(self._brought_at) >= MAX_BRINGERS:
-            del self._brought_at[next(iter(self._brought_at))]
-        self._brought_at[peer] = now
+        self._brought_at.renew(peer, now)
 
     def judge(self, seen: Container[bytes], now: float) -> dict[EndpointId, int]:
         """Return, for each peer, how many of its announced payloads have failed to arrive in time."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.common_types import DOUBT_TEXTS, DoubtReason, Standing
 from kukuri_sidecar.errors import (
     InDoubt,
@@ -66,7 +67,8 @@ class Group:
         self.refusal: Reason | None = None  # What a peer has answered to our request.
         self.is_new = False  # True from a join without a stored log until a member has sent us one.
         self.claims: dict[bytes, Claim] = {}  # By endpoint id.
-        self.refused: dict[bytes, bytes] = {}  # The admission of each device whose claim was refused here.
+        # The admission of each device whose claim was refused here.
+        self.refused: BoundedMap[bytes, bytes] = BoundedMap(MAX_DEVICES)
         self.lent_key: SecretKey | None = None  # The person's key, while an account is unlocked.
         self.lent_request: Request | None = None  # Signed with that key, and never saved.
         self.keeps_person = False  # True if an account's other devices may still come as our person.
@@ -355,9 +357,7 @@ class Group:
         if peers := self._claimants(name):
             self._require_admin("refuse somebody")
         for peer in peers:
-            self.refused[peer] = self.claims.pop(peer).admission
-            if len(self.refused) > MAX_DEVICES:
-                del self.refused[next(iter(self.refused))]
+            self.refused.add(peer, self.claims.pop(peer).admission)
         return bool(peers)
 
     def retract(self, body: Retract) -> None:

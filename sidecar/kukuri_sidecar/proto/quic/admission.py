@@ -6,8 +6,6 @@ which takes only 18 us and keeps no state.
 
 from __future__ import annotations
 
-from collections import OrderedDict
-
 from aioquic._crypto import CryptoError
 from aioquic.buffer import Buffer
 from aioquic.quic.crypto import CryptoPair
@@ -25,7 +23,7 @@ from aioquic.quic.packet_builder import QuicPacketBuilder
 from aioquic.quic.retry import QuicRetryTokenHandler
 from msgspec import Struct
 
-from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.buckets import BucketPerKey, TokenBucket
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.demux import CID_BYTES
 from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES, reset_token
@@ -69,15 +67,12 @@ class HandshakeAdmission:
 
     def __init__(self, limits: QuicLimits, reset_key: bytes, rng: Rng, counters: QuicCounters) -> None:
         self.replies: list[Datagram] = []
-        self._limits = limits
         self._reset_key = reset_key
         self._rng = rng
         self._counters = counters
         self._tokens = QuicRetryTokenHandler()
         self._unknown_datagrams = TokenBucket(UNKNOWN_DATAGRAMS_PER_S, UNKNOWN_DATAGRAMS_PER_S)
-        self._handshakes = TokenBucket(limits.handshakes_per_s, limits.handshake_burst)
-        self._initials = TokenBucket(limits.retry_at_initials_per_s, limits.retry_at_initials_per_s)
-        self._prefixes: OrderedDict[str, TokenBucket] = OrderedDict()
+        self.configure(limits)
         self._versions = TokenBucket(VERSION_NEGOTIATIONS_PER_S, VERSION_NEGOTIATIONS_PER_S)
         self._resets = TokenBucket(RESETS_PER_S, RESETS_PER_S)
         self._reset_checks = TokenBucket(RESET_CHECKS_PER_S, RESET_CHECKS_PER_S)
@@ -88,7 +83,9 @@ class HandshakeAdmission:
         self._limits = limits
         self._handshakes = TokenBucket(limits.handshakes_per_s, limits.handshake_burst)
         self._initials = TokenBucket(limits.retry_at_initials_per_s, limits.retry_at_initials_per_s)
-        self._prefixes.clear()
+        self._prefixes = BucketPerKey(
+            limits.handshakes_per_prefix_per_s, limits.handshake_prefix_burst, MAX_PREFIXES
+        )
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
@@ -180,17 +177,7 @@ class HandshakeAdmission:
         self._prefix(address).charge(now, -1)
 
     def _prefix(self, address: Address) -> TokenBucket:
-        prefix = prefix_of(address[0])
-        bucket = self._prefixes.get(prefix)
-        if bucket is None:
-            limits = self._limits
-            bucket = TokenBucket(limits.handshakes_per_prefix_per_s, limits.handshake_prefix_burst)
-            self._prefixes[prefix] = bucket
-            if len(self._prefixes) > MAX_PREFIXES:
-                self._prefixes.popitem(last=False)
-        else:
-            self._prefixes.move_to_end(prefix)
-        return bucket
+        return self._prefixes.of(prefix_of(address[0]))
 
     def _decrypts(self, data: bytes, header: QuicHeader) -> bool:
         """Return whether the Initial decrypts with the keys derived from its destination connection id.

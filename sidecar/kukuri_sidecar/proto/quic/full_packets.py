@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Mapping
 from math import inf
 from typing import TYPE_CHECKING
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, Address
 
 if TYPE_CHECKING:
@@ -32,7 +33,8 @@ class FullPackets:
         self.wants_trial = False  # of the path in use
         self.proven: Address | None = None  # Another address of the peer, whose trial has arrived.
         self._full_bytes = full_bytes
-        self._awaited: dict[int, tuple[Address | None, float]] = {}  # By packet number, with a deadline.
+        # By packet number, with a deadline.
+        self._awaited: BoundedMap[int, tuple[Address | None, float]] = BoundedMap(MAX_AWAITED)
         self._losses = self._lost_bytes = self._trials = 0
         self._lost_at = self._trial_at = -inf
         self._pause_s = 0.0
@@ -50,9 +52,8 @@ class FullPackets:
 
     def tried(self, number: int, address: Address | None, now: float, answer_s: float) -> None:
         """Await the ACK of a trial. ``address`` is None for the path in use."""
-        self._awaited[number], self.is_watching = (address, now + QUICK_TRIALS * answer_s + 1), True
-        if len(self._awaited) > MAX_AWAITED:
-            del self._awaited[next(iter(self._awaited))]
+        self.is_watching = True
+        self._awaited.add(number, (address, now + QUICK_TRIALS * answer_s + 1))
         if address is None:
             self._trials += 1
             self._pause_s = 2 * self._pause_s if self.is_narrow else max(LEAST_PAUSE_S, answer_s)

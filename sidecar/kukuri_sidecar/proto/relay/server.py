@@ -11,6 +11,7 @@ from collections.abc import Hashable, Sequence
 
 from msgspec import Struct, field
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
@@ -47,7 +48,7 @@ class _Client(Struct):
     challenge: bytes
     urls: Sequence[str | None]
     endpoint_id: EndpointId | None = None
-    partners: dict[EndpointId, None] = field(default_factory=dict)
+    partners: BoundedMap[EndpointId, None] = field(default_factory=lambda: BoundedMap(MAX_PARTNERS))
 
 
 class RelayTable:
@@ -147,9 +148,6 @@ class RelayTable:
         if not receivers:
             self.undeliverable += 1
             return []
-        if peer not in client.partners:
-            if len(client.partners) >= MAX_PARTNERS:
-                del client.partners[next(iter(client.partners))]
-            client.partners[peer] = None
+        client.partners.add(peer, None)
         self.forwarded += 1
         return [SendToClient(receivers[-1], wire.forwarded(message, own_id), is_datagram=True)]
