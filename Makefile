@@ -40,12 +40,13 @@ PARTS := $(addprefix build/make/,apps.mk labs.mk benchmarks.mk packaging.mk)
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 
+##@ Set-up and builds
 help: ## list the commands that most people need
 	@grep -hE '^[a-z-]+:.*##\*' Makefile $(PARTS) | sed 's/:.*##\*/\t/' | expand -t 17
 	@echo "make help-all lists the others: benchmarks, real peers, other systems, pictures."
 
-help-all: ## list all commands
-	@grep -hE '^[a-z-]+:.*##' Makefile $(PARTS) | sed 's/:.*##\*\?/\t/' | LC_ALL=C sort | expand -t 17
+help-all: ## list all commands, by purpose
+	@awk -f build/make/help.awk Makefile $(PARTS)
 
 setup: $(CAN_LINT) $(CAN_PLOT) ## install the whole lock file into .venv (other commands install what they need by themselves)
 
@@ -75,6 +76,7 @@ $(CAN_TEST) $(CAN_LINT) $(CAN_PLOT): $(VENV)/.can-%:
 	@$(PY) build/set_up.py $* $(VENV)
 	@touch $@
 
+##@ Examples
 demo: $(BINARY) ##* three sidecars on this machine meet by a topic's name and talk, live
 	@build/need.sh node
 	@$(WITH_CHOSEN_BINARY) node host-example/node/demo.mjs
@@ -95,6 +97,7 @@ $(JS_TOOLS) $(DHT_JS): %/node_modules/.package-lock.json: %/package-lock.json
 	cd $* && npm ci --no-audit --no-fund --ignore-scripts --loglevel=error
 	@touch $@
 
+##@ Tests
 BOARD := host-example/board/node_modules/.package-lock.json
 YJS := host-example/yjs/node_modules/.package-lock.json
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
@@ -144,6 +147,7 @@ quick: $(CAN_TEST) ##* most tests in a few minutes: those that need no frozen pr
 released: $(CAN_TEST) ## unpack and set up the released commits in .cache/released, for comparisons
 	@PYTHONPATH=tests $(PY) -m peers.released
 
+##@ Checks and docs
 check-js: $(JS_TOOLS) $(BOARD) $(YJS) host-example/tauri/node_modules/.package-lock.json ## oxlint and strict tsc, on all but the files in build/js/exempt.txt
 	@build/need.sh links
 	node build/js/check.mjs
@@ -177,11 +181,13 @@ $(DOCS)/node/.ready: build/site/package-lock.json
 	@cd $(@D) && npm ci --no-audit --no-fund --ignore-scripts --loglevel=error
 	@touch $@
 
+##@ Other implementations
 interop: $(CAN_TEST) $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready ## real Rust iroh-gossip peers (needs cargo; the build is cached outside the clone)
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
 	$(PY) -m pytest -m interop $(or $(ARGS),-q -n 2 $(BY_FILE))
 
+##@ Set-up and builds
 binary: $(BINARY) ##* the frozen one-dir build
 
 $(BINARY): $(CAN_BUILD) $(SOURCES)
@@ -192,6 +198,7 @@ $(BINARY): $(CAN_BUILD) $(SOURCES)
 	@$(PY) build/smoke.py $(BINARY)
 	@touch $@
 
+##@ Checks and docs
 schema: $(CAN_LINT) ## write rpc-schema/ and Python's blocking Room and State from the code
 	$(PY) -m kukuri_sidecar schema
 	$(PY) build/page_permissions.py
@@ -216,6 +223,7 @@ format: $(CAN_LINT) ##* let ruff format and mend
 	@$< $(@D)
 	@touch $@
 
+##@ Set-up and builds
 clean: ## remove what was built here
 	rm -rf $(VENV) .cache dist
 

@@ -1,5 +1,6 @@
 # The example apps: the board, Kanoko and its Tauri plugin.
 
+##@ Examples
 board: $(BINARY) $(BOARD) ##* a team board in React; two tabs of your browser are two people
 	@echo "Open the address below. For a second person, add ?profile=ben in another tab."
 	@cd host-example/board && $(WITH_CHOSEN_BINARY) npm run --silent dev

@@ -1,5 +1,6 @@
 # Benchmarks. docs/performance.md has their figures.
 
+##@ Benchmarks of the program and its clients
 bench-rpc: $(CAN_TEST) $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
 	$(PY) tests/bench/rpc.py $(BINARY) $(ARGS)
 
@@ -17,6 +18,7 @@ bench-burst: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS="2000 5"]: how late the 
 	@build/need.sh node chromium
 	@node tests/bench/burst.mjs $(ARGS)
 
+##@ Benchmarks of messages under load
 # `make bench NAME=rpc` is another spelling of `make bench-rpc`.
 bench: $(if $(NAME),bench-$(NAME),$(CAN_TEST) $(BINARY)) ## throughput, CPU and latency beside the Rust endpoint; without ARGS also bench-signed
 	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
@@ -29,9 +31,11 @@ bench-signed: $(CAN_TEST) $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),,
 bench-stored: $(CAN_TEST) ## [ARGS="--only times"]: 1,000 messages a second into a full history: times and instructions beside 0.4.0 and 0.3.0 (7 minutes; needs valgrind)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/stored.py $(ARGS)
 
+##@ Benchmarks of groups and keepers
 bench-keeper: $(CAN_TEST) ## [ARGS="--users 100 --released"]: one keeper with 100 and 1,000 users: their return, idle CPU, memory and its stop (10 minutes)
 	PYTHONPATH=sidecar:tests $(PY) -m bench.keeper $(ARGS)
 
+##@ Benchmarks of files, streams and requests
 bench-sendme: $(CAN_TEST) $(BINARY) $(SENDME) ## [ARGS="--only 1GB 1000 10000 --turns 1"]: send and receive beside sendme (root; 4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sendme.py $(ARGS)
 
@@ -46,6 +50,7 @@ bench-files: $(CAN_TEST) $(BINARY) ## [ARGS="--only picture large"]: files besid
 bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--count 2000"]: a request to a member beside a peer.send, on loopback
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/asking.py $(ARGS)
 
+##@ Benchmarks of groups and keepers
 bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on 0.5.0
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
 
@@ -55,6 +60,7 @@ bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="
 bench-presence: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50"]: member lists, their traffic, and how soon a leave and a crash show
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
 
+##@ Benchmarks of the program and its clients
 bench-check: $(CAN_PLOT) $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (15 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release
@@ -72,6 +78,7 @@ bench-load: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 10"]: hubs at 10,000 messa
 bench-idle: $(CAN_TEST) $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone and with 50 peers in 10 topics (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py $(ARGS)
 
+##@ Benchmarks of history and state
 bench-disk: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--only bytes slow rooms --source"]: bytes written, writes to a slow disk and in many rooms, beside 0.3.0
 	@build/need.sh cc
 	PYTHONPATH=sidecar:tests $(PY) -m bench.disk_writes $(ARGS)
@@ -104,6 +111,7 @@ tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/pac
 	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
 	@touch $@
 
+##@ Benchmarks of messages under load
 bench-many: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/many.py $(ARGS)
 
@@ -116,6 +124,7 @@ bench-loss: $(CAN_TEST) $(BINARY) ## [ARGS="--turns 5"]: 1,000 messages a second
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/lossy.py $(ARGS)
 
+##@ Emulated networks
 bench-dial: $(CAN_TEST) $(BINARY) ## [ARGS="--all --count 200"]: how long a connection takes, by delay, loss and stale addresses (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/dial.py $(ARGS)
 

@@ -6,6 +6,7 @@ $(SENDME):
 	@build/need.sh cargo
 	cargo install sendme --version 0.37.1 --locked --root $(SENDME_ROOT)
 
+##@ Other implementations
 sendme: $(CAN_TEST) $(SENDME) ## a file and a folder to and from the real sendme, in network namespaces (root; cargo builds it outside the clone)
 	$(PY) -m pytest -m slow tests/interop/test_sendme.py $(ARGS)
 
@@ -18,6 +19,7 @@ $(DUMBPIPE):
 dumbpipe: $(CAN_TEST) $(DUMBPIPE) ## streams to and from the real dumbpipe, in network namespaces (root; cargo builds it outside the clone)
 	$(PY) -m pytest -m slow tests/interop/test_dumbpipe.py $(ARGS)
 
+##@ Emulated networks
 loss: $(CAN_TEST) ## [ARGS="--seeds 3"]: delivery times over lossy paths and shares of a full queue, beside Reno and Cubic
 	PYTHONPATH=sidecar:tests $(PY) -m sim.loss_report $(ARGS)
 
@@ -46,6 +48,7 @@ nat-iroh: $(CAN_TEST) .cache/debian/.ready ## direct paths between a sidecar and
 	tests/peers/build_rust_peers.sh
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat_iroh.py $(ARGS)
 
+##@ Faults and attacks
 faults: $(CAN_TEST) ## break one thing after the other in a lab: does `doctor` name it first? (root)
 	$(PY) -m pytest -s -m slow tests/e2e/test_diagnostics.py
 
@@ -68,9 +71,11 @@ orphans: $(CAN_TEST) $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ## 
 	@$(if $(filter-out dist/win-64/%,$^),$(PY) tests/peers/orphans.py $(or $(COUNT),1000) $(filter-out dist/win-64/%,$^))
 	@$(if $(filter dist/win-64/%,$^),tests/windows/orphans.sh $(or $(COUNT),1000))
 
+##@ Checks and docs
 screenshots: $(CAN_TEST) ## take the pictures of the README anew (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/terminal/screenshots.py
 
+##@ Simulations
 sim: $(CAN_PLOT) ## [NODES="100 1000"]: gossip simulations of the production core beside the Rust figures
 	PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_report --nodes $(or $(NODES),100 1000)
 	@PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_plots .cache/gossip.png
@@ -112,6 +117,7 @@ sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core 
 .cache/pypy/pypy3: tests/fuzz/fetch_pypy.sh
 	@$< $(@D) || echo "parsers will be fuzzed on CPython, at a fifth of the speed"
 
+##@ Tests
 mutants: $(CAN_TEST) ## [ONLY="backup freed"]: put faults into the sidecar and the clients: does make test notice each?
 	PYTHONPATH=tests $(PY) -m mutants.report $(ONLY)
 

@@ -5,6 +5,7 @@ $(ONE_FILE): $(BINARY)
 	@$(FREEZE) --workpath .cache/one-file --distpath $(@D) -- --one-file
 	@touch $@
 
+##@ Packages and other systems
 # FROZEN=folder packs a program that is already frozen, for npm and pip only. That needs no .venv.
 FROZEN :=
 GIVEN := $(if $(wildcard $(call escaped,$(FROZEN))),$(call escaped,$(FROZEN)),$(FROZEN))
