@@ -25,4 +25,7 @@ class DialRateLimit:
 
     def may(self, ip: str, now: float) -> bool:
         """Take a token for one handshake with ``ip``. Return False if the rate limit is exceeded."""
-        return ipaddress.ip_address(ip).is_loopback or self._buckets.of(ip).take(now)
+        if ipaddress.ip_address(ip).is_loopback:
+            return True
+        bucket = self._buckets.of(ip)
+        return bucket.take(now)
