@@ -13,6 +13,7 @@ import tempfile
 from asyncio import sleep
 from contextlib import asynccontextmanager, suppress
 from functools import cache
+from importlib.metadata import entry_points
 from importlib.util import find_spec
 from ipaddress import ip_interface
 from pathlib import Path
@@ -28,6 +29,7 @@ from sim.town.servers import HTTP_HEAD_BYTES
 from sim.town.tcp import round_trip
 
 SYN_PAUSES_S = (1, 2, 2)  # Linux repeats an unanswered SYN like this, until the program gives up after 5 s.
+_entry_points = cache(entry_points)  # Or each start would read the metadata of every installed package.
 
 
 class Program:
@@ -186,6 +188,7 @@ def install_shared(patch, town):
     patch.setattr("anyio.to_thread.run_sync", inline)
     patch.setattr("anyio.from_thread.run_sync", lambda function, *arguments: function(*arguments))
     patch.setattr("anyio.from_thread.check_cancelled", lambda: None)
+    patch.setattr("importlib.metadata.entry_points", _entry_points)
     patch.setattr("os.fsync", lambda fd: None)
     patch.setattr("os.urandom", Random(town.rng.random()).randbytes)
     patch.setenv("KUKURI_TEST_GUARD", "1")
