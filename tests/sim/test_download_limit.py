@@ -50,6 +50,7 @@ class Pair:
         return got
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("kind", [Pair.stream, Pair.file])
 @pytest.mark.parametrize(("cap", "is_after_abort"), [(CAP, True), (CAP // 5, False)])
 @in_town
@@ -85,6 +86,7 @@ async def test_streams_and_files_share_the_limit_and_pay_off_their_first_windows
         tasks.cancel_scope.cancel()
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("kind", [Pair.stream, Pair.file])
 @in_town
 async def test_downloads_that_fit_into_a_window_keep_to_the_limit(town, kind):
