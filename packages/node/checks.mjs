@@ -112,6 +112,27 @@ export class Checks {
     return this.#schemas.state ? await Promise.all(entries.map((entry) => this.#entry(entry))) : entries;
   }
 
+  /**
+   * Returns the entries with the schemas' output, or null if one is invalid or its schema is asynchronous.
+   * @param {RoomEntry[]} entries
+   */
+  entriesNow(entries) {
+    const checked = [];
+    try {
+      for (const entry of entries) {
+        const schema = entry.value !== undefined && this.#schemaOf(entry.key);
+        /** @type {any} */
+        const result = schema ? schema["~standard"].validate(entry.value) : entry;
+        result.then?.(null, () => {});
+        if (result.then || result.issues) return null;
+        checked.push({ ...entry, value: result.value });
+      }
+    } catch {
+      return null; // The write's own check reports it.
+    }
+    return checked;
+  }
+
   /** @param {RoomEntry} entry */
   async #entry(entry) {
     const { key, author, time } = entry;

@@ -12,6 +12,8 @@ export const UNASKED = Symbol.for("kukuri unasked");
 export const STORED = Symbol.for("kukuri stored");
 /** An event with the id of each person or member whose name was written. */
 export const NAMED = Symbol.for("kukuri named");
+/** The method of `room.state` for a reader that shows own writes before they are stored. */
+export const FOLLOW = Symbol.for("kukuri follow");
 
 /** @param {import("./rooms.d.cts").Room} room @param {symbol} event @param {(value: any) => unknown} listener */
 export const onInside = (room, event, listener) => room.on(/** @type {any} */ (event), listener);

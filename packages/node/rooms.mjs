@@ -162,6 +162,7 @@ export class Rooms {
   /** The platform calls this when the process has died. */
   stopped() {
     for (const entry of this.#joined.values()) entry.isLost = true;
+    for (const { inside } of this.#joined.values()) inside.state.stopped();
     for (const { inside } of this.#joined.values()) inside.requests.abortAll("lost");
   }
 

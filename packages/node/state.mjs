@@ -1,13 +1,13 @@
 /** A room's shared state: a map that all members write. Types are in rooms.d.cts. */
 import { copyOf } from "./copies.mjs";
 import { personOf } from "./group.mjs";
-import { NAMED } from "./inside.mjs";
+import { FOLLOW, NAMED } from "./inside.mjs";
 import { isNameKey } from "./lasting_names.mjs";
 import { isUnknown } from "./older.mjs";
 import { decode, encode, fromBase64, toBase64 } from "./payload.mjs";
 import { iterate } from "./reader.mjs";
 import { checkOptions, warn } from "./warnings.mjs";
-import { Watch } from "./watch.mjs";
+import { prefixScope, Watch } from "./watch.mjs";
 import { Writes } from "./writes.mjs";
 
 const PAGE_ENTRIES = 1000; // as many as `state.list` gives
@@ -32,6 +32,7 @@ export class State {
   #node;
   #room;
   #watches = new Set();
+  #screens = new Set();
   #writes;
   #isFull = false;
   #end = null;
@@ -47,6 +48,7 @@ export class State {
       write: (entries) => this.#write("state.set", { entries }),
       written: () => this.#writes.ended,
       reload: () => this.#watches.forEach((watch) => watch.reload()),
+      stopped: () => this.#watches.forEach((watch) => watch.stopped()),
       end: (error) => {
         this.#end ??= { error };
         for (const watch of this.#watches) watch.end(error);
@@ -77,7 +79,7 @@ export class State {
   }
 
   async delete(key) {
-    await this.#write("state.delete", { key: checked(key) });
+    await this.#shown([[key, null]], this.#write("state.delete", { key: checked(key) }));
   }
 
   async get(key) {
@@ -106,7 +108,25 @@ export class State {
   watch(options = {}) {
     checkOptions("watch", options, ["prefix", "signal", "frozen"]);
     const { prefix = "", signal, frozen = false } = options;
-    const watch = new Watch(this.#node, checked(prefix), (after) => this.#page({ prefix, after }), frozen);
+    return iterate(...this.#watch(prefixScope(checked(prefix), (params) => this.#page(params)), frozen, signal));
+  }
+
+  /** See `follow` in unseen.mjs. */
+  [FOLLOW]({ scopeOf, frozen = false, signal, screen, patient }) {
+    const scope = scopeOf((params) => patient(() => this.#page({ ...params, prefix: checked(params.prefix) })));
+    const [watch] = this.#watch(scope, frozen, signal, { run: () => patient(this.#node.run), isDeath: this.#node.isDeath });
+    if (screen && !signal.aborted) this.#screens.add(screen);
+    signal.addEventListener("abort", () => this.#screens.delete(screen));
+    const write = async (changes) => {
+      const { version, note } = await this.#set(changes.map(({ key, value = DELETED }) => [checked(key), value]), (entries) => ({ entries }));
+      if (note) warn(note);
+      return version;
+    };
+    return { watch, write, isDeath: this.#node.isDeath };
+  }
+
+  #watch(scope, frozen, signal, node = this.#node) {
+    const watch = new Watch(node, scope, frozen);
     const close = () => {
       signal?.removeEventListener("abort", close);
       this.#watches.delete(watch);
@@ -116,7 +136,7 @@ export class State {
     signal?.addEventListener("abort", close);
     if (signal?.aborted) close();
     if (this.#end) watch.end(this.#end.error);
-    return iterate(watch, close);
+    return [watch, close];
   }
 
   async #get(key) {
@@ -129,11 +149,22 @@ export class State {
       const payloads = pairs.map(([key, value]) => [key, value === DELETED ? null : encode(value, `the value of "${key}"`)]);
       const entries = payloads.map(([key, payload]) => ({ key, value_b64: payload && toBase64(payload) }));
       const check = () => Promise.all(payloads.map(([key, payload]) => payload && this.#room.checks.require(payload, key)));
-      return await this.#write("state.set", paramsOf(entries), check);
+      return await this.#shown(payloads, this.#write("state.set", paramsOf(entries), check));
     } catch (error) {
       for (const watch of this.#watches) watch.undoEdits();
+      for (const screen of this.#screens) screen.redraw();
       throw error;
     }
+  }
+
+  /** Shows a write in the stores. All have it before any subscriber is told, so none sees half of it. */
+  #shown(payloads, answer) {
+    if (this.#screens.size === 0) return answer;
+    const by = { author: this.#node.id(), ...personOf({ person: this.#room.person() }), time: Date.now(), own: true };
+    const written = payloads.filter(([key]) => !isNameKey(key)).map(([key, payload]) => ({ key, value: payload ? decode(payload) : undefined, ...by }));
+    const entries = this.#room.checks.entriesNow(written);
+    if (entries) for (const run of [...this.#screens].flatMap((screen) => screen.add(entries, answer))) run.tell();
+    return answer;
   }
 
   #write(method, params, check) {

@@ -4,6 +4,7 @@ import { countOptionsOf, filtersOf, unreadOptionsOf } from "./queries.mjs";
 import { warnIfPublic } from "./room_options.mjs";
 import { createStore, patiently, pause, requireRoom, reuse, reuseItems, shared, storeOf } from "./stores/core.mjs";
 import { Counts } from "./stores/count.mjs";
+import { followEntries } from "./stores/entries.mjs";
 import { FirstOptions } from "./stores/first_options.mjs";
 import { Keys } from "./stores/keys.mjs";
 import { MessageWindow, NO_MESSAGES } from "./stores/messages.mjs";
@@ -158,12 +159,7 @@ export function unreadStore(given, mark = "", filters = {}) {
 /** @type {typeof Api.entriesStore} */
 export function entriesStore(given, prefix = "") {
   if (typeof prefix !== "string") throw new TypeError('the prefix is text, such as "card/"');
-  return storeOf(given, `entries ${prefix}`, NO_ITEMS, ({ get, set, signal }, room) =>
-    patiently(signal, async () => {
-      // After a restart of the sidecar, a watch has new objects for all entries.
-      for await (const entries of room.state.watch({ prefix, signal })) set({ data: reuseItems(get().data, entries, "key") });
-    }),
-  );
+  return storeOf(given, `entries ${prefix}`, NO_ITEMS, (run, room) => followEntries(run, room, prefix));
 }
 
 /** @type {typeof Api.entryStore} */

@@ -4,35 +4,67 @@ import { copyOf, freeze, isUnedited } from "./copies.mjs";
 const RETRY_MS = 100;
 const REPAIR_TRIES = 600; // A damaged file cannot be read while it is repaired; a minute of that is an error.
 
+/** The keys that begin with `prefix`. `page(params)` returns a page of `state.list`, with decoded entries. */
+export function prefixScope(prefix, page) {
+  return {
+    has: (key) => key.startsWith(prefix),
+    async list(isWanted) {
+      const pages = [];
+      do pages.push(await page({ prefix, after: pages.at(-1)?.next ?? null }));
+      while (pages.at(-1).next !== null && isWanted());
+      return pages;
+    },
+  };
+}
+
 export class Watch {
   #node;
-  #prefix;
-  #page;
+  #scope;
   #isFrozen;
   #view = null; // null until the reader asks, and after changes were lost
   #isLoading = false;
   #failures = 0;
   #end = null;
   #waiting = [];
+  #listing = 0;
+  #deadListing = 0;
+  #awaited = new Set();
+  #hasGrown = false;
 
-  /** `page(after)` returns a page of `state.list`, with decoded entries. */
-  constructor(node, prefix, page, isFrozen) {
+  /** `scope` is a `Scope` of unseen.mjs. */
+  constructor(node, scope, isFrozen) {
     this.#node = node;
-    this.#prefix = prefix;
-    this.#page = page;
+    this.#scope = scope;
     this.#isFrozen = isFrozen;
   }
 
   /** Takes a `state.changed` of the process `run`. */
   hear(run, version, entries) {
     if (this.#view?.run !== run) return;
-    this.#view.hear(version, entries.filter(({ key }) => key.startsWith(this.#prefix)));
+    this.#view.hear(version, entries.filter(({ key }) => this.#scope.has(key)));
     this.#wake();
   }
 
   /** After a write has failed, a reader that has edited a value in place gets the stored one again. */
   undoEdits() {
     this.#view?.undoEdits();
+    this.#wake();
+  }
+
+  /** Takes the version of a write that has just been stored. `onReached` is called before the first view that is as new. */
+  expect(version, onReached) {
+    if (!this.#end) this.#awaited.add({ listing: this.#listing, version, onReached });
+    this.#wake();
+  }
+
+  /** The process has died, and the next one counts its versions anew. */
+  stopped() {
+    this.#deadListing = this.#listing;
+  }
+
+  /** The scope has more keys now. */
+  grow() {
+    this.#hasGrown = true;
     this.#wake();
   }
 
@@ -55,13 +87,23 @@ export class Watch {
   async next() {
     for (;;) {
       if (this.#view?.isBroken) this.#view = null;
-      const value = this.#view?.take();
+      const value = this.#view?.isWhole && !this.#isLoading && this.#take(this.#view);
       if (value) return { value, done: false };
       if (this.#end?.error) throw this.#end.error;
       if (this.#end) return { value: undefined, done: true };
-      if (!this.#view && !this.#isLoading) void this.#load();
+      if (!this.#isLoading && (!this.#view || (this.#hasGrown && this.#view.isWhole))) void this.#load();
       await new Promise((resolve) => this.#waiting.push(resolve));
     }
+  }
+
+  #take(view) {
+    // Versions can be compared only within one listing. A later one has all that was stored before it began.
+    const reached = [...this.#awaited].filter(({ listing, version }) => this.#listing > listing || (listing > this.#deadListing && view.version >= version));
+    for (const one of reached) {
+      this.#awaited.delete(one);
+      one.onReached();
+    }
+    return view.take(reached.length > 0);
   }
 
   async #load() {
@@ -69,10 +111,11 @@ export class Watch {
     try {
       const run = await this.#node.run();
       if (this.#end) return;
+      const known = this.#view?.isWhole && this.#view.run === run ? this.#view.asPage() : null;
+      if (!known) this.#listing++;
+      this.#hasGrown = false;
       const view = (this.#view = new View(run, this.#isFrozen));
-      const pages = [];
-      do pages.push(await this.#page(pages.at(-1)?.next ?? null));
-      while (pages.at(-1).next !== null && this.#view === view);
+      const pages = await this.#scope.list(() => this.#view === view, known);
       if (run !== (await this.#node.run())) this.#view = null; // The pages may be of two processes.
       if (this.#view === view) view.fill(pages);
       this.#failures = 0;
@@ -130,10 +173,23 @@ export class View {
     this.#checkStart();
   }
 
-  /** Returns the entries if they are those of one version, and have changed since the last call. */
-  take() {
-    if (!this.#listed || !this.#hasNews || this.isBroken) return null;
-    if (Math.max(this.#listed.first, this.#heard?.last ?? 0) < this.#listed.last) return null;
+  get version() {
+    return Math.max(this.#listed.first, this.#heard?.last ?? 0);
+  }
+
+  /** Whether the entries are those of one version. */
+  get isWhole() {
+    return this.#listed !== null && !this.isBroken && this.version >= this.#listed.last;
+  }
+
+  asPage() {
+    this.#merge();
+    return { version: this.version, entries: this.#entries };
+  }
+
+  /** Returns the entries if they are whole, and have changed since the last call. */
+  take(evenUnchanged = false) {
+    if (!this.isWhole || !(this.#hasNews || evenUnchanged)) return null;
     this.#hasNews = false;
     this.#merge();
     this.#renewEdited();
@@ -169,7 +225,7 @@ export class View {
   #apply(entry) {
     const { key, value } = entry;
     if (value !== undefined) this.#changes.set(key, entry);
-    else if (this.#entries[this.#placeOf(key)]?.key === key) this.#changes.set(key, entry);
+    else if (this.#entries[placeOf(this.#entries, key)]?.key === key) this.#changes.set(key, entry);
     else if (!this.#changes.delete(key)) return;
     this.#hasNews = true;
   }
@@ -185,7 +241,7 @@ export class View {
       }
     };
     for (const entry of changes) {
-      keepUntil(this.#placeOf(entry.key));
+      keepUntil(placeOf(this.#entries, entry.key));
       if (this.#entries[from]?.key === entry.key) from++;
       if (entry.value === undefined) continue;
       entries.push(entry);
@@ -195,20 +251,21 @@ export class View {
     [this.#entries, this.#copies] = [entries, copies];
     this.#changes.clear();
   }
+}
 
-  #placeOf(key) {
-    let at = 0;
-    for (let end = this.#entries.length; at < end; ) {
-      const middle = (at + end) >>> 1;
-      if (isBefore(this.#entries[middle].key, key)) at = middle + 1;
-      else end = middle;
-    }
-    return at;
+/** Where `key` is, or belongs, among entries in key order. */
+export function placeOf(entries, key) {
+  let at = 0;
+  for (let end = entries.length; at < end; ) {
+    const middle = (at + end) >>> 1;
+    if (isBefore(entries[middle].key, key)) at = middle + 1;
+    else end = middle;
   }
+  return at;
 }
 
 /** Compares as the sidecar does, by UTF-8. `<` compares UTF-16, which puts emoji before half-width kana. */
-function isBefore(one, other) {
+export function isBefore(one, other) {
   let at = 0;
   while (at < one.length && one[at] === other[at]) at++;
   return (one.codePointAt(at) ?? -1) < (other.codePointAt(at) ?? -1);

@@ -9,6 +9,7 @@ import { isUnedited } from "../copies.mjs";
  * @template Fields
  * @typedef {object} Run
  * @property {(changes: Partial<Fields>) => void} set The first `data` makes the store ready.
+ * @property {() => void} tell Calls the subscribers now. React resets an input whose value has not changed by the end of the event.
  * @property {() => Fields} get
  * @property {(error: unknown) => void} fail Ends the run.
  * @property {(cleanUp: () => unknown) => void} defer
@@ -70,6 +71,17 @@ export function createStore(empty, source, room) {
         fields = { ...fields, ...changes };
         isLoaded ||= "data" in changes;
         publish();
+      },
+      tell() {
+        for (const listener of listeners.keys()) {
+          try {
+            listener();
+          } catch (cause) {
+            queueMicrotask(() => {
+              throw cause;
+            });
+          }
+        }
       },
       fail: (cause) => signal.aborted || fail(cause),
       defer: (cleanUp) => (signal.aborted ? cleanUp() : signal.addEventListener("abort", () => cleanUp())),

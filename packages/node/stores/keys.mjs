@@ -1,7 +1,11 @@
-/** Follows single keys of a room's state. A list may follow thousands, so they share one listener and take turns to read. */
-import { patiently, reuse } from "./core.mjs";
+/** Follows single keys of a room's state. They share one watch, so that all show the same version. */
+import { copyOf } from "../copies.mjs";
+import { follow, Unseen } from "../unseen.mjs";
+import { isBefore } from "../watch.mjs";
+import { reuse } from "./core.mjs";
 
 /** @import { Room, RoomEntry } from "../rooms.d.cts" */
+/** @import { Page, ReadPage } from "../unseen.mjs" */
 /** @typedef {import("./core.mjs").Run<{ data: RoomEntry | undefined }>} Run */
 
 const READS_AT_ONCE = 16;
@@ -9,52 +13,91 @@ const READS_AT_ONCE = 16;
 export class Keys {
   /** @type {WeakMap<Room, Keys>} */
   static #all = new WeakMap();
-  #room;
   /** @type {Map<string, Run>} */
   #runs = new Map();
-  /** @type {Set<string>} */
-  #stale = new Set();
-  #isReading = false;
-  #listeners;
+  /** The keys of the latest listing. @type {Set<string>} */
+  #listed = new Set();
+  /** It lacks the keys that are still loading. @type {Map<string, RoomEntry | undefined>} */
+  #view = new Map();
+  /** @type {WeakSet<Run>} */
+  #ready = new WeakSet();
+  #stop = new AbortController();
+  #watch;
+  /** @type {Unseen<RoomEntry>} */
+  #unseen;
 
   /** @param {Run} run @param {Room} room @param {string} key */
   static follow(run, room, key) {
     const keys = Keys.#all.get(room) ?? new Keys(room);
     Keys.#all.set(room, keys);
     keys.#runs.set(key, run);
-    void keys.#refresh([key]);
+    keys.#watch.grow();
     run.defer(() => {
       keys.#runs.delete(key);
       if (keys.#runs.size > 0) return;
-      for (const remove of keys.#listeners) remove();
+      keys.#stop.abort();
       Keys.#all.delete(room);
     });
   }
 
   /** @param {Room} room */
   constructor(room) {
-    this.#room = room;
-    this.#listeners = [
-      // An event can be older than the last answer, so it only says which keys to read.
-      room.on("state", ({ entries }) => this.#refresh(entries.map(({ key }) => key))),
-      room.on("gap", ({ author }) => author === null && this.#refresh(this.#runs.keys())),
-      room.on("rejoin", () => this.#refresh(this.#runs.keys())),
-    ];
+    this.#watch = follow(room, {
+      signal: this.#stop.signal,
+      scopeOf: (page) => ({ has: (key) => this.#listed.has(key), list: (isWanted, known) => this.#list(page, isWanted, known) }),
+      screen: { add: (entries, answer) => this.#add(entries, answer), redraw: () => this.#show(this.#runs.keys()) },
+    }).watch;
+    this.#unseen = new Unseen(this.#watch);
+    this.#unseen.read((view) => this.#take(view)).catch((error) => this.#runs.forEach((run) => run.fail(error)));
+  }
+
+  /** Keys that nobody follows count too, as a component may mount before the write is seen. @param {RoomEntry[]} entries @param {Promise<any>} answer */
+  #add(entries, answer) {
+    const keys = entries.map(({ key }) => key);
+    this.#unseen.track(copyOf(entries), answer, () => this.#show(keys));
+    this.#show(keys);
+    return keys.flatMap((key) => this.#runs.get(key) ?? []);
+  }
+
+  /** @param {RoomEntry[]} view */
+  #take(view) {
+    this.#view = new Map(Array.from(this.#listed, (key) => [key, undefined]));
+    for (const entry of view) this.#view.set(entry.key, entry);
+    this.#show(this.#runs.keys());
   }
 
   /** @param {Iterable<string>} keys */
-  async #refresh(keys) {
-    for (const key of keys) if (this.#runs.has(key)) this.#stale.add(key);
-    if (this.#isReading) return;
-    this.#isReading = true;
-    while (this.#stale.size > 0) await Promise.all([...this.#stale].slice(0, READS_AT_ONCE).map((key) => this.#read(key)));
-    this.#isReading = false;
+  #show(keys) {
+    for (const key of keys) {
+      const run = this.#runs.get(key);
+      if (!run || !this.#view.has(key)) continue;
+      const entry = this.#unseen.of(key).at(-1) ?? this.#view.get(key);
+      const data = entry?.value === undefined ? undefined : reuse(run.get().data, entry);
+      if (data !== run.get().data || !this.#ready.has(run)) run.set({ data });
+      this.#ready.add(run);
+    }
   }
 
-  /** @param {string} key */
-  async #read(key) {
-    this.#stale.delete(key);
-    const run = this.#runs.get(key);
-    if (run) await patiently(run.signal, () => this.#room.state.entry(key)).then((entry) => run.set({ data: reuse(run.get().data, entry) }), run.fail);
+  /** It uses `state.list`, as `state.get` tells no version. @param {ReadPage} page @param {() => boolean} isWanted @param {Page | null} known */
+  async #list(page, isWanted, known) {
+    const missing = [...this.#runs.keys()].filter((key) => !known || !this.#listed.has(key));
+    this.#listed = new Set(this.#runs.keys());
+    const entries = known?.entries.filter(({ key }) => this.#listed.has(key)) ?? [];
+    let [first, last] = [known?.version ?? Infinity, known?.version ?? 0];
+    const read = async (/** @type {string} */ key) => {
+      const { version, entries: found } = await page({ prefix: key, limit: 1 });
+      [first, last] = [Math.min(first, version), Math.max(last, version)];
+      if (found[0]?.key === key) entries.push(found[0]);
+    };
+    while (missing.length > 0 && isWanted()) await Promise.all(missing.splice(0, READS_AT_ONCE).map((key) => read(key).catch((error) => this.#failKey(key, error))));
+    entries.sort((one, other) => (isBefore(one.key, other.key) ? -1 : 1));
+    return [{ version: first, entries }, { version: last, entries: [] }];
+  }
+
+  /** A malformed key fails only its own store. @param {string} key @param {any} error */
+  #failKey(key, error) {
+    if (error.kind !== "invalid_params" && !(error instanceof TypeError)) throw error;
+    this.#listed.delete(key);
+    this.#runs.get(key)?.fail(error);
   }
 }

@@ -18,6 +18,7 @@ import { createElement, memo, StrictMode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
+import { FOLLOW } from "../inside.mjs";
 import { MAX_APPENDED, MAX_UNSTORED } from "../stores/messages.mjs";
 import { command, env } from "../testing/real_sidecar.mjs";
 
@@ -121,7 +122,7 @@ test("a hook loads without a room, fails with the cause, and can try again", asy
 test("one change among 5,000 entries renders one row, also after a restart of the sidecar", async (t) => {
   const room = await group(t);
   for (let from = 0; from < 5000; from += 250) await room.state.setMany(range(from, from + 250).map((n) => [`row/${n}`, { text: "old" }]));
-  const watch = t.mock.method(room.state, "watch");
+  const watch = t.mock.method(room.state, FOLLOW);
   const rendered = new Set();
   const Row = memo(({ entry }) => rendered.add(entry.key) && entry.value.text);
   const List = () => createElement("p", null, useEntries(room, "row/").data.map((entry) => createElement(Row, { key: entry.key, entry })));
@@ -130,7 +131,7 @@ test("one change among 5,000 entries renders one row, also after a restart of th
   const untouched = one.now;
   async function change(key) {
     rendered.clear();
-    await room.state.set(key, { text: key });
+    await adaNode.call("state.set", { topic_id: room.id, key, value_b64: btoa(JSON.stringify({ text: key })) });
     await eventually(() => list.element.textContent.includes(key));
     assert.deepEqual([...rendered], [key]);
   }
@@ -146,7 +147,7 @@ test("one change among 5,000 entries renders one row, also after a restart of th
   await room.state.delete("row/1");
   await eventually(() => one.now.data === undefined);
 
-  assert.equal(watch.mock.callCount(), 1);
+  assert.equal(watch.mock.callCount(), 2); // one for both lists, and one for the single keys
   for (const mounted of [list, same]) mounted.unmount();
   await eventually(() => watch.mock.calls[0].arguments[0].signal.aborted);
 
