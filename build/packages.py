@@ -29,7 +29,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 NODE, PYTHON = ROOT / "packages" / "node", ROOT / "packages" / "python"
 TAURI_PAGE = ROOT / "host-example" / "tauri-plugin-kukuri" / "guest-js"
-NPM_FOLDERS = ("inspector", "page", "stores", "vite")  # the subfolders that are packed
+NPM_FOLDERS = ("inspector", "page", "stores", "tables", "vite")  # the subfolders that are packed
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 VERSION = PROJECT["version"]
 TIME = 315_532_800  # 1980, the first year that a zip file can hold

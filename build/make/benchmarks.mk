@@ -107,6 +107,9 @@ bench-import: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore
 bench-client-state: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 5"]: state writes and watches through the Node client, beside 0.3.0
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/client_state.py $(ARGS)
 
+bench-tables: $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: CPU time to load rows into TinyBase, and for one change
+	@node tests/bench/tables.mjs $(ARGS)
+
 tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
 	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error
 	@touch $@

@@ -20,6 +20,7 @@ GENERATED = {
     "Page client": "page",
     "Hooks": "react",
     "Stores": "stores",
+    "TinyBase": "tinybase",
     "Vite plugin": "vite",
     "Bridge": "bridge",
     "Python client": "python",

@@ -11,11 +11,11 @@ import pytest
 from peers import forking, stand_ins
 from peers.launcher import ROOT
 
-# These take longer or need `npm ci`, as do the tests of the examples.
+# These take longer, as do the tests of the examples.
 LONG = {
     *("bridge", "groups", "hooks", "lasting_rooms", "loops", "pace", "page_files", "pages", "pasted"),
     *("private_files", "queries", "slow_reader", "templates", "types", "values", "vite_channel", "writes"),
-    *("enrolment", "inspector_page", "notifications", "timeline"),
+    *("enrolment", "inspector_page", "notifications", "tables_life", "tables_page", "timeline"),
 }
 # These fork their sidecars, and run once more with the frozen program among the long tests.
 FORKED = {
@@ -25,12 +25,14 @@ FORKED = {
     "files",
     "inspector",
     "keep",
+    "own_writes",
     "page_guards",
     "provide",
     "requests",
     "rooms",
     "state",
     "streams",
+    "tables",
 }
 SUFFIX = ".test.mjs"
 

@@ -10,7 +10,7 @@ GUIDES_AND_EXAMPLES = (
     "rpc-schema/README.md",
     "packages/*/*.md",
     "packages/node/*.[cm]js",
-    *(f"packages/node/{folder}/*.mjs" for folder in ("inspector", "page", "stores", "vite")),
+    *(f"packages/node/{folder}/*.mjs" for folder in ("inspector", "page", "stores", "tables", "vite")),
     "packages/python/kukuri_client/*.py",
     "host-example/*.md",
     "host-example/*/*.md",

@@ -1,0 +1,1 @@
+../../../../packages/node/tables/rows.mjs

@@ -1,0 +1,54 @@
+/** Turns a finished TinyBase transaction into edits of keys, and finds what must be refused. */
+import { keyOf } from "./format.mjs";
+
+/** @import { Row, Store } from "tinybase/store" */
+/** @import { Edits, Rows } from "./rows.mjs" */
+
+const REASONS = {
+  invalid: "the store's schema refuses it",
+  row_deleted: "it has been deleted",
+  row_hidden: "it exists in a form that the store's schema refuses",
+  row_id: "ids of digits, as from addRow, are the same on every device: use setRow with getUniqueId()",
+  row_too_large: "a row holds at most 255 cells, 64 KiB of keys and 256 KiB of values",
+};
+
+/** TinyBase puts the default in place of an invalid value, which would erase the stored one. @param {unknown[]} [invalid] */
+const wasReplaced = (invalid) => invalid?.some((one) => one !== undefined);
+
+/** @param {Store} store @param {Rows} rows @param {(table: string, row: Row) => boolean} isValid */
+export function readTransaction(store, rows, isValid) {
+  const [, , cells, badCells, values, badValues, , rowIds] = store.getTransactionLog();
+  /** @type {{ edits: Edits, refusal?: Error }} */
+  const result = { edits: new Map() };
+  /** @param {string} home @param {keyof typeof REASONS} kind */
+  const refuse = (home, kind) => (result.refusal ??= Object.assign(new Error(`"${home}" was not saved: ${REASONS[kind]}`), { kind }));
+
+  for (const id of Object.keys(values)) {
+    result.edits.set(keyOf(id), new Map([[keyOf(id), store.getValue(id)]]));
+    if (wasReplaced(badValues[id])) refuse(keyOf(id), "invalid");
+  }
+  for (const [table, changedRows] of Object.entries(cells)) {
+    for (const [id, changed] of Object.entries(changedRows)) {
+      const home = keyOf(table, id);
+      const before = rows.read(home);
+      const isNew = before.get(home) !== true;
+      if (!store.hasRow(table, id)) {
+        if (!isNew && !rows.hidden.has(home)) result.edits.set(home, new Map([[home, false]]));
+        continue;
+      }
+      const row = store.getRow(table, id);
+      const names = Object.keys(isNew ? row : changed);
+      /** @type {Map<string, unknown>} */
+      const wanted = new Map(names.map((cell) => [keyOf(table, id, cell), row[cell]]));
+      result.edits.set(home, isNew ? wanted.set(home, true) : wanted);
+      if (before.get(home) === false) refuse(home, "row_deleted");
+      else if (isNew && /^\d+$/.test(id)) refuse(home, "row_id");
+      else if (!isNew && before.size > 1 && (rowIds[table]?.[id] === 1 || rows.hidden.has(home))) {
+        rows.hidden.add(home);
+        refuse(home, "row_hidden");
+      } else if (!isValid(table, row) || (!isNew && names.some((cell) => wasReplaced(badCells[table]?.[id]?.[cell])))) refuse(home, "invalid");
+      else if (rows.outgrows(home, wanted)) refuse(home, "row_too_large");
+    }
+  }
+  return result;
+}
