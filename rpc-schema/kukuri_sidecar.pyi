@@ -11,7 +11,7 @@ elif sys.version_info >= (3, 11):
 else:
     from typing import TypedDict
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "backup_damaged", "backup_too_new", "wrong_password", "profile_locked", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "address_in_use", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "access_mismatch", "unknown_message", "member_absent", "no_handler", "handler_failed", "request_timeout", "not_owner", "not_admitted", "invitation_expired", "invitation_used", "invitation_withdrawn", "removed", "not_permitted", "unknown_member", "in_doubt", "limit_reached", "rate_limited", "unknown_blob", "blob_too_large", "blob_corrupt", "source_changed", "transfer_stalled", "disk_full", "file_error", "file_exists"]
 
 class EventHeader(TypedDict, total=False):
     """The fields common to all events. Type-specific fields follow in the same JSON object."""
@@ -1248,6 +1248,8 @@ class InitializeParams(TypedDict, total=False):
     """true: use no profile. The node gets a new identity, and nothing is written to disk."""
     secret_key_hex: str | None
     """The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. Without `data_dir` no profile is created, so topics and peers are not remembered. null: the key in the profile, which is created at the first start."""
+    storage_key_hex: str | None
+    """32 random bytes that the application keeps in the keychain of the system. They seal every key, password and invitation in the profile, also in an existing one, which from then on opens only with them. Without a profile they have no effect. null: do not seal."""
     config: Config
     """Configuration fields that should not have their default value, nested as in `config.schema.json`."""
 
@@ -1868,6 +1870,8 @@ class ProfileRestoreParams(TypedDict, total=False):
     """Without `data_dir`: the folder for this `client.name`."""
     new_device: bool
     """true: keep the data but take a new endpoint id, as is needed after a theft."""
+    storage_key_hex: str | None
+    """Seal the new profile with this key, as `initialize` does. null: do not seal."""
 
 class ProfileRestoreResult(TypedDict, total=False):
     """Result of `profile.restore`."""

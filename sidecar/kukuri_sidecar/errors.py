@@ -160,6 +160,12 @@ class ProfileInUse(SidecarError):
     kind, code, retryable = "profile_in_use", 1007, True
 
 
+class ProfileLocked(SidecarError):
+    """The profile is sealed, and `storage_key_hex` is missing or wrong (`reason`). Nothing was changed."""
+
+    kind, code = "profile_locked", 1016
+
+
 class IdentityCorrupt(SidecarError):
     """`identity.json` is damaged or readable by other users. Restore the file, or set its mode to 0600."""
 

@@ -27,6 +27,7 @@ CONTRACT = {
     "env_locked": 1006,
     "profile_in_use": 1007,
     "identity_corrupt": 1008,
+    "profile_locked": 1016,
     "storage_error": 1009,
     "unknown_subscription": 1010,
     "outcome_unknown": 1011,

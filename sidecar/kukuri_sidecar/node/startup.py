@@ -23,6 +23,8 @@ from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
 from kukuri_sidecar.node.storage.location import open_default
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.sealing_pass import seal_profile
+from kukuri_sidecar.node.storage.usual_key import check_key
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.traces import Traces
 
@@ -43,6 +45,7 @@ class NodeOptions:
     client_name: str = ""
     ephemeral: bool = False
     secret_key_seed: bytes | None = field(default=None, repr=False)
+    storage_key: bytes | None = field(default=None, repr=False)
     config: Layer = field(default_factory=dict)
     bundle: ConfigFile | None = None
     defaults: Layer = field(default_factory=dict)
@@ -52,11 +55,13 @@ class NodeOptions:
 def open_profile(options: NodeOptions) -> Profile | None:
     """Open the profile folder that ``options`` selects, if any.
 
-    Performs blocking I/O. Raises ProfileInUse or StorageError.
+    Performs blocking I/O. Raises ProfileInUse, ProfileLocked or StorageError.
     """
     if options.data_dir:
-        return Profile.open(options.data_dir)
-    return open_default(options.client_name, has_key=options.secret_key_seed is not None)
+        return Profile.open(options.data_dir, options.storage_key)
+    return open_default(
+        options.client_name, has_key=options.secret_key_seed is not None, storage_key=options.storage_key
+    )
 
 
 async def wait_for_profile(options: NodeOptions) -> Profile | None:
@@ -81,6 +86,10 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         bundle=options.bundle, host=options.config, profile=profile, defaults=options.defaults
     )
     config, warnings = settings.effective.config, list(settings.warnings)
+    if profile and options.storage_key:
+        if options.secret_key_seed is None and (profile.path / identity.IDENTITY_FILE).exists():
+            identity.from_profile(profile)  # Sealing must not hide that the key is damaged or was exposed.
+        warnings += seal_profile(profile, options.storage_key)
     secret, origin = identity.choose(options.secret_key_seed, profile)
     files = Memory(profile) if profile else None
     memory = files if config.persist_peers else None
@@ -97,6 +106,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     saved = DhtMemory(files, config.dht.bootstrap_nodes).nodes() if files and keeps_dht else {}
     warnings += files.warnings if files else []
     warnings += profile.exposure() if profile else []
+    if profile:
+        warnings += check_key(profile, secret.endpoint_id, origin, has_topics=bool(saved_topics))
     most, (homes, topics) = config.limits.topics, split_homes(topics)
     if len(topics) > most:
         warnings.append(f"{len(topics) - most} remembered topics are not joined: limits.topics is {most}")

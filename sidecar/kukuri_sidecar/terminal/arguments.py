@@ -147,7 +147,27 @@ def make_parser() -> argparse.ArgumentParser:
     completion.add_argument("shell", choices=("bash", "zsh", "fish"))
     add_modes(commands)
     _add_rooms(commands)
+    _add_storage_key(parser)
     return parser
+
+
+def _add_storage_key(command: argparse.ArgumentParser) -> None:
+    """Let every command with a ``--data-dir`` take that profile's key."""
+    for action in command._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for below in action.choices.values():
+                _add_storage_key(below)
+    if "--data-dir" not in (options := command._option_string_actions):
+        return
+    # These abbreviations are released, and the options below would make them ambiguous.
+    for short in ("--a", "--as", "--ask", "--ask-", "--s"):
+        if len(meant := [action for name, action in options.items() if name.startswith(short)]) == 1:
+            options[short] = meant[0]
+    key = command.add_mutually_exclusive_group()
+    key.add_argument("--ask-storage-key", action="store_true", help="type the key that seals the profile")
+    key.add_argument("--storage-key-file", metavar="FILE", help="read that key from this file")
+    advice = "--ask-storage-key or --storage-key-file"
+    command.add_argument("--storage-key", nargs="?", action=_Refused, const=advice, help=argparse.SUPPRESS)
 
 
 def _add_streams(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

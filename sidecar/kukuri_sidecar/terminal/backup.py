@@ -24,7 +24,13 @@ def run(arguments: argparse.Namespace) -> int:
     try:
         with shown("backing up") as report:
             written = back_up(
-                folder, path, password, report, files=arguments.files, overwrite=arguments.overwrite
+                folder,
+                path,
+                password,
+                report,
+                files=arguments.files,
+                overwrite=arguments.overwrite,
+                storage_key=arguments.storage_key,
             )
     except FileExists:
         raise UnusableInput("FILE exists: choose another name; --overwrite replaces only a backup") from None

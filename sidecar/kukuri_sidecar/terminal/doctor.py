@@ -51,6 +51,7 @@ TITLES = {  # maps each check id to its title, in display order
 # Errors from ``initialize`` are shown as failed checks. Key: error kind. Value: (check id, advice id).
 START_ERRORS = {
     "profile_in_use": ("profile", "profile_in_use"),
+    "profile_locked": ("profile", "profile_locked"),
     "identity_corrupt": ("profile", "identity_corrupt"),
     "storage_error": ("profile", "disk_unwritable"),
 }

@@ -12,12 +12,14 @@ from kukuri_sidecar.terminal.config_check import check_config
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.host import RpcError, SidecarGone
 from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.terminal.secret_files import read_storage_key
 from kukuri_sidecar.terminal.session import read_text_arguments
 
 EXIT_CODES = {"profile_in_use": 3, "identity_corrupt": 4, "internal_error": 70}
 EXIT_REFUSED = 2  # the arguments or the configuration are invalid
 EXIT_INTERNAL_ERROR = 70
 EXIT_INTERRUPTED = 130  # 128 + SIGINT, the shell convention for Ctrl-C
+_HINTS = {"profile_locked": "; give it with --storage-key-file or --ask-storage-key"}
 
 
 def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.Namespace) -> int:
@@ -27,16 +29,18 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
         read_text_arguments(arguments)
         if arguments.command not in ("completion", "backup", "restore"):
             check_config(arguments)
+        if "storage_key" in arguments:
+            arguments.storage_key = read_storage_key(arguments)
         return command(arguments)
     except UnusableInput as exc:
         warn(f"{prefix}: {exc}")
         return EXIT_REFUSED
     except RpcError as exc:
         is_named = exc.kind in ("file_error", "source_changed") and "name" in exc.details
-        warn(f"{prefix}: {exc}" + (f" ({exc.details['name']})" if is_named else ""))
+        warn(f"{prefix}: {exc}" + (f" ({exc.details['name']})" if is_named else _HINTS.get(exc.kind, "")))
         return EXIT_CODES.get(exc.kind, EXIT_REFUSED)
     except SidecarError as exc:
-        warn(f"{prefix}: {exc}")
+        warn(f"{prefix}: {exc}" + _HINTS.get(exc.kind, ""))
         return EXIT_CODES.get(exc.kind, EXIT_REFUSED)
     except SidecarGone as exc:
         for line in (*exc.stderr, f"{prefix}: {exc}"):

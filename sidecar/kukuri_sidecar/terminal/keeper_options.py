@@ -13,9 +13,9 @@ from kukuri_sidecar.event_loop import make_runner
 from kukuri_sidecar.node.config.fields import OFF
 from kukuri_sidecar.node.config.file import read_bundle
 from kukuri_sidecar.node.config.layers import Layer
-from kukuri_sidecar.node.servers.enrolled_table import TABLE_FILE
 from kukuri_sidecar.node.servers.keeper import check_overrides, named
 from kukuri_sidecar.node.startup import NodeOptions
+from kukuri_sidecar.node.storage.sealed_table import TABLE_FILE
 from kukuri_sidecar.serve import DEFAULT_KEPT_TOPICS, run_keeper
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.keeper_topics import GivenTopics
@@ -65,6 +65,7 @@ def run(arguments: argparse.Namespace) -> int:
         bundle=bundle,
         defaults=DEFAULTS,
         is_server=True,
+        storage_key=arguments.storage_key,
     )
     return run_keeper(arguments, options, given, overrides, make_runner)
 

@@ -29,7 +29,9 @@ def run(arguments: argparse.Namespace) -> int:
 def _restore(arguments: argparse.Namespace, password: str | None) -> int:
     with shown("restoring") as report:
         path, folder = absolute(arguments.file), absolute(arguments.data_dir)
-        warnings = restore(path, folder, password, report, new_device=arguments.new_device)
+        warnings = restore(
+            path, folder, password, report, new_device=arguments.new_device, storage_key=arguments.storage_key
+        )
     for warning in warnings:
         warn(f"warning: {warning}")
     if arguments.new_device:

@@ -9,9 +9,10 @@ from collections.abc import Iterable
 from dataclasses import asdict, astuple
 from pathlib import Path
 
-from kukuri_sidecar.errors import ProfileInUse, SidecarError
+from kukuri_sidecar.errors import ProfileInUse, ProfileLocked, SidecarError
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.servers.kept_rooms import delete, measure
+from kukuri_sidecar.node.storage.sealing import fitting_key
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.failures import EXIT_CODES
 from kukuri_sidecar.terminal.keeper_topics import GivenTopics
@@ -40,11 +41,14 @@ def run(arguments: argparse.Namespace) -> int:
                 raise UnusableInput(
                     f"remove line {lines[topic_id]} of --invitations first, or the room returns"
                 )
-            (_delete_enrolled if topic_id in enrolled else delete)(folder, topic_id)
+            key = fitting_key(folder, arguments.storage_key)
+            (_delete_enrolled if topic_id in enrolled else delete)(folder, topic_id, key)
             rooms = {topic_id: rooms[topic_id]}
     except ProfileInUse:
         warn("kukuri-sidecar rooms: the profile is in use: stop the keeper before you delete a room")
         return EXIT_CODES["profile_in_use"]
+    except ProfileLocked:
+        raise
     except SidecarError as exc:
         raise UnusableInput(f"--data-dir: {exc.message}") from None
     except OSError as exc:
@@ -73,11 +77,11 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _delete_enrolled(folder: Path, topic_id: TopicId) -> None:
+def _delete_enrolled(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) -> None:
     table = EnrolledTable(folder)
     table.move(topic_id, "deleting")
     try:
-        delete(folder, topic_id)
+        delete(folder, topic_id, storage_key)
     except ProfileInUse:
         warn("the running keeper deletes the group in a few seconds")
     else:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import getpass
 import os
+import re
 import warnings
 
 from kukuri_sidecar.node.config.file import MAX_CONFIG_BYTES
+from kukuri_sidecar.node.storage.sealing import CHECK_FILE
 from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text, split_lines
 from kukuri_sidecar.terminal.screen import warn
 
@@ -46,14 +49,31 @@ def read_password(path: str | None, prompt: str = "password: ") -> str:
     return password
 
 
-def _ask(prompt: str) -> str:
+def read_storage_key(arguments: argparse.Namespace) -> bytes | None:
+    """Return the storage key from its file or the terminal, if either is chosen. Raises UnusableInput."""
+    path = arguments.storage_key_file
+    if path is None and not arguments.ask_storage_key:
+        return None
+    if arguments.data_dir is None:
+        raise UnusableInput("a storage key belongs to a profile: add --data-dir DIR")
+    lines = [_ask("storage key: ", "storage-key")] if path is None else read_lines(path, "--storage-key-file")
+    if not re.fullmatch("[0-9a-fA-F]{64}", text := " ".join(lines).strip()):
+        raise UnusableInput("a storage key is 64 hexadecimal digits")
+    # A slip of the finger would seal the profile with a key that nobody has.
+    is_new = path is None and not os.path.exists(os.path.join(arguments.data_dir, CHECK_FILE))
+    if is_new and _ask("once more: ", "storage-key").strip() != text:
+        raise UnusableInput("the two storage keys differ")
+    return bytes.fromhex(text)
+
+
+def _ask(prompt: str, what: str = "password") -> str:
     try:
         # Without a terminal, getpass would warn and then take the first chat line for the password.
         with warnings.catch_warnings(action="error", category=getpass.GetPassWarning):
             return getpass.getpass(prompt)
     except getpass.GetPassWarning:
-        raise UnusableInput("--ask-password needs a terminal; use --password-file") from None
+        raise UnusableInput(f"--ask-{what} needs a terminal; use --{what}-file") from None
     except UnicodeError:
-        raise UnusableInput("the terminal does not send UTF-8; use --password-file") from None
+        raise UnusableInput(f"the terminal does not send UTF-8; use --{what}-file") from None
     except EOFError:
         return ""

@@ -66,6 +66,8 @@ def options_of(arguments: argparse.Namespace) -> Json:
     options: Json = {"config": {"bootstrap_peers": arguments.peer} if arguments.peer else {}}
     if arguments.data_dir is None:
         return {"ephemeral": True, **options}
+    if arguments.storage_key:
+        options["storage_key_hex"] = arguments.storage_key.hex()
     return {"data_dir": profile_path(arguments.data_dir), **options}
 
 

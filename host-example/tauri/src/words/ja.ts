@@ -37,6 +37,7 @@ const ADVICE: Record<string, string> = {
   ipv6_broken: "IPv6の応答がないので、IPv4を使っています。",
   disk_unwritable: "ディスクに書き込めないので、何も覚えておけません。空き容量を確かめてください。",
   profile_in_use: "別のプログラムが同じデータを使っています。",
+  profile_locked: "プロフィールは暗号化されていますが、その鍵がないか、違っています。",
   identity_corrupt: "鍵のファイルが壊れています。バックアップから戻してください。",
 };
 

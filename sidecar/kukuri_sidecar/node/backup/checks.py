@@ -36,6 +36,7 @@ from kukuri_sidecar.node.persistence.memory import FILE_TYPES
 from kukuri_sidecar.node.shared_state import merge
 from kukuri_sidecar.node.storage.entries import without_unreadable
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
+from kukuri_sidecar.node.storage.sealing import unseal
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage, passes
 from kukuri_sidecar.node.storage.state_files import without_bom
 from kukuri_sidecar.wire.bao import GROUP_BYTES
@@ -69,14 +70,16 @@ def is_sound_copy(path: Path) -> bool:
 class Findings:
     """Reads all that a backup will hold. ``on_step`` raises to stop that."""
 
-    def __init__(self, folder: Path, has_files: bool, on_step: Callable[[], None]) -> None:
+    def __init__(
+        self, folder: Path, has_files: bool, on_step: Callable[[], None], storage_key: bytes | None
+    ) -> None:
         self.damaged: list[str] = []
         self.unreadable: dict[str, str] = {}  # The reason for each file or directory, by its name.
         self.has_files, self.tally = has_files, Tally()
         self.endpoint_id: str | None = None
         self.remembered: list[str] = []  # ids of topics that have not been left for good
         self.outside = 0  # Counts the files that are served from the host's paths.
-        self._folder, self._on_step = folder, on_step
+        self._folder, self._on_step, self._storage_key = folder, on_step, storage_key
         for names, is_sound in (
             (names_in(folder, SETTINGS), self._settings),
             (names_in(folder, GROUP_LOG), self._log),
@@ -103,7 +106,7 @@ class Findings:
         return path.relative_to(self._folder).as_posix()
 
     def _settings(self, path: Path) -> bool:
-        data = path.read_bytes()
+        data = unseal(self._storage_key, path.name, path.read_bytes())
         if path.name == IDENTITY_FILE:
             self.endpoint_id = endpoint_in(data)
             return self.endpoint_id is not None

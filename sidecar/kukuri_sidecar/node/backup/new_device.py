@@ -33,9 +33,9 @@ OUTSIDE_ACCOUNT = "this device is not in the account yet: enter the recovery sec
 SHARED_KEY = "nobody can be removed from these private topics, so after a theft replace them with new ones"
 
 
-def settle_device(folder: Path, *, is_new: bool) -> list[str]:
+def settle_device(folder: Path, *, is_new: bool, storage_key: bytes | None = None) -> list[str]:
     """Finish an unpacked backup, and return warnings. Raises HostIdentity, IdentityCorrupt, StorageError."""
-    profile = Profile(folder, -1)  # The restore holds the lock of the folder above.
+    profile = Profile(folder, -1, storage_key=storage_key)  # The restore holds the lock of the folder above.
     if not is_new:
         if (folder / GROUPS_FILE).exists():
             profile.write(identity.RESTORED_FILE, b"")

@@ -22,11 +22,15 @@ from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import (
     DIRECTORY_MODE,
     LOCK_FILE,
+    MAX_FILE_BYTES,
     RESTORING,
     Profile,
+    lock_path,
     rename_durably,
     write_private,
 )
+from kukuri_sidecar.node.storage.sealing import CHECK_FILE, covers, fitting_key, seal
+from kukuri_sidecar.node.storage.sealing_pass import seal_profile
 
 WAS_DAMAGED = "the profile was damaged when this backup was made: look for one with `.kept-` in its name"
 SKIPPED = "files of stored folders that are left out, as this system refuses their names: {}, such as {!r}"
@@ -35,7 +39,13 @@ _IGNORED = {LOCK_FILE, RESTORING, ".DS_Store", "desktop.ini", "Thumbs.db", "lost
 
 
 def restore(
-    path: Path, folder: Path, password: str | None, report: Report, *, new_device: bool = False
+    path: Path,
+    folder: Path,
+    password: str | None,
+    report: Report,
+    *,
+    new_device: bool = False,
+    storage_key: bytes | None = None,
 ) -> list[str]:
     """Return warnings. After a failure, the folder is as it was."""
     with typed_errors("restore"), ExitStack() as undo:
@@ -47,7 +57,8 @@ def restore(
         for new in [one for one in (*reversed(folder.parents), folder) if not one.exists()]:
             undo.callback(_remove_if_empty, new)
         profile = Profile.open(folder, to_restore=True)
-        undo.callback((folder / LOCK_FILE).unlink, missing_ok=True)
+        undo.callback(_remove_if_empty, folder / LOCK_FILE)
+        undo.callback(lambda: lock_path(folder).unlink(missing_ok=True))
         undo.callback(profile.close)
         _require_empty(folder)  # An application may have been faster.
         _remove(staging := folder / RESTORING)
@@ -55,12 +66,17 @@ def restore(
         require_space(folder, size := path.stat().st_size)
         staging.mkdir(DIRECTORY_MODE)
         with path.open("rb") as file:
-            warnings = _unpack(_reported(file, password, size, report), staging)
+            warnings = _unpack(_reported(file, password, size, report), staging, storage_key)
+        # The `backup` command of a release takes no lock, and copies sealed files as they are.
+        fitting_key(staging, storage_key)
         report(size, size)
-        notices = settle_device(staging, is_new=new_device)
+        notices = settle_device(staging, is_new=new_device, storage_key=storage_key)
         for name in os.listdir(staging):
             undo.callback(_remove, folder / name)
             rename_durably(staging / name, folder / name)
+        if storage_key:
+            undo.callback(_remove, folder / CHECK_FILE)
+            warnings += seal_profile(profile, storage_key)
         staging.rmdir()
         undo.pop_all()
         profile.close()
@@ -78,10 +94,10 @@ def _reported(file: BinaryIO, password: str | None, size: int, report: Report) -
         yield chunk
 
 
-def _unpack(chunks: Iterator[bytes], folder: Path) -> list[str]:
+def _unpack(chunks: Iterator[bytes], folder: Path, key: bytes | None) -> list[str]:
     (summary, members), skipped, example = unpacked(chunks), 0, ""
     for member in members:
-        if not (fits_system(member.name) and _create(member, folder)):
+        if not (fits_system(member.name) and _create(_sealed(member, key), folder)):
             skipped, example = skipped + 1, member.name.partition(".files/")[2]
             for _ in member.chunks:
                 pass
@@ -89,6 +105,14 @@ def _unpack(chunks: Iterator[bytes], folder: Path) -> list[str]:
         judge_index_again(summary, folder / INDEX_NAME)
     warnings = [WAS_DAMAGED] if summary and summary.damaged else []
     return warnings + [SKIPPED.format(skipped, example)] * bool(skipped)
+
+
+def _sealed(member: Member, key: bytes | None) -> Member:
+    """Seal a file before it reaches the disk, unless it is too large for any sidecar to read."""
+    if not (key and covers(member.name)) or member.size > MAX_FILE_BYTES:
+        return member
+    data = seal(key, member.name, b"".join(member.chunks))
+    return Member(member.name, len(data), iter([data]))
 
 
 def _create(member: Member, folder: Path) -> bool:

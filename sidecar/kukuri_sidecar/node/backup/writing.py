@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sqlite3
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
@@ -10,7 +11,7 @@ from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from kukuri_sidecar.errors import FileExists, StorageError
+from kukuri_sidecar.errors import FileExists, InvalidParams, StorageError
 from kukuri_sidecar.node.backup.archive import MANIFEST, Member, Summary, packed
 from kukuri_sidecar.node.backup.checks import Findings
 from kukuri_sidecar.node.backup.contents import (
@@ -39,8 +40,11 @@ from kukuri_sidecar.node.groups.log_file import without_later_sweeps
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.own_databases import refuse_database
 from kukuri_sidecar.node.storage.profile import write_private
+from kukuri_sidecar.node.storage.sealed_table import converted, opened_key
+from kukuri_sidecar.node.storage.sealing import fitting_key, unseal
 
 UNENCRYPTED = "the backup holds private keys and is not encrypted: give a password, or keep the file secret"
+IS_SEALED = "the profile is sealed, so its backup needs a password"
 HAS_DAMAGE = (
     "the profile is damaged, and so is this backup: keep your earlier ones. Damaged files: {}, such as {!r}"
 )
@@ -67,6 +71,7 @@ def back_up(
     files: bool,
     overwrite: bool,
     running_id: str | None = None,
+    storage_key: bytes | None = None,
 ) -> Written:
     """Write the profile in ``folder`` to ``path``, which appears only when it is complete.
 
@@ -75,6 +80,9 @@ def back_up(
     with typed_errors("write"), ExitStack() as stack:
         folder, path = deep(folder), deep(path)
         _check_profile(folder)
+        key = fitting_key(folder, storage_key)
+        if key and not password:
+            raise InvalidParams(IS_SEALED, path="password", reason=IS_SEALED)
         path = _followed(path) if overwrite else path
         _check_target(path, overwrite)
         remove_abandoned(path.parent)
@@ -82,10 +90,12 @@ def back_up(
         unfinished = stack.enter_context(temporary(path.parent))
         # What a password protects must never lie beside the backup in plain, not even for a moment.
         scratch = folder if password else path.parent
-        reading = _Reading(folder, scratch, report, files)
-        findings = Findings(folder, files, reading.step)
+        reading = _Reading(folder, scratch, report, files, key)
+        findings = Findings(folder, files, reading.step, key)
         summarise = partial(summary_of, folder, findings, running_id)
         summary = _write(unfinished, password, reading, findings.unreadable, summarise)
+        if fitting_key(folder, storage_key) != key:
+            raise StorageError("the profile has been sealed meanwhile: try again", operation="backup")
         comparison = Comparison(summary, findings, password, scratch, reading.step)
         succession = Succession(path, comparison.judge, overwrite=overwrite)
         _check_target(path, overwrite)
@@ -155,7 +165,10 @@ def _check_target(path: Path, overwrite: bool) -> None:
 class _Reading:
     """Reads the data first and the groups' logs last, so that the logs have the key of every entry."""
 
-    def __init__(self, folder: Path, scratch: Path, report: Report, has_files: bool) -> None:
+    def __init__(
+        self, folder: Path, scratch: Path, report: Report, has_files: bool, key: bytes | None
+    ) -> None:
+        self._storage_key = key
         self.done = 0
         self.step = partial(self._advance, 0)
         self._folder, self._scratch, self._report, self._has_files = folder, scratch, report, has_files
@@ -171,7 +184,7 @@ class _Reading:
             (self._file, partial(self._stored, unreadable)),
             (self._small, partial(names_in, self._folder, SETTINGS)),
             (self._small, partial(names_in, self._folder, GROUP_LOG)),
-            (self._database, partial(names_in, self._folder, ENROLLED)),  # It must name every log.
+            (self._enrolled, partial(names_in, self._folder, ENROLLED)),  # It must name every log.
         ):
             for name in names():
                 if name not in unreadable:
@@ -190,6 +203,17 @@ class _Reading:
             raise
 
     @contextmanager
+    def _enrolled(self, name: str) -> Iterator[Content]:
+        with self._database(name) as (size, chunks):
+            if self._storage_key:
+                try:
+                    table = converted(b"".join(chunks), self._storage_key, opened_key)
+                except sqlite3.Error as exc:
+                    raise Unreadable(name, OSError(0, str(exc))) from exc
+                size, chunks = len(table), [table]
+            yield size, chunks
+
+    @contextmanager
     def _file(self, name: str) -> Iterator[Content]:
         with (self._folder / name).open("rb") as file:
             size = os.fstat(file.fileno()).st_size
@@ -198,6 +222,7 @@ class _Reading:
     @contextmanager
     def _small(self, name: str) -> Iterator[Content]:
         data = (self._folder / name).read_bytes()  # Windows cannot replace it while it is open.
+        data = unseal(self._storage_key, name, data)
         if GROUP_LOG.fullmatch(name):
             data = without_later_sweeps(data, self._logs.get(name, 0))
         yield len(data), [data]

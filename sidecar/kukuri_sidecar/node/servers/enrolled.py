@@ -56,7 +56,8 @@ class Enrolled:
     def __init__(self, node: Node, folder: Path, terms: Terms) -> None:
         self.rows: dict[TopicId, Row] = {}
         self._node, self._folder, self._terms = node, folder, terms
-        self._table, self._thread = EnrolledTable(folder), anyio.CapacityLimiter(1)
+        storage_key = node.profile.storage_key if node.profile else None
+        self._table, self._thread = EnrolledTable(folder, storage_key), anyio.CapacityLimiter(1)
         self._allowances = Allowances(node.context)
         self._deleted: set[TopicId] = set()
         self._changing: set[TopicId] = set()  # These are being joined or erased.

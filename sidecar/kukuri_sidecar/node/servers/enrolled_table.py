@@ -5,15 +5,15 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import astuple, dataclass, field
+from dataclasses import astuple, dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.profile import FILE_MODE
+from kukuri_sidecar.node.storage.sealed_table import TABLE_FILE, opened_key, sealed_key
 from kukuri_sidecar.wire.ids import TopicId
 
-TABLE_FILE = "enrolled.sqlite"
 _SCHEMA = """
 PRAGMA secure_delete = ON;
 CREATE TABLE IF NOT EXISTS groups (id BLOB PRIMARY KEY, access_key BLOB, device BLOB, network TEXT,
@@ -41,8 +41,8 @@ class Row:
 class EnrolledTable:
     """Each method raises StorageError. Only ``add`` makes the file."""
 
-    def __init__(self, folder: Path) -> None:
-        self._path = folder / TABLE_FILE
+    def __init__(self, folder: Path, storage_key: bytes | None = None) -> None:
+        self._path, self._key = folder / TABLE_FILE, storage_key
 
     def read(self, *states: State) -> list[Row]:
         """Return the rows in these states."""
@@ -52,10 +52,11 @@ class EnrolledTable:
             rows = (
                 row for one in states for row in sql.execute("SELECT * FROM groups WHERE state = ?", [one])
             )
-            return [Row(TopicId(row[0]), *row[1:7]) for row in rows]
+            return [Row(TopicId(row[0]), opened_key(self._key, *row[:2]), *row[2:7]) for row in rows]
 
     def add(self, row: Row) -> None:
         """Add a group that the table does not have."""
+        row = replace(row, access_key=sealed_key(self._key, row.group_id, row.access_key))
         with self._transaction() as sql:
             sql.execute("INSERT INTO groups VALUES (?, ?, ?, ?, ?, ?, ?)", astuple(row))
 

@@ -66,9 +66,9 @@ def is_stored(folder: Path, topic_id: TopicId) -> bool:
     return any((folder / name).exists() for name in files)
 
 
-def delete(folder: Path, topic_id: TopicId) -> None:
+def delete(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) -> None:
     """Delete a topic. Raises ProfileInUse, InvalidConfig for a member's profile, StorageError and OSError."""
-    with closing(Profile.open(folder)) as profile:
+    with closing(Profile.open(folder, storage_key)) as profile:
         memory = Memory(profile)
         names = [file.name for one, file in _topic_files(folder) if one == topic_id]
         if memory.topics() or any(name.startswith("state") and ".private." in name for name in names):

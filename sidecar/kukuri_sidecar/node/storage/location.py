@@ -17,7 +17,7 @@ OWNER_PREFIX = "owner-"
 # Matches the file names expected in a profile folder: our own files, their backups, and OS metadata files.
 _EXPECTED_FILE = (
     r"lock|\.restoring|blobs|sealed-files|room-files\.sqlite.*|owner-.*|.*\.sidecar-tmp|(history|state)-[0-9a-f]{64}(\.[a-z]+)?\.sqlite.*"
-    r"|(identity|config|topics|peers|opinions|bans|records|dht)\.json.*"
+    r"|(identity|config|topics|peers|opinions|bans|records|dht)\.json.*|storage-key\.check|host-key\.id"
     r"|\.DS_Store|\._.*|desktop\.ini|Thumbs\.db|lost\+found|System Volume Information"
 )
 
@@ -43,7 +43,7 @@ def default_folder(client_name: str, *, has_key: bool = False) -> Path:
     return legacy if not os.path.lexists(own) and _may_use(legacy, client_name, has_key) else own
 
 
-def open_default(client_name: str, *, has_key: bool) -> Profile | None:
+def open_default(client_name: str, *, has_key: bool, storage_key: bytes | None = None) -> Profile | None:
     """Open the application's default profile folder. Blocks; raises ProfileInUse or StorageError.
 
     An application that supplies its own secret key (``has_key``) normally gets no folder, so we return None.
@@ -51,7 +51,7 @@ def open_default(client_name: str, *, has_key: bool) -> Profile | None:
     """
     legacy, name = legacy_folder(), folder_name(client_name)
     if default_folder(client_name, has_key=has_key) == legacy:
-        profile = Profile.open(legacy)
+        profile = Profile.open(legacy, storage_key)
         try:
             # Check again under the lock, because another application may have claimed the folder meanwhile.
             if _may_use(legacy, client_name, has_key):
@@ -63,7 +63,7 @@ def open_default(client_name: str, *, has_key: bool) -> Profile | None:
             profile.close()
             raise
         profile.close()
-    return None if has_key else Profile.open(_own_folder(client_name))
+    return None if has_key else Profile.open(_own_folder(client_name), storage_key)
 
 
 def why_no_profile(folder: Path) -> str | None:

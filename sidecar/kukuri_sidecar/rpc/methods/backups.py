@@ -19,6 +19,7 @@ from kukuri_sidecar.errors import (
     IdentityCorrupt,
     ModeMismatch,
     ProfileInUse,
+    ProfileLocked,
     StorageError,
     WrongPassword,
 )
@@ -92,6 +93,10 @@ class ProfileRestoreParams(Params):
     new_device: Annotated[
         bool, Meta(description="true: keep the data but take a new endpoint id, as is needed after a theft.")
     ] = False
+    storage_key_hex: Annotated[
+        Annotated[str, Meta(pattern="^[0-9a-f]{64}$", min_length=64, max_length=64)] | None,
+        Meta(description="Seal the new profile with this key, as `initialize` does. null: do not seal."),
+    ] = None
 
 
 class ProfileRestoreResult(Result):
@@ -106,6 +111,7 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
 
     The file has every write that was answered before this call, and gets its name only when it is complete.
     The call reports `profile.progress` and can be cancelled. Without a profile it fails with `mode_mismatch`.
+    The backup of a sealed profile opens without the storage key, so it needs a `password`.
     """
     node, path = call.server.node, read_path(params.path)
     if (profile := node.profile) is None:
@@ -125,6 +131,7 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
             files=params.files,
             overwrite=params.overwrite,
             running_id=node.endpoint_id.hex(),
+            storage_key=profile.storage_key,
         )
 
     written = await _in_thread(call, work)
@@ -142,6 +149,7 @@ async def profile_backup(call: Call, params: ProfileBackupParams) -> ProfileBack
     errors=(
         *_ERRORS,
         ProfileInUse,
+        ProfileLocked,
         BackupDamaged,
         BackupTooNew,
         WrongPassword,
@@ -171,6 +179,7 @@ async def profile_restore(call: Call, params: ProfileRestoreParams) -> ProfileRe
             params.password,
             report,
             new_device=params.new_device,
+            storage_key=bytes.fromhex(params.storage_key_hex) if params.storage_key_hex else None,
         )
 
     return ProfileRestoreResult(await _in_thread(call, work))

@@ -18,6 +18,7 @@ from kukuri_sidecar.errors import (
     IdentityCorrupt,
     InvalidConfig,
     ProfileInUse,
+    ProfileLocked,
     ProtocolMismatch,
     StorageError,
 )
@@ -72,6 +73,14 @@ class InitializeParams(Params):
             "as in the keychain of the system. It is never written to disk. Without `data_dir` no profile "
             "is created, so topics and peers are not remembered. null: the key in the profile, "
             "which is created at the first start."
+        ),
+    ] = None
+    storage_key_hex: Annotated[
+        Annotated[str, Meta(pattern="^[0-9a-f]{64}$", min_length=64, max_length=64)] | None,
+        Meta(
+            description="32 random bytes that the application keeps in the keychain of the system. They seal "
+            "every key, password and invitation in the profile, also in an existing one, which from then on "
+            "opens only with them. Without a profile they have no effect. null: do not seal."
         ),
     ] = None
     config: Annotated[
@@ -185,6 +194,7 @@ class PingResult(Result):
         AlreadyInitialized,
         InvalidConfig,
         ProfileInUse,
+        ProfileLocked,
         IdentityCorrupt,
         StorageError,
     ),
@@ -276,6 +286,7 @@ def _node_options(params: InitializeParams, bundle: ConfigFile | None) -> NodeOp
         client_name=params.client.name if params.client else "",
         ephemeral=params.ephemeral,
         secret_key_seed=None if seed is None else bytes.fromhex(seed),
+        storage_key=bytes.fromhex(params.storage_key_hex) if params.storage_key_hex else None,
         config=without_nulls(params.config, Config),
         bundle=bundle,
     )
