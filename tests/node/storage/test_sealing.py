@@ -6,6 +6,7 @@ import shutil
 import sqlite3
 import sys
 from contextlib import closing, suppress
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -211,6 +212,25 @@ def test_files_that_cannot_be_sealed_are_named(plain):
     named = [one.partition(" may not be sealed")[0] for one in start(plain, KEY).opened.warnings]
     assert named == [f"{LIST}.2.corrupt", "enrolled.sqlite"]
     assert night(plain, "roses", storage_key=KEY).is_damaged
+
+
+def test_a_partly_sealed_table_keeps_every_key(sealed):
+    EnrolledTable(sealed).add(second := replace(ROW, group_id=b"b" * 32))
+    start(sealed, KEY)
+    assert (EnrolledTable(sealed, KEY).read("kept"), revealing(sealed, ACCESS_KEY)) == ([ROW, second], [])
+
+
+def test_a_key_without_a_profile_has_no_effect():
+    assert begin(NodeOptions(storage_key=KEY, config=LOOPBACK), None).opened.identity == "ephemeral"
+
+
+def test_a_restore_names_a_file_that_is_too_large_to_seal(plain, tmp_path, monkeypatch):
+    night(plain)
+    for module in "backup.restoring", "storage.profile":
+        monkeypatch.setattr(f"kukuri_sidecar.node.{module}.MAX_FILE_BYTES", (plain / LIST).stat().st_size - 1)
+    warnings = restore(tmp_path / "backup", tmp_path / "new", None, quiet, storage_key=KEY)
+    assert any(one.startswith(f"{LIST} may not be sealed") for one in warnings)
+    assert (tmp_path / "new" / LIST).read_bytes() == (plain / LIST).read_bytes()
 
 
 def test_an_old_sqlite_cannot_seal_a_keepers_table_and_says_so(plain, monkeypatch):
