@@ -90,8 +90,6 @@ async def test_0_6_0_takes_a_handover_that_names_an_earlier_person_and_fetches_t
     old.program = OURS
     await old.start()
     await sleep(10)
-    await old.call("account.fetch", endpoint_id=ours.id)
-    await reads(old, club, b"to the earlier", b"from the earlier", b"to the present", with_person=True)
-    # The first call had counted these messages before it learnt whose they are.
     result = await old.call("account.fetch", endpoint_id=ours.id)
+    await reads(old, club, b"to the earlier", b"from the earlier", b"to the present", with_person=True)
     assert (result["fetched"], result["note"]) == ([club], None)

@@ -123,8 +123,12 @@ class Fetch:
         # Version 0.6.0 neither copies labels nor answers, but its handover may come while we wait.
         must_answer = any(one.startswith(b"label/") for one in self._driver.written_by(self._device))
         if must_answer or ours.unopened:
+            persons = ours.membership.access.own_persons
             answer = await self._ask(ours)
             await self._catch_up(ours)
+            if persons != ours.membership.access.own_persons:  # Messages that were counted open now.
+                ours = Inventory(ours.membership, self._files)
+                await ours.update()
         await self._get_files(ours)
         if not ours.is_sound or (answer and not answer.is_sound):
             raise _Incomplete(UNSOUND)

@@ -25,7 +25,7 @@ class Inventory(Scanner):
         self.files: dict[bytes, tuple[str, Lock | None]] = {}  # The tickets, by the files' names.
         self.opened: set[bytes] = set()  # The positions of private messages.
         self.unopened: set[bytes] = set()  # Nothing shows whether these are for us or for others.
-        self.has_earlier = False  # Whether some are of an earlier person, which no handover covers.
+        self.has_earlier = False  # Whether some are of an earlier person, which a handover may not cover.
         self.attach(files.history.open.get(self.topic.topic_id), files.states.open.get(self.topic.topic_id))
 
     @property
