@@ -4,7 +4,7 @@
 export const FROM_NOW = Symbol.for("kukuri from now");
 /** An option of `messages`: it is called with each message that had arrived before the loop began. */
 export const ON_EARLY = Symbol.for("kukuri on early");
-/** An option of `messages`: it is called with each message that the schema leaves out. */
+/** An option of `messages` and `history`: it is called with each message that the schema leaves out. */
 export const ON_INVALID = Symbol.for("kukuri on invalid");
 /** Marks a listener of `delivery` that needs only what the sidecar tells unasked, and so costs no receipts. */
 export const UNASKED = Symbol.for("kukuri unasked");

@@ -44,10 +44,12 @@ export const useFileUrl = (room, file) => useStore(stores.fileUrlStore(room, fil
 /** @type {typeof Api.useMarkRead} */
 export function useMarkRead(room, messages, mark, filters) {
   const [list, setList] = useState(/** @type {object | null} */ (null));
-  const unread = useUnread(room, mark, filters).data;
+  const { data: unread, status } = useUnread(room, mark, filters);
+  const canMark = status === "loading" || status === "ready";
   const filtersText = JSON.stringify(filters ?? {}); // They may be written inline.
   useEffect(() => {
-    if (list && room && unread > 0) return stores.markSeen(list, room, messages, mark, JSON.parse(filtersText));
-  }, [list, room, messages, mark, filtersText, unread]);
+    // The count lags behind the rows, so they are watched at 0 too. Its change tells of messages without a row.
+    if (list && room && canMark) return stores.markSeen(list, room, messages, mark, JSON.parse(filtersText));
+  }, [list, room, messages, mark, filtersText, unread, canMark]);
   return setList;
 }

@@ -292,7 +292,7 @@ export class Room {
 
   async history(options = {}) {
     const filter = paramsOf(filtersOf("history", options, ["before", "after", "around", "limit", "signal"]));
-    return await this.#history(options, filter, (message) => this.#checks.message(message));
+    return await this.#history(options, filter, async (message) => (await this.#checks.message(message)) ?? void options[ON_INVALID]?.(message));
   }
 
   #history(options, filter, check) {

@@ -1,6 +1,6 @@
 /** Runs in a project of the React template: Ada uses the page and edits its code, and Ben is a program. Its picture goes into the project. */
 import assert from "node:assert/strict";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { createServer } from "vite";
@@ -17,15 +17,48 @@ const click = (name) => page.getByRole("button", { name }).last().click();
 const row = (text) => page.locator("article").filter({ has: page.getByText(text, { exact: true }) });
 const says = (text) => page.getByRole("alert").getByText(text).waitFor();
 const hasTitle = (title) => page.waitForFunction((wanted) => document.title === wanted, title);
+const isPainted = (text) => row(text).evaluate((element) => new Promise((resolve) => new IntersectionObserver(() => resolve()).observe(element)));
 const takeRendered = () => page.evaluate(() => globalThis.rendered.splice(0).map(({ id }) => id));
 const setHidden = (value) => page.evaluate((value) => Object.defineProperty(document, "hidden", { value, configurable: true }).dispatchEvent(new Event("visibilitychange")), value);
 const setFocus = (has) => page.evaluate((has) => Object.assign(document, { hasFocus: () => has }).defaultView.dispatchEvent(new Event(has ? "focus" : "blur")), has);
 const originals = new Map();
 
-async function edit(file, from, to) {
-  const code = await readFile(file, "utf8");
+/** It blocks, so that Vite, which runs in this process, cannot serve half a file. */
+function edit(file, from, to) {
+  const code = readFileSync(file, "utf8");
   if (!originals.has(file)) originals.set(file, code);
-  await writeFile(file, code.replace(from, to));
+  writeFileSync(file, code.replace(from, to));
+}
+
+/** The title lags, so by itself it may still be that of before the last message. */
+async function isAllRead() {
+  await page.evaluate(async () => {
+    for (let tries = 0; await globalThis.room.unread(); tries++) {
+      if (tries === 1200) throw new Error("messages stay unread");
+      await new Promise((resolve) => setTimeout(resolve, 50));
+    }
+  });
+  await hasTitle("Garden");
+}
+
+/** Delays the page's calls of a room's method, except those that mark a row. Returns a function that lets them finish. */
+async function delay(method) {
+  await page.evaluate((method) => {
+    const { room } = globalThis;
+    const { promise, resolve } = Promise.withResolvers();
+    const [real, calls] = [room[method].bind(room), []];
+    globalThis.delayed = { calls, resolve };
+    room[method] = (...args) => {
+      if (document.querySelector(`[data-message-id="${args[1]?.upTo}"]`)) return real(...args);
+      calls.push(promise.then(() => real(...args)));
+      return calls.at(-1);
+    };
+  }, method);
+  return () => page.evaluate(async (method) => {
+    delete globalThis.room[method];
+    globalThis.delayed.resolve();
+    await Promise.allSettled(globalThis.delayed.calls);
+  }, method);
 }
 
 async function staysUnread(count) {
@@ -59,22 +92,27 @@ try {
   const post = (text) => ben.send({ text, mood: "glad" }).then(() => row(text).waitFor());
 
   // A message renders only its own row, twice in StrictMode.
-  for (let n = 0; n < 53; n++) await ben.send({ text: `Seed ${n}` });
+  await post("Seed 0"); // The others then come live, and in order.
+  for (let n = 1; n < 53; n++) await ben.send({ text: `Seed ${n}` });
   await post("All sown");
   await page.locator("article b", { hasText: "Ben" }).first().waitFor();
-  await hasTitle("Garden");
+  await isAllRead();
   await takeRendered();
   await post("One more");
-  await hasTitle("Garden");
+  await isAllRead();
   const renders = (await takeRendered()).length;
   console.log(`Renders of rows for one message: ${renders}`);
   assert.equal(renders, 2);
   assert.match(await page.locator("time").first().textContent(), /day, .* \d{4}/);
   assert.ok((await page.locator("time").count()) <= 2); // Midnight may pass.
 
-  // Only what is seen is read, and an own message comes into view.
+  // Exactly what is seen is read, even before it is counted. An own message comes into view.
+  const finishCounts = await delay("count");
+  await post("A glimpse");
+  await isPainted("A glimpse");
   await row("Seed 10").scrollIntoViewIfNeeded();
   for (const text of ["Rain?", "Sun?"]) await post(text);
+  await finishCounts();
   await staysUnread(2);
   await row("Rain?").evaluate((element) => element.scrollIntoView(false));
   await staysUnread(1);
@@ -90,8 +128,17 @@ try {
   await setFocus(false);
   await setHidden(false);
   await staysUnread(2);
+
+  // The mark for that message does not cover one that comes meanwhile.
+  const finishMarks = await delay("markRead");
   await setFocus(true);
-  await hasTitle("Garden");
+  await page.waitForFunction(() => globalThis.delayed.calls.length > 0);
+  await setFocus(false);
+  await post("Gone again?");
+  await finishMarks();
+  assert.equal(await page.evaluate(() => globalThis.room.unread()), 1);
+  await setFocus(true);
+  await isAllRead();
 
   await click("Delete");
   await page.screenshot({ path: "chat.png" });
@@ -113,18 +160,17 @@ try {
 
   // A hot update keeps the draft, unless it changes an option or a schema.
   await field("Message").fill("A draft");
-  await edit("src/App.tsx", "+ Create or join", "+ New");
+  edit("src/App.tsx", "const [chosen", "globalThis.node = node; $&"); // Both at once, as the watcher drops a change that follows within 50 ms.
+  edit("src/App.tsx", "+ Create or join", "+ New");
   await page.getByText("+ New").waitFor();
   await post("Hot");
   assert.equal(await field("Message").inputValue(), "A draft");
   const joinWithSchema = () => page.evaluate(() => void globalThis.node.then((node) => node.remembered({ schema: { state: { "~standard": { validate: (value) => ({ value }) } } } })));
-  await edit("src/App.tsx", "const [chosen", "globalThis.node = node; $&");
-  await page.waitForFunction(() => globalThis.node);
   await Promise.all([page.waitForEvent("load"), joinWithSchema()]);
   await row("Hot").waitFor();
-  await edit("src/model.ts", "z.object({", "$& mood: z.string().optional(),");
+  edit("src/model.ts", "z.object({", "$& mood: z.string().optional(),");
   await page.waitForFunction(() => globalThis.rendered?.some(({ data }) => data.mood === "glad"));
-  await edit("src/App.tsx", "node, OPTIONS", "node, { ...OPTIONS, me: { away: true } }");
+  edit("src/App.tsx", "node, OPTIONS", "node, { ...OPTIONS, me: { away: true } }");
   await page.waitForFunction(() => globalThis.room?.me.away);
 
   // Catching up shows few of the posts that pass by.
@@ -142,5 +188,5 @@ try {
   assert.deepEqual(browser.errors, []);
 } finally {
   await Promise.all([browser.close(), server.close()]);
-  for (const [file, code] of originals) await writeFile(file, code);
+  for (const [file, code] of originals) writeFileSync(file, code);
 }

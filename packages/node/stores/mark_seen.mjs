@@ -1,4 +1,5 @@
 /** Moves a read mark to the newest row that is on the screen. */
+import { ON_INVALID } from "../inside.mjs";
 import { warn, warnOnce } from "../warnings.mjs";
 import { patiently } from "./core.mjs";
 import { isKept } from "./messages.mjs";
@@ -19,25 +20,31 @@ export function markSeen(list, room, messages, mark = "", filters = {}) {
   const { signal } = stopping;
   let newestSeen = -1;
 
+  // What was seen is marked even after a stop, so this takes no signal.
+  const isAllRead = async () => (await room.unread(mark, filters)) === 0;
+
   async function move() {
+    if (await isAllRead()) return;
     if (newestSeen >= 0) await room.markRead(mark, { ...whose, upTo: ids[newestSeen] });
-    if (newestSeen < ids.length - 1 || (await room.unread(mark, { ...filters, signal })) === 0) return;
+    if (newestSeen < ids.length - 1 || signal.aborted || (await isAllRead())) return;
     // Messages that the schema leaves out have no row, and would keep the badge on.
-    const rest = await room.history({ folded: true, ...filters, unread: mark, limit: 1, signal });
-    if (rest.messages.length === 0 && !signal.aborted) await room.markRead(mark, whose);
+    let upTo = "";
+    const leftOut = { [ON_INVALID]: (/** @type {{ id: string }} */ { id }) => (upTo ||= id) };
+    const rest = await room.history({ folded: true, ...filters, ...leftOut, unread: mark, limit: 1, signal });
+    if (rest.messages.length === 0 && upTo && !signal.aborted) await room.markRead(mark, { ...whose, upTo });
   }
 
   const save = () => patiently(signal, move).catch((error) => signal.aborted || error.kind === "unknown_message" || warn(`messages stay unread: ${error.message}`));
-  const observer = new IntersectionObserver(
-    (changes) => {
-      const seen = changes.filter((row) => row.intersectionRatio >= SEEN_RATIO || row.intersectionRect.height >= SEEN_PX);
-      const newest = Math.max(...seen.map(({ target }) => ids.indexOf(target.getAttribute("data-message-id") ?? "")));
-      if (!isWatched() || newest <= newestSeen) return;
-      newestSeen = newest;
-      void save();
-    },
-    { threshold: THRESHOLDS },
-  );
+  const observer = new IntersectionObserver(see, { threshold: THRESHOLDS });
+
+  /** @param {IntersectionObserverEntry[]} changes */
+  function see(changes) {
+    const seen = changes.filter((row) => row.intersectionRatio >= SEEN_RATIO || row.intersectionRect.height >= SEEN_PX);
+    const newest = Math.max(...seen.map(({ target }) => ids.indexOf(target.getAttribute("data-message-id") ?? "")));
+    if (!isWatched() || newest <= newestSeen) return;
+    newestSeen = newest;
+    void save();
+  }
 
   function look() {
     observer.disconnect();
@@ -51,6 +58,7 @@ export function markSeen(list, room, messages, mark = "", filters = {}) {
   document.addEventListener("visibilitychange", look, { signal });
   window.addEventListener("focus", look, { signal });
   return () => {
+    see(observer.takeRecords());
     stopping.abort();
     observer.disconnect();
   };
