@@ -158,6 +158,17 @@ try {
   for (const name of ["Choir", "Leave", "Yes"]) await click(name);
   await page.getByRole("button", { name: "Choir" }).waitFor({ state: "detached" });
 
+  // A message is marked until another device has it, also after a reload.
+  const unsent = [row("On the train").getByText("not sent yet"), page.getByText("Some changes are only on this device")];
+  await adaNode.setOffline(true);
+  await type("Message", "On the train");
+  await unsent[0].waitFor();
+  await page.reload();
+  for (const mark of unsent) await mark.waitFor();
+  await page.screenshot({ path: "unsent.png" });
+  await adaNode.setOffline(false);
+  for (const mark of unsent) await mark.waitFor({ state: "detached" });
+
   // A hot update keeps the draft, unless it changes an option or a schema.
   await field("Message").fill("A draft");
   edit("src/App.tsx", "const [chosen", "globalThis.node = node; $&"); // Both at once, as the watcher drops a change that follows within 50 ms.
@@ -185,6 +196,18 @@ try {
   const rows = new Set(await takeRendered()).size;
   console.log(`Rows while catching up on 2,000 posts: ${rows}, in ${Date.now() - began} ms`);
   assert.ok(rows < 500);
+
+  // Leaving warns of unsent changes before, and shows its note afterwards.
+  await adaNode.setOffline(true);
+  await type("Message", "Goodbye");
+  await row("Goodbye").waitFor();
+  await click("Leave");
+  await page.getByRole("dialog").getByText("Some changes are only on this device").waitFor();
+  await click("Yes");
+  await says(/^Leaving Garden: .*some may be lost/);
+  await page.screenshot({ path: "left.png" });
+  await click("Dismiss");
+  await page.getByRole("alert").waitFor({ state: "detached" });
   assert.deepEqual(browser.errors, []);
 } finally {
   await Promise.all([browser.close(), server.close()]);

@@ -1,15 +1,18 @@
-/** Runs in a project of the React template: a third tab becomes Ada's laptop, and is removed again. Pictures go into the project. */
+/** Runs in a project of the React template: a third tab becomes Ada's laptop, and is removed again. Then she moves to a fourth. Pictures go into the project. */
 import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 
 import { createServer } from "vite";
 
 const { startBrowser } = await import(process.argv[2]);
 const browser = await startBrowser();
 const server = await createServer({ mode: "test", logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
+const PICTURE = Buffer.from("R0lGODlhAQABAIAAAP8AAAAAACwAAAAAAQABAAACAkQBADs=", "base64");
 const errors = [];
 const field = (page, label) => page.getByLabel(label, { exact: true });
 const type = (page, label, text) => field(page, label).fill(text).then(() => field(page, label).press("Enter"));
 const click = (page, name) => page.getByRole("button", { name }).first().click();
+const confirm = (page, name) => click(page, name).then(() => click(page, "Yes"));
 const sees = (page, text) => page.getByText(text).first().waitFor();
 
 async function open(profile) {
@@ -30,9 +33,18 @@ try {
   await type(ben, "Your name", "Ben");
 
   await click(ada, "Devices");
-  await click(ada, "Create an account");
+  await type(ada, "Name of this device", "Desktop");
   const secret = await field(ada, "Your recovery secret").textContent();
+  await ada.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  await click(ada, "Copy");
+  await sees(ada, "Copied");
+  assert.equal(await ada.evaluate(() => navigator.clipboard.readText()), secret);
+
+  // A reload asks first, on any page, until the secret is confirmed.
   await click(ada, "Garden");
+  const asked = ada.waitForEvent("dialog").then((dialog) => dialog.dismiss().then(() => dialog.type()));
+  await ada.evaluate(() => void setTimeout(() => location.reload()));
+  assert.equal(await asked, "beforeunload");
   await click(ada, "Devices");
   await type(ada, "Type the secret back", secret.slice(0, -1));
   await ada.getByRole("alert").waitFor();
@@ -41,9 +53,13 @@ try {
   await type(ada, "Name of the new device", "Laptop");
 
   const link = await field(ada, "Link").inputValue();
-  await click(laptop, "Devices");
+  ada.on("dialog", (dialog) => errors.push(dialog.type()) && dialog.accept());
+  await ada.reload();
+
+  // A link that is pasted as an invitation leads to the page for devices, which still asks.
+  await type(laptop, "Paste an invitation", link);
   for (const answer of ["Cancel", "Yes"]) {
-    await type(laptop, "Paste a link or your secret", link);
+    await click(laptop, /^Join$/);
     await click(laptop, answer);
   }
   await click(laptop, "Garden");
@@ -53,16 +69,53 @@ try {
 
   // A new group follows the other way, and nobody is asked for the name again.
   await click(laptop, "Create or join");
+  await type(laptop, "Paste an invitation", secret);
+  await sees(laptop, "but this device has one");
   await type(laptop, "Name of a new group", "Choir");
   await click(ada, "Choir");
   await ada.getByRole("heading", { name: "Choir Ada" }).waitFor();
 
   await click(ada, "Devices");
-  await click(ada, "Remove");
-  await click(ada, "Yes");
+  await confirm(ada, "Remove");
   await sees(ada, "It has your key of Choir,");
   await click(laptop, "Garden");
   await sees(laptop, "You are not in this group (removed)");
+  await Promise.all([laptop.close(), ben.close()]);
+
+  // A move does not finish while the old device has something newer.
+  const fresh = await open("fresh");
+  await type(ada, "Name of the new device", "New one");
+  await type(fresh, "Paste an invitation", await field(ada, "Link").inputValue());
+  await confirm(fresh, /^Join$/);
+  await fresh.locator("li", { hasText: /^Desktop active/ }).waitFor();
+  await fresh.locator("li", { hasText: /^This device active/ }).waitFor();
+  await type(fresh, "Your secret, to link, move or remove", secret);
+  await confirm(fresh, "Move from it");
+  await sees(fresh, "Finish the move under Devices");
+  await fresh.screenshot({ path: "move.png" });
+  await click(ada, "Choir");
+  await field(ada, "Picture").setInputFiles({ name: "rose.gif", mimeType: "image/gif", buffer: PICTURE });
+  await ada.getByAltText("rose.gif").waitFor();
+  await click(ada, "Devices");
+  await confirm(ada, "Finish the move to New one");
+  await sees(ada, "You have written here since");
+  await ada.screenshot({ path: "finish.png" });
+
+  // After a second fetch it does, and the picture that only the old device had has come along.
+  const [adaNode, freshNode] = await Promise.all(["ada", "fresh"].map(server.config.plugins.find(({ name }) => name === "kukuri").api.node));
+  await click(fresh, "Dismiss");
+  await confirm(fresh, "Move from it");
+  await sees(fresh, "Finish the move under Devices");
+  const moved = await freshNode.account.settings.get(`moved/${adaNode.id}`);
+  for await (const [entry] of adaNode.account.settings.watch({ prefix: "moved/", signal: AbortSignal.timeout(60_000) })) if (isDeepStrictEqual(entry.value, moved)) break;
+  await ada.reload(); // The page may hear of the setting later than this script.
+  await confirm(ada, "Finish the move to New one");
+  await field(ada, "Name of this device").waitFor();
+  await sees(ada, "You have moved");
+  assert.deepEqual(await adaNode.remembered(), []);
+  await adaNode.setOffline(true);
+  await click(fresh, "Choir");
+  await fresh.getByAltText("rose.gif").evaluate((image) => image.decode());
   assert.deepEqual(errors, []);
 } finally {
   await Promise.all([browser.close(), server.close()]);

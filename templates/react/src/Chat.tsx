@@ -1,19 +1,20 @@
 import { type Kukuri, userMessage } from "kukuri-sidecar/page";
 import { Button, Form, useAccount, useAction, useMarkRead, useMessages } from "kukuri-sidecar/react";
-import { useName, usePeople, useRoom, useUnread } from "kukuri-sidecar/react";
+import { useName, usePeople, useRoom, useSync, useUnread } from "kukuri-sidecar/react";
 import { useRef, useState } from "react";
 
 import { Copy } from "./Copy";
 import { Message } from "./Message";
-import { type Group, MAX_PICTURE_MB } from "./model";
+import { type Group, leave, MAX_PICTURE_MB, type Tell } from "./model";
 
 type Props = { node: Promise<Kukuri>; room: Group };
 
-export function Chat({ node, room }: Props) {
+export function Chat({ node, room, tell }: Props & { tell: Tell }) {
   const { name, role } = useRoom(room).data ?? room;
   const { data: messages, error, hasOlder, loadOlder } = useMessages(room, { folded: true });
   const people = usePeople(room).data;
   const unread = useUnread(room).data;
+  const unsent = useSync(room).data?.unsent ? " Some changes are only on this device." : ""; // Edits count too.
   const list = useMarkRead(room, messages);
   const scroller = useRef<HTMLElement>(null);
   const [invitation, setInvitation] = useState("");
@@ -22,8 +23,9 @@ export function Chat({ node, room }: Props) {
     <title>{unread > 0 ? `(${unread}) ${name}` : `${name}`}</title>
     <header>
       <h2>{name} <small>{people.map((one) => one.name ?? "Somebody").join(", ")}</small></h2>
+      <small>{unsent}</small>
       {role && role !== "member" && <Button action={() => room.invite().then(setInvitation)}>Invite</Button>}
-      <Button ask={`Leave, and delete the group from this device?${warning}`} action={() => room.leave()}>Leave</Button>
+      <Button ask={`Leave, and delete your copy?${unsent}${warning}`} action={() => leave(room, tell)}>Leave</Button>
     </header>
     {invitation && <aside>
       <span>This invitation admits one person.</span>

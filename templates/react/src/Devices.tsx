@@ -1,25 +1,27 @@
 import { type Kukuri, userMessage } from "kukuri-sidecar/page";
 import { Button, Form, useAccount, useName } from "kukuri-sidecar/react";
-import { useState } from "react";
+import { useEffect, useState } from "react";
 
-import { Copy } from "./Copy";
-import type { Group } from "./model";
+import { Copy, CopyButton } from "./Copy";
+import type { Group, Tell } from "./model";
+import { FinishMove, MoveHere } from "./Move";
 
+type Props = { node: Promise<Kukuri>; room?: Group; pasted: string; tell: Tell; hidden: boolean };
 const JOIN = "Is this from a device of your own? Its owner can act as you in every group that you join from now on.";
 const REMOVE = "Remove this device from all your groups, for good?";
 const LEAVE = "Leave the account? This device keeps its groups.";
 
 /** With an account, groups follow the user to each device. A new account takes the user's name from `room`. */
-export function Devices({ node, room, hidden }: { node: Promise<Kukuri>; room?: Group; hidden: boolean }) {
+export function Devices({ node, room, pasted, tell, hidden }: Props) {
   const { data: info, error, ...account } = useAccount(node);
   const name = useName(room, room?.person).data;
   const [secret, setSecret] = useState("");
   const [link, setLink] = useState("");
-  const [warning, warn] = useState<string | null>(null);
+  useEffect(() => void (window.onbeforeunload = secret ? (event) => event.preventDefault() : null), [secret]);
 
-  async function create() {
-    setSecret(await account.create());
-    if (name) await account.setName(name).catch((failure) => warn(userMessage(failure)));
+  async function create(device: string) {
+    setSecret(await account.create({ name: device }));
+    if (name) await account.setName(name).catch((failure) => tell(userMessage(failure)));
   }
 
   async function unlock(text: string) {
@@ -33,7 +35,7 @@ export function Devices({ node, room, hidden }: { node: Promise<Kukuri>; room?: 
     const nameOf = (id: string) => info?.rooms.find((group) => group.id === id)?.name ?? id.slice(0, 8);
     const names = (ids: string[]) => ids.map(nameOf).join(", ");
     setLink("");
-    warn([
+    tell([
       exposed.length > 0 && `It has your key of ${names(exposed)}, so a thief could return there.`,
       incomplete.length > 0 && `It may hold messages or files of ${names(incomplete)} that this device lacks.`,
       pending.length > 0 && `Stay online: nobody has heard of this yet in ${names(pending)}.`,
@@ -48,15 +50,17 @@ export function Devices({ node, room, hidden }: { node: Promise<Kukuri>; room?: 
     <title>Your devices</title>
     <h2>Your devices</h2>
     {secret && <>
-      <p>Save this secret in a password manager, as it is shown only now.</p>
-      <p>You need it to link and remove devices. It is not a backup.</p>
+      <p>Save this secret in a password manager. It is gone once you reload or close this window.</p>
+      <p>You need it to link, move and remove devices. It is not a backup.</p>
       <output aria-label="Your recovery secret">{secret}</output>
+      <CopyButton text={secret} />
       <Form label="Type the secret back" button="Check" onSave={unlock} />
     </>}
     {!secret && !standing && <>
       <p>With an account, your groups follow you to each of your devices.</p>
-      <Button className="primary" action={create}>Create an account</Button>
-      <Form label="Paste a link or your secret" button="Join" ask={JOIN} onSave={account.join} />
+      {pasted ? <p>What you have pasted adds this device to an account.</p>
+        : <Form label="Name of this device" button="Create an account" onSave={create} />}
+      <Form label="Paste a link or your secret" button="Join" initial={pasted} ask={JOIN} onSave={account.join} />
     </>}
     {!secret && standing && <>
       {standing === "waiting" && <p>Waiting for your other device…</p>}
@@ -68,6 +72,8 @@ export function Devices({ node, room, hidden }: { node: Promise<Kukuri>; room?: 
           <small>{standing}{linkedMs && `, linked on ${new Date(linkedMs).toLocaleDateString()}`}</small>
         </span>
         {unlocked && standing === "held" && <Button action={() => account.release(id)}>Release</Button>}
+        {own && <FinishMove node={node} id={id} tell={tell} />}
+        {unlocked && !own && ["active", "held"].includes(standing) && <MoveHere node={node} id={id} tell={tell} />}
         {unlocked && !own && standing !== "removed" && <Button ask={REMOVE} action={() => remove(id)}>Remove</Button>}
       </li>)}</ul>
       {unlocked && <Form label="Name of the new device" button="Link a device"
@@ -75,9 +81,8 @@ export function Devices({ node, room, hidden }: { node: Promise<Kukuri>; room?: 
       {unlocked && link && <p>Paste this under Devices on one other device.</p>}
       {unlocked && link && <Copy label="Link" text={link} profile="laptop" />}
       {!unlocked && standing !== "removed" &&
-        <Form label="Your secret, to link or remove" button="Unlock" onSave={unlock} />}
-      <Button ask={LEAVE} action={async () => warn((await account.leave()).note)}>Leave the account</Button>
+        <Form label="Your secret, to link, move or remove" button="Unlock" onSave={unlock} />}
+      <Button ask={LEAVE} action={async () => tell((await account.leave()).note)}>Leave the account</Button>
     </>}
-    {warning && <p role="alert">{warning}</p>}
   </main>;
 }

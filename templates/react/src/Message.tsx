@@ -10,7 +10,7 @@ const hourOf = new Intl.DateTimeFormat([], { timeStyle: "short" }).format;
 
 // An unchanged message stays the same object, so with `memo` a new one renders only its own row.
 export const Message = memo(function Message({ room, message, lastTime }: Props) {
-  const { id, data: { text, file }, person, time, edited, reactions } = message;
+  const { id, data: { text, file }, person, time, edited, reactions, delivery } = message;
   const author = useName(room, person).data ?? "Somebody";
   const { data: url, error } = useFileUrl(room, file);
   const [isEditing, setEditing] = useState(false);
@@ -18,8 +18,8 @@ export const Message = memo(function Message({ room, message, lastTime }: Props)
   const save = (text: string) => room.edit(id, { text }).then(() => setEditing(false));
   return <>
     {(!lastTime || dayOf(lastTime) !== dayOf(time)) && <time>{dayOf(time)}</time>}
-    <article className={isMine ? "mine" : undefined} data-message-id={id}>
-      <small><b>{author}</b> {hourOf(time)}{edited && " · edited"}</small>
+    <article className={isMine ? "mine" : undefined} data-message-id={id} data-delivery={delivery}>
+      <small><b>{author}</b> {hourOf(time)}{edited && " · edited"}{delivery === "queued" && " · not sent yet"}</small>
       {file && (url ? <img src={url} alt={file.name} /> : <p>{error ? userMessage(error) : "Fetching a picture…"}</p>)}
       {isEditing ? <Form label="New text" button="Save" initial={text} onSave={save} /> : text && <p>{text}</p>}
       <div>

@@ -1,4 +1,4 @@
-import type { Room } from "kukuri-sidecar/page";
+import { type Room, userMessage } from "kukuri-sidecar/page";
 import { z } from "zod";
 
 export const MAX_PICTURE_MB = 20;
@@ -11,3 +11,10 @@ const post = z.object({ text: z.string().optional(), file: file.optional() });
 export const OPTIONS = { names: true, freeFiles: true, invitationOnly: true, schema: { messages: post } };
 export type Post = z.infer<typeof post>;
 export type Group = Room<Post>;
+export type Tell = (note: string | null) => void;
+
+/** The group is off the screen before leaving has ended, so the outcome goes to `tell`. */
+export async function leave(room: Group, tell: Tell) {
+  const note = await room.leave().then(() => room.note, userMessage);
+  if (note) tell(`Leaving ${room.name}: ${note}`);
+}

@@ -1,0 +1,42 @@
+import type { Kukuri, Room } from "kukuri-sidecar/page";
+import { Button, useAccount, useSettings } from "kukuri-sidecar/react";
+import { useState } from "react";
+
+import { leave, type Tell } from "./model";
+
+type Props = { node: Promise<Kukuri>; id: string; tell: Tell };
+const FETCH = "Fetch everything from that device? Stop using it, and keep both online.";
+const FINISH = "Delete the moved groups from this device, and leave the account?";
+const lastPost = async (room: Room, id: string) => (await room.history({ from: [id], limit: 1 })).messages[0]?.id ?? "";
+
+/** The first step, on the new computer. A setting tells the old one, `id`, how far each group has arrived. */
+export function MoveHere({ node, id, tell }: Props) {
+  const [progress, setProgress] = useState("");
+  async function move() {
+    setProgress("Fetching…");
+    const { account } = await node;
+    const first = await account.fetch(id, { onProgress: (now) => setProgress(`${now.roomsDone} of ${now.rooms}…`) });
+    const rooms = (await (await node).remembered()).filter((room) => first.fetched.includes(room.id));
+    const posts = await Promise.all(rooms.map(async (room) => [room.id, await lastPost(room, id)]));
+    const note = first.note ?? (await account.fetch(id)).note; // This gets the pictures of posts that came meanwhile.
+    if (note) return tell(`The move is incomplete, so keep the old device: ${note}.`);
+    await account.settings.set(`moved/${id}`, Object.fromEntries(posts));
+    tell("Your account's groups are here. Finish the move under Devices on the old device.");
+  }
+  const action = () => move().finally(() => setProgress(""));
+  return <Button ask={FETCH} disabled={Boolean(progress)} action={action}>{progress || "Move from it"}</Button>;
+}
+
+/** The second step, on the old computer. Leaving erases a group, so nothing may have been posted since the first. */
+export function FinishMove({ node, id, tell }: Props) {
+  const [moved] = useSettings(node, `moved/${id}`).data;
+  const target = useAccount(node).data?.devices.find((one) => one.id === moved?.author && one.standing === "active");
+  async function finish() {
+    const rooms = (await (await node).remembered()).filter((room) => room.id in moved?.value);
+    const isSame = await Promise.all(rooms.map(async (room) => (await lastPost(room, id)) === moved?.value[room.id]));
+    if (isSame.includes(false)) throw new Error("You have written here since. Repeat the move on the new device.");
+    await Promise.all(rooms.map((room) => leave(room, tell)));
+    tell((await (await node).account.leave()).note ?? "You have moved. Groups that are still listed here have not.");
+  }
+  return target && <Button ask={FINISH} action={finish}>Finish the move to {target.name ?? "your new device"}</Button>;
+}
