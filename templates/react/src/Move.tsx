@@ -32,7 +32,7 @@ export function FinishMove({ node, id, tell }: Props) {
   const [moved] = useSettings(node, `moved/${id}`).data;
   const target = useAccount(node).data?.devices.find((one) => one.id === moved?.author && one.standing === "active");
   async function finish() {
-    const rooms = (await (await node).remembered()).filter((room) => room.id in moved?.value);
+    const rooms = (await (await node).remembered()).filter((room) => moved && room.id in moved.value);
     const isSame = await Promise.all(rooms.map(async (room) => (await lastPost(room, id)) === moved?.value[room.id]));
     if (isSame.includes(false)) throw new Error("You have written here since. Repeat the move on the new device.");
     await Promise.all(rooms.map((room) => leave(room, tell)));
