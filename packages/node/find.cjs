@@ -6,6 +6,7 @@ const NAME = "kukuri-sidecar";
 const PROGRAM = POSIX ? NAME : `${NAME}.exe`;
 const PLATFORM_PACKAGE = `${NAME}-${process.platform}-${process.arch}`;
 const FROZEN = Buffer.from("MEI\x0c\x0b\x0a\x0b\x0e"); // PyInstaller writes this marker into every executable
+const NOT_EXECUTABLE = "is not executable: restore its execute bit with chmod +x, or move it off a disk that is mounted noexec";
 const ADVICE = `With a clone of the repository beside your project, run:
   make -C ../kukuri-sidecar packages
   npm install ../kukuri-sidecar/dist/packages/kukuri-sidecar-*.tgz
@@ -20,7 +21,7 @@ function findSidecar(binary, env = process.env) {
   ]) {
     if (!path) tried.add(`${what}: not set`);
     else if (isProgram(unpacked(path))) return unpacked(path);
-    else throw new Error(`${what}: no program at ${unpacked(path)}`);
+    else throw new Error(`${what}: ${whyNot(unpacked(path))}`);
   }
   const entry = entryScript();
   const found =
@@ -30,7 +31,8 @@ function findSidecar(binary, env = process.env) {
     inPackage(entry, tried) ??
     onPath(env, tried);
   if (found) return found;
-  throw new Error(`${NAME} not found for ${process.platform} ${process.arch}.\n  ${[...tried].join("\n  ")}\n${ADVICE}`);
+  const unusable = [...tried].find((line) => line.endsWith(NOT_EXECUTABLE));
+  throw new Error(unusable ?? `${NAME} not found for ${process.platform} ${process.arch}.\n  ${[...tried].join("\n  ")}\n${ADVICE}`);
 }
 
 /** Returns the real path of the application's main script, if there is one. */
@@ -52,7 +54,7 @@ function inApplication(entry, tried) {
   for (const folder of folders) {
     const path = unpacked(join(folder, PROGRAM));
     if (isProgram(path)) return path;
-    tried.add(`bundled with the app: no program at ${path}`);
+    tried.add(`bundled with the app: ${whyNot(path)}`);
   }
 }
 
@@ -64,7 +66,7 @@ function inPackage(script, tried) {
     const main = resolveFrom(importer, PLATFORM_PACKAGE);
     if (main && isProgram(unpacked(main))) return unpacked(main);
     const misses = main
-      ? [`no program at ${unpacked(main)}`]
+      ? [whyNot(unpacked(main))]
       : runtime.Module.createRequire(importer).resolve.paths(PLATFORM_PACKAGE).map((folder) => `not in ${folder}`);
     for (const miss of misses) tried.add(`npm package ${PLATFORM_PACKAGE}: ${miss}`);
   }
@@ -74,7 +76,11 @@ function onPath(env, tried) {
   const { delimiter, join } = runtime.path;
   const folders = env.PATH ?? env.Path ?? ""; // a copy of Windows' environment is case-sensitive
   for (const folder of folders.split(delimiter).filter(Boolean)) {
-    if (isFrozen(join(folder, PROGRAM))) return join(folder, PROGRAM);
+    const path = join(folder, PROGRAM);
+    if (isFrozen(path)) {
+      if (isProgram(path)) return path;
+      tried.add(`PATH: ${whyNot(path)}`);
+    }
     // npm's launcher is never run, but its location leads to a globally installed package.
     const launcher = join(folder, NAME);
     const found = isProgram(launcher) && inPackage(runtime.fs.realpathSync(launcher), tried);
@@ -99,10 +105,13 @@ function unpacked(path) {
   return process.versions.electron ? path.replace(/\.asar(\.unpacked)*(?=[\\/])/, ".asar.unpacked") : path;
 }
 
-function isProgram(path) {
+const isProgram = (path) => isFile(path, POSIX);
+const whyNot = (path) => (isFile(path) ? `${path} ${NOT_EXECUTABLE}` : `no program at ${path}`);
+
+function isFile(path, mustExecute = false) {
   const { accessSync, constants, statSync } = runtime.fs;
   try {
-    accessSync(path, POSIX ? constants.X_OK : constants.F_OK);
+    accessSync(path, mustExecute ? constants.X_OK : constants.F_OK);
     return statSync(path).isFile();
   } catch {
     return false;
@@ -112,7 +121,7 @@ function isProgram(path) {
 /** Tells the program from the launchers of npm and pip, which have the same name. */
 function isFrozen(path) {
   try {
-    return isProgram(path) && runtime.fs.readFileSync(path).lastIndexOf(FROZEN) !== -1;
+    return isFile(path) && runtime.fs.readFileSync(path).lastIndexOf(FROZEN) !== -1;
   } catch {
     return false; // the file is not readable
   }

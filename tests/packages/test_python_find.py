@@ -8,6 +8,7 @@ import zipapp
 from pathlib import Path
 
 import pytest
+from kukuri_client import Sidecar
 from kukuri_client.find import FROZEN, PROGRAM
 
 from peers.sidecar import ROOT, command
@@ -28,6 +29,14 @@ def output(*line: str | Path, **env: str) -> str:
         line, env={**os.environ, "KUKURI_SIDECAR_BIN": "", **env}, capture_output=True, text=True
     )
     return (done.stderr if done.returncode else done.stdout).strip()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no execute bit")
+def test_a_lost_execute_bit_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    put(tmp_path / PROGRAM).chmod(0o644)
+    monkeypatch.setenv("KUKURI_SIDECAR_BIN", str(tmp_path / PROGRAM))
+    with pytest.raises(PermissionError, match=f"{PROGRAM} is not executable: .* chmod"):
+        Sidecar()
 
 
 @pytest.mark.parametrize("name", ["app.py", "app.pyz"])

@@ -24,6 +24,8 @@ const WAITING_LINES: usize = 64;
 const LAST_WORDS: usize = 8192;
 /// Each step of an end: `shutdown` and end of stdin, SIGTERM, SIGKILL to the group.
 const STEP: Duration = Duration::from_secs(2);
+const NOT_EXECUTABLE: &str = "it is not executable: restore its execute bit with chmod +x, or move it off a \
+                              disk that is mounted noexec";
 
 type Answer = Result<Box<RawValue>>;
 /// Runs while the answer is read, before any later line.
@@ -90,7 +92,9 @@ impl Process {
             .wrap(process_wrap::tokio::CreationFlags(windows::Win32::System::Threading::CREATE_NO_WINDOW))
             .wrap(process_wrap::tokio::JobObject);
         let mut child = command.spawn().map_err(|error| {
-            Error::new("sidecar_missing", format!("cannot start {}: {error}", program.display()))
+            let is_denied = cfg!(unix) && error.kind() == std::io::ErrorKind::PermissionDenied;
+            let cause = if is_denied { NOT_EXECUTABLE.into() } else { error.to_string() };
+            Error::new("sidecar_missing", format!("cannot start {}: {cause}", program.display()))
         })?;
 
         let (stdin, stdout, stderr) = (child.stdin().take(), child.stdout().take(), child.stderr().take());

@@ -125,6 +125,17 @@ async fn is_held_back(from: &tauri::App<MockRuntime>, to: &tauri::App<MockRuntim
 }
 
 #[test]
+#[cfg(unix)]
+fn a_lost_execute_bit_is_named() {
+    let program = profile("not-executable");
+    std::fs::write(&program, "#!/bin/sh\n").unwrap();
+    let app = app(Options { program: Some(program.clone()), ephemeral: true, ..Options::default() });
+    let error = block_on(app.kukuri().call::<Value>("ping", json!({}))).unwrap_err();
+    assert!(error.message.contains("chmod +x"), "{error}");
+    std::fs::remove_file(program).unwrap();
+}
+
+#[test]
 fn a_reader_that_pauses_holds_senders_back_and_loses_nothing_in_a_reload_or_restart() {
     let (from, to) = (ephemeral(), ephemeral());
     block_on(async {

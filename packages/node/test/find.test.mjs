@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
@@ -39,6 +39,20 @@ test("a named program that is missing is an error, not a reason to search on", (
     /BIN: no program at \/nowhere\/x/,
   );
   assert.throws(() => findSidecar(folder, {}), /no program at/);
+});
+
+test("a program that has lost its execute bit is not called missing", { skip: process.platform === "win32" && "Windows has no execute bit" }, (t) => {
+  const [{ folder, path }, good] = [program(t), program(t)];
+  chmodSync(path, 0o644);
+  const namesCause = (error) => error.message.includes(`${path} is not executable`) && !/not found|no program/.test(error.message);
+  assert.throws(() => findSidecar(path, {}), namesCause);
+  assert.throws(() => findSidecar(undefined, { PATH: folder }), namesCause);
+  assert.equal(findSidecar(undefined, { PATH: [folder, good.folder].join(delimiter) }), good.path);
+
+  cpSync(path, join(good.folder, "sidecar", name));
+  process.resourcesPath = good.folder;
+  t.after(() => delete process.resourcesPath);
+  assert.throws(() => findSidecar(undefined, {}), /^Error: bundled with the app: .* chmod \+x/);
 });
 
 test("when nothing is found the error lists every place and says what to install", () => {

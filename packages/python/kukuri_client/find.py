@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import subprocess
 import sys
@@ -14,6 +15,9 @@ from kukuri_client.source_install import source_command
 PROGRAM = "kukuri-sidecar.exe" if sys.platform == "win32" else "kukuri-sidecar"
 BUNDLED = Path(__file__).parent / "sidecar" / PROGRAM
 FROZEN = b"MEI\x0c\x0b\x0a\x0b\x0e"  # PyInstaller's mark at the end of what it makes
+NOT_EXECUTABLE = (
+    "is not executable: restore its execute bit with chmod +x, or move it off a disk that is mounted noexec"
+)
 ADVICE = (
     "With a clone of the repository in ../kukuri-sidecar, run:\n"
     "  make -C ../kukuri-sidecar packages\n"
@@ -49,6 +53,12 @@ def find_sidecar() -> str:
             searched.append(f"PATH: {path} is not executable, or is a launcher and not the program itself")
     places = "".join(f"  {line}\n" for line in dict.fromkeys(searched))
     raise FileNotFoundError(f"kukuri-sidecar not found.\n{places}{ADVICE}")
+
+
+def require_executable(program: str) -> None:
+    """Name the cause, where the system would only say "Permission denied". A bare name is left to $PATH."""
+    if os.path.dirname(program) and os.path.isfile(program) and not os.access(program, os.X_OK):
+        raise PermissionError(errno.EACCES, f"{program} {NOT_EXECUTABLE}")
 
 
 def _candidates() -> Iterator[tuple[str, Path]]:
@@ -96,6 +106,8 @@ def main() -> None:
     """Become the program of this package, with our arguments. Another one might be this very command."""
     if not BUNDLED.is_file():
         sys.exit(f"kukuri-sidecar: no program at {BUNDLED}\n{ADVICE}")
+    if not os.access(BUNDLED, os.X_OK):
+        sys.exit(f"kukuri-sidecar: {BUNDLED} {NOT_EXECUTABLE}")
     command = [str(BUNDLED), *sys.argv[1:]]
     if sys.platform == "win32":
         sys.exit(subprocess.call(command))

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Union
 
-from kukuri_client.find import find_sidecar
+from kukuri_client.find import find_sidecar, require_executable
 
 if TYPE_CHECKING:
     from kukuri_client.logs import Log
@@ -23,7 +23,9 @@ Command = Union[Sequence[str], "os.PathLike[str]"]
 def arguments(command: Command | None) -> list[str]:
     """Return the argument list for a path, a whole command, or by default the program that is found."""
     command = command or find_sidecar()
-    return [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
+    line = [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
+    require_executable(line[0])
+    return line
 
 
 def options(env: dict[str, str] | None, log: Log | None) -> dict[str, Any]:
