@@ -122,7 +122,7 @@ export interface Provider {
 }
 
 export interface KeepOptions extends SpawnOptions {
-  /** It died, or could not be started again: why, and when the next try is. */
+  /** It died, or could not be started again: why, and when the next try is. After `profile_locked` there is none, and `pauseMs` is Infinity. */
   onDown?: (reason: Error, pauseMs: number) => void;
   /** Default 1000; doubled up to 30000 until one has lived for a minute. */
   firstPauseMs?: number;
@@ -185,6 +185,8 @@ export interface OpenOptions extends KeepOptions {
   dataDir?: string;
   /** Use no profile. This is the default with `network`. */
   ephemeral?: boolean;
+  /** Seals the profile's keys. It is 32 random bytes as 64 hex digits, from the system's keychain. An empty value, even `undefined`, is an error. */
+  storageKey?: string;
   config?: Config;
   /** Stay in this test network. */
   network?: Pick<TestNetwork, "config">;
@@ -204,7 +206,7 @@ export interface Kukuri extends Rooms, Pick<KeptSidecar, "call"> {
  */
 export declare const Kukuri: {
   open(options: OpenOptions): Promise<Kukuri>;
-  /** Makes the profile of `app`, or one in `dataDir`, from a backup. Call it before `open`: it never replaces a profile. */
+  /** Makes the profile of `app`, or one in `dataDir`, from a backup. Call it before `open`: it never replaces a profile. `storageKey` seals it at once. */
   restore(path: string, options: Partial<OpenOptions> & { password?: string; newDevice?: boolean }): Promise<{ warnings: string[] }>;
 };
 

@@ -23,6 +23,7 @@ class KeptSidecar {
   #offset = 0; // is added to the subscription numbers of the latest process
   #feeds = new Set();
   #subscribed = Promise.resolve(); // resolves when every subscription so far has been answered
+  #failure = null; // why no process is started any more
   #end = new AbortController();
   /** For the bridge: the process's state as the Tauri plugin words it, and the functions to call when it changes. */
   state = { phase: "starting" };
@@ -93,7 +94,7 @@ class KeptSidecar {
       () => {}, // close() ends the feeds
     );
     this.#subscribed = this.#subscribed.then(() => followed);
-    if (this.#end.signal.aborted) feed.end(null);
+    if (this.#end.signal.aborted || this.#failure) feed.end(this.#failure);
     return events;
   }
 
@@ -153,8 +154,19 @@ class KeptSidecar {
           (error) => error,
         );
         if (signal.aborted) return;
+        if (reason?.kind === "profile_locked") return this.#giveUp(reason);
       }
     }
+  }
+
+  /** Every further process would get the same key, and fail in the same way. */
+  #giveUp(error) {
+    const { kind, message, retryable, details } = error;
+    this.#failure = error;
+    this.#ready.reject(error);
+    this.#enter({ phase: "failed", reason: { kind, message, retryable, details } });
+    for (const feed of this.#feeds) feed.end(error);
+    this.#onDown?.(error, Infinity);
   }
 }
 

@@ -5,7 +5,7 @@ const { KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
 const { Sidecar } = require("./sidecar.cjs");
 
-const OPTIONS = ["app", "network", "dataDir", "ephemeral", "config", ...KEEP_OPTIONS];
+const OPTIONS = ["app", "network", "dataDir", "ephemeral", "config", "storageKey", ...KEEP_OPTIONS];
 const NAME = "rooms";
 const KEY_BYTES = 32;
 const EVENTS_AHEAD = 256; // few, because each may be a large message
@@ -13,10 +13,10 @@ const EVENTS_AHEAD = 256; // few, because each may be a large message
 const Kukuri = {
   async open(given = {}) {
     const known = knownOptions("Kukuri.open", given, OPTIONS);
-    const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, ...options } = known;
+    const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, storageKey: _, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
     const [{ eventFilter, Rooms }, { Streams }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs")]);
-    const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config) };
+    const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config), ...sealing(given) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
     if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
@@ -55,7 +55,7 @@ const Kukuri = {
 
   async restore(path, given = {}) {
     const { app, dataDir, password, newDevice } = knownOptions("Kukuri.restore", given, [...OPTIONS, "password", "newDevice"]);
-    const params = { path: runtime.path.resolve(path), password, app, data_dir: dataDir && runtime.path.resolve(dataDir) };
+    const params = { path: runtime.path.resolve(path), password, app, data_dir: dataDir && runtime.path.resolve(dataDir), ...sealing(given) };
     const sidecar = Sidecar.spawn(Object.fromEntries(SPAWN_OPTIONS.map((name) => [name, given[name]])));
     try {
       return await sidecar.call("profile.restore", { ...params, new_device: newDevice });
@@ -77,6 +77,15 @@ async function keepingSwitch(kept, config, method, params, options) {
     if (error instanceof RpcError) config.offline = before;
     throw error;
   }
+}
+
+/** Even `undefined` is refused, as a keychain that has returned nothing must not lead to a plain profile. */
+function sealing(options) {
+  if (!("storageKey" in options)) return {};
+  const key = options.storageKey;
+  if (!key) throw new TypeError("storageKey is empty: leave it out for a profile that is not sealed");
+  if (typeof key !== "string" || !/^[0-9a-f]{64}$/i.test(key)) throw new TypeError("storageKey must be 32 random bytes, as 64 hex digits");
+  return { storage_key_hex: key.toLowerCase() };
 }
 
 const randomKey = () => Buffer.from(crypto.getRandomValues(new Uint8Array(KEY_BYTES))).toString("hex");

@@ -25,6 +25,7 @@ FORKED = {
     "files",
     "inspector",
     "keep",
+    "keychain",
     "page_guards",
     "provide",
     "requests",

@@ -23,7 +23,7 @@ export interface CallOptions {
   timeoutMs?: number;
 }
 
-export type PluginErrorKind = "closed" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "timeout";
+export type PluginErrorKind = "closed" | "keychain_error" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "timeout";
 
 export declare class KukuriError extends Error {
   readonly kind: ErrorKind | PluginErrorKind;
@@ -65,7 +65,7 @@ export type State =
   | { phase: "running"; pid: number; run: number }
   /** It died, and is started again at `retry_at_ms`. */
   | { phase: "waiting"; reason: Failure; retry_at_ms: number }
-  /** The first start failed; only `start` tries again. */
+  /** The first start failed, or a later one found the profile locked; only `start` tries again. */
   | { phase: "failed"; reason: Failure }
   | { phase: "ended" };
 

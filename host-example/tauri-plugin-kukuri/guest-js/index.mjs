@@ -20,12 +20,19 @@ const client = pageClient(() => (socket ??= socketLink()) ?? tauriLink(invoke));
 
 export const { call, start, states, subscribe } = client;
 
+/** A mere warning would let the app believe that its profile is sealed. */
+function refuseKey(options) {
+  if ("storageKey" in Object(options)) throw new TypeError("a page cannot set storageKey: use tauri_plugin_kukuri::sealed in Rust");
+}
+
 export const Kukuri = {
   open(options) {
+    refuseKey(options);
     checkOptions("Kukuri.open", options, []);
     return client.open();
   },
   restore(path, options = {}) {
+    refuseKey(options);
     checkOptions("Kukuri.restore", options, ["password", "newDevice"]);
     return client.ask("restore", { path, password: options.password, newDevice: options.newDevice });
   },

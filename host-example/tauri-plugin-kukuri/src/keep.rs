@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::{Error, Result};
 use crate::feed::{Feed, Position};
 use crate::process::Process;
+use crate::storage_key::StorageKey;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
@@ -52,7 +53,8 @@ pub enum State {
         reason: Error,
         retry_at_ms: u64,
     },
-    /// The first start failed, for instance as another window has the profile. Only `start` tries again.
+    /// The first start failed, for instance as another window has the profile, or a later one found the profile
+    /// locked. Only `start` tries again.
     Failed {
         reason: Error,
     },
@@ -248,11 +250,11 @@ impl Kukuri {
     }
 
     /// Keep a process alive until `close`. `find` says where the program is, each time anew.
-    pub(crate) async fn run(self, mut find: impl FnMut() -> Result<PathBuf> + Send) {
+    pub(crate) async fn run(self, key: StorageKey, mut find: impl FnMut() -> Result<PathBuf> + Send) {
         let (mut pause, mut ever) = (FIRST_PAUSE, false);
         while self.tell(State::Starting) {
             let begin = Instant::now();
-            let reason = match self.launch(find()).await {
+            let reason = match self.launch(find(), &key).await {
                 Ok(process) => {
                     ever = true;
                     let reason = process.ended().await;
@@ -261,6 +263,11 @@ impl Kukuri {
                 }
                 Err(reason) => reason,
             };
+            if reason.kind == "profile_locked" {
+                // The same key would fail again, so this counts as a failed first start.
+                key.forget().await;
+                ever = false;
+            }
             let start = self.0.start.notified();
             if !ever {
                 if self.tell(State::Failed { reason }) {
@@ -279,10 +286,14 @@ impl Kukuri {
         }
     }
 
-    async fn launch(&self, program: Result<PathBuf>) -> Result<Arc<Process>> {
-        let process = Process::spawn(&program?)?;
+    async fn launch(&self, program: Result<PathBuf>, key: &StorageKey) -> Result<Arc<Process>> {
+        let (program, key) = (program?, key.get().await?);
+        let process = Process::spawn(&program)?;
         self.follow_all(&process).await; // before `initialize`, so that no event is missed
-        let initialize = self.0.initialize.lock().unwrap().clone();
+        let mut initialize = self.0.initialize.lock().unwrap().clone();
+        if let Some(key) = key {
+            initialize["storage_key_hex"] = key;
+        }
         if let Err(error) = process.call("initialize", initialize, None).await {
             process.close().await;
             return Err(error);

@@ -17,17 +17,20 @@ mod paths;
 mod process;
 mod restore;
 mod scope;
+mod storage_key;
 
 use std::path::PathBuf;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tauri::plugin::{Builder, TauriPlugin};
-use tauri::{Manager, RunEvent, Runtime, WindowEvent};
+use tauri::{AppHandle, Manager, RunEvent, Runtime, WindowEvent};
 
 pub use error::{Error, Result};
 pub use feed::{Event, Feed, Position};
 pub use keep::{Kukuri, Reader, State};
+pub use storage_key::KeyResult;
+use storage_key::StorageKey;
 
 /// `plugins.kukuri` in `tauri.conf.json`. Everything has a default.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -45,15 +48,28 @@ pub struct Options {
 
 /// The plugin, as `tauri.conf.json` configures it.
 pub fn init<R: Runtime>() -> TauriPlugin<R, Option<Options>> {
-    build(None)
+    build(None, |_| StorageKey::default())
 }
 
 /// The plugin with options that only the program knows; `tauri.conf.json` is not looked at.
 pub fn with<R: Runtime>(options: Options) -> TauriPlugin<R, Option<Options>> {
-    build(Some(options))
+    build(Some(options), |_| StorageKey::default())
 }
 
-fn build<R: Runtime>(options: Option<Options>) -> TauriPlugin<R, Option<Options>> {
+/// The plugin with a sealed profile. Without `options`, `tauri.conf.json` configures it.
+///
+/// `key` may block. It is called before the first start, and again by `start` if it has failed or its key was wrong.
+pub fn sealed<R: Runtime>(
+    options: Option<Options>,
+    key: impl Fn(&AppHandle<R>) -> KeyResult + Send + Sync + 'static,
+) -> TauriPlugin<R, Option<Options>> {
+    build(options, |app| StorageKey::new(move || key(&app)))
+}
+
+fn build<R: Runtime>(
+    options: Option<Options>,
+    key_of: impl FnOnce(AppHandle<R>) -> StorageKey + Send + 'static,
+) -> TauriPlugin<R, Option<Options>> {
     Builder::<R, Option<Options>>::new("kukuri")
         .invoke_handler(tauri::generate_handler![
             commands::call,
@@ -85,10 +101,11 @@ fn build<R: Runtime>(options: Option<Options>) -> TauriPlugin<R, Option<Options>
             }));
             app.manage(kukuri.clone());
             let resources = app.path().resource_dir().ok();
-            let places = restore::Places { profile, program, resources };
+            let key = if ephemeral { StorageKey::default() } else { key_of(app.clone()) };
+            let places = restore::Places { profile, program, resources, key: key.clone() };
             app.manage(places.clone());
             let mut has_started = false;
-            tauri::async_runtime::spawn(kukuri.run(move || {
+            tauri::async_runtime::spawn(kukuri.run(key, move || {
                 if !has_started {
                     places.switch_to_restored()?;
                     has_started = true;

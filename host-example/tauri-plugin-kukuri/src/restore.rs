@@ -10,16 +10,18 @@ use serde_json::{json, value::RawValue};
 
 use crate::error::{Error, Result};
 use crate::process::Process;
+use crate::storage_key::StorageKey;
 
 /// The restored profile that waits for the next start.
 const NEXT: &str = "next";
 
-/// Where this app has its profile, and where the program is looked for.
+/// Where this app has its profile, what seals it, and where the program is looked for.
 #[derive(Clone)]
 pub(crate) struct Places {
     pub(crate) profile: Option<PathBuf>,
     pub(crate) program: Option<PathBuf>,
     pub(crate) resources: Option<PathBuf>,
+    pub(crate) key: StorageKey,
 }
 
 /// The folder beside a profile that holds the next one and the earlier ones.
@@ -46,9 +48,12 @@ impl Places {
             return Err(Error::new("file_exists", "a backup is already restored: restart the app to use it"));
         }
         let unpacked = others.join(dated("unpacked"));
-        let process = Process::spawn(&self.find_program()?)?;
-        let params =
+        let mut params =
             json!({ "path": path, "password": password, "data_dir": unpacked, "new_device": new_device });
+        if let Some(key) = self.key.get().await? {
+            params["storage_key_hex"] = key;
+        }
+        let process = Process::spawn(&self.find_program()?)?;
         let answer = process.call("profile.restore", params, None).await;
         process.close().await;
         let result = answer?;
@@ -64,7 +69,10 @@ impl Places {
             return Ok(());
         }
         let is_locked = |file: File| matches!(file.try_lock(), Err(TryLockError::WouldBlock));
-        if File::open(profile.join("lock")).is_ok_and(is_locked) {
+        // In a sealed profile, `lock` is a folder that holds the locked file.
+        let lock = profile.join("lock");
+        let inside = fs::read_dir(&lock).into_iter().flatten().flatten().map(|entry| entry.path());
+        if inside.chain([lock]).any(|path| File::open(path).is_ok_and(is_locked)) {
             return Err(Error::new("profile_in_use", "another process has the profile open: end it first"));
         }
         if profile.exists() {

@@ -10,6 +10,8 @@ mod page;
 mod permissions;
 #[path = "sidecar/restore.rs"]
 mod restore;
+#[path = "sidecar/sealed.rs"]
+mod sealed;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -25,17 +27,18 @@ use tokio::time::timeout;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn app(options: Options) -> tauri::App<MockRuntime> {
-    app_in(mock_context(noop_assets()), options)
+    mock_builder()
+        .plugin(with(on_loopback(options)))
+        .build(mock_context(noop_assets()))
+        .expect("the app starts")
 }
 
-fn app_in(context: tauri::Context<MockRuntime>, options: Options) -> tauri::App<MockRuntime> {
-    // Loopback only.
+fn on_loopback(options: Options) -> Options {
     let config = json!({
         "enable_dht": false, "enable_dns": false, "enable_local": false, "enable_pkarr": false,
         "net": { "bind_v4": "127.0.0.1:0", "bind_v6": null },
     });
-    let options = Options { config: Some(config), ..options };
-    mock_builder().plugin(with(options)).build(context).expect("the app starts")
+    Options { config: Some(config), ..options }
 }
 
 fn ephemeral() -> tauri::App<MockRuntime> {

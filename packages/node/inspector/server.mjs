@@ -104,7 +104,9 @@ class Inspector {
   async #call(name, query, response) {
     const node = this.#running().get(query.profile);
     if (!node) return reply(response, 404, { error: "The app has not opened this profile." });
-    if (Object(node.sidecar).state.phase !== "running") return reply(response, 503, { error: "The sidecar has ended, and is being started again." });
+    const { phase, reason } = Object(node.sidecar).state;
+    if (phase === "failed") return reply(response, 503, { error: `The sidecar cannot start again: ${reason.kind}.` });
+    if (phase !== "running") return reply(response, 503, { error: "The sidecar has ended, and is being started again." });
     const gone = new AbortController();
     response.on("close", () => gone.abort()); // This ends a search that nobody waits for.
     /** @type {import("./calls.mjs").Call} */

@@ -136,7 +136,7 @@ class KeptSidecar:
     def _keep(self) -> None:
         reason = self._wait()
         while not self._restarts.is_closed:
-            pause_s = self._restarts.next_pause_s()
+            pause_s = self._restarts.pause_after_s(reason)
             self._on_down(reason, pause_s)
             if self._waiters.until(lambda: self._restarts.is_closed, pause_s):
                 return

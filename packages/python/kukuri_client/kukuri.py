@@ -20,6 +20,7 @@ from kukuri_client.rooms.queries import Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.session import Json
+from kukuri_client.storage_key import NOT_SEALED, sealing
 from kukuri_client.subscription import Subscription
 from kukuri_client.waiting import bounded
 
@@ -68,6 +69,7 @@ class Kukuri:
         network: Network | None = None,
         data_dir: FilePath | None = None,
         ephemeral: bool | None = None,
+        storage_key: str = NOT_SEALED,
         config: Mapping[str, Any] | None = None,
         command: Command | None = None,
         env: dict[str, str] | None = None,
@@ -77,8 +79,12 @@ class Kukuri:
 
         ``data_dir`` names another folder for the profile. ``ephemeral`` uses none, which is the default in a
         test ``network``. ``config`` is that of ``initialize``; the other arguments are those of ``Sidecar``.
+
+        ``storage_key`` seals the profile's keys. It is 32 random bytes as 64 hex digits, from the system's
+        keychain. An empty value, even None, is an error.
         """
-        return cls(initialize_params(app, network, data_dir, ephemeral, config), command, env, log)
+        params = initialize_params(app, network, data_dir, ephemeral, config) | sealing(storage_key)
+        return cls(params, command, env, log)
 
     @property
     def id(self) -> str:
@@ -131,15 +137,18 @@ class Kukuri:
         data_dir: FilePath | None = None,
         password: str | None = None,
         new_device: bool = False,
+        storage_key: str = NOT_SEALED,
         command: Command | None = None,
         env: dict[str, str] | None = None,
         log: Log = LOG,
     ) -> schema.ProfileRestoreResult:
         """Make the profile of ``app``, or one in ``data_dir``, from a backup. Call it before ``open``.
 
-        ``new_device`` keeps the data but takes a new id, as is needed after a theft.
+        ``new_device`` keeps the data but takes a new id, as is needed after a theft. ``storage_key``
+        seals the profile at once.
         """
         more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
+        more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
         with Sidecar(command, env=env, log=log) as sidecar:
             return sidecar.call(

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import math
 import threading
 import time
 from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
 
+from kukuri_client.errors import RpcError
 from kukuri_client.feed import Feed
 from kukuri_client.session import Request, Session
 
@@ -33,6 +35,7 @@ class Restarts(Generic[Client]):
         self.is_closed = False
         self._first_pause_s = self._pause_s = first_pause_s
         self._wake = wake
+        self._failure: RpcError | None = None
         self._prepared: Client | None = None
         self._prepared_at: float | None = None
         self._feeds: list[Feed] = []
@@ -50,7 +53,7 @@ class Restarts(Generic[Client]):
         with self._lock:
             self._feeds = [*self._open_feeds(), feed]
             if self.is_closed:
-                feed.end()
+                feed.end(self._failure)
             elif self.latest:
                 request = self._subscribe(self.latest, feed)
                 return lambda: request.is_done
@@ -80,6 +83,15 @@ class Restarts(Generic[Client]):
         pause_s, self._pause_s = self._pause_s, min(2 * self._pause_s, LONGEST_PAUSE_S)
         return pause_s
 
+    def pause_after_s(self, reason: Exception) -> float:
+        """As ``next_pause_s``, but a locked profile ends everything: each process would get the same key."""
+        if not (isinstance(reason, RpcError) and reason.kind == "profile_locked"):
+            return self.next_pause_s()
+        self._failure = reason
+        self.close()
+        self.end_feeds()
+        return math.inf
+
     def close(self) -> Client | None:
         """Refuse further calls and restarts. Return the process that the caller must close."""
         with self._lock:
@@ -90,11 +102,11 @@ class Restarts(Generic[Client]):
     def end_feeds(self) -> None:
         """End all loops over events. Call this after the last process has exited."""
         for feed in self._feeds:
-            feed.end()
+            feed.end(self._failure)
 
     def _require_open(self) -> None:
         if self.is_closed:
-            raise RuntimeError("this sidecar was closed")
+            raise self._failure or RuntimeError("this sidecar was closed")
 
     def _open_feeds(self) -> list[Feed]:
         return [feed for feed in self._feeds if not feed.has_ended]

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use tauri::async_runtime::block_on;
 use tauri::ipc::{CallbackFn, InvokeBody};
-use tauri::test::{INVOKE_KEY, MockRuntime, get_ipc_response, mock_context, noop_assets};
+use tauri::plugin::Plugin;
+use tauri::test::{INVOKE_KEY, MockRuntime, get_ipc_response, mock_builder, mock_context, noop_assets};
 use tauri::utils::acl::resolved::{Resolved, ResolvedCommand, ResolvedScope};
 use tauri::webview::InvokeRequest;
 use tauri::{App, WebviewWindow, WebviewWindowBuilder};
@@ -23,6 +24,10 @@ pub struct Page {
 
 impl Page {
     pub fn open(options: Options, rules: Rules) -> Self {
+        Self::with(tauri_plugin_kukuri::with(super::on_loopback(options)), rules)
+    }
+
+    pub fn with(plugin: impl Plugin<MockRuntime> + 'static, rules: Rules) -> Self {
         let entries = |values: Vec<Value>| values.into_iter().map(Into::into).collect();
         let scope = |allow, deny| ResolvedScope { allow: entries(allow), deny: entries(deny) };
         let windows = vec!["*".parse().unwrap()];
@@ -36,7 +41,7 @@ impl Page {
         };
         let mut context = mock_context(noop_assets());
         *context.runtime_authority_mut() = tauri::runtime_authority!(Default::default(), resolved);
-        let app = super::app_in(context, options);
+        let app = mock_builder().plugin(plugin).build(context).expect("the app starts");
         let window = WebviewWindowBuilder::new(&app, "main", Default::default()).build().unwrap();
         Self { app, window }
     }

@@ -121,7 +121,7 @@ class AsyncKeptSidecar:
     async def _keep(self, tasks: TaskGroup, first: _Process) -> None:
         reason = await _wait_and_close(first)
         while not self._restarts.is_closed:
-            pause_s = self._restarts.next_pause_s()
+            pause_s = self._restarts.pause_after_s(reason)
             if isinstance(report := self._on_down(reason, pause_s), Awaitable):
                 await report
             if await self._waiters.until(lambda: self._restarts.is_closed, pause_s):

@@ -24,6 +24,7 @@ from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, ful
 from kukuri_client.rooms.queries import Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
+from kukuri_client.storage_key import NOT_SEALED, sealing
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
@@ -58,13 +59,14 @@ class AsyncKukuri:
         network: Network | None = None,
         data_dir: FilePath | None = None,
         ephemeral: bool | None = None,
+        storage_key: str = NOT_SEALED,
         config: Mapping[str, Any] | None = None,
         command: Command | None = None,
         env: dict[str, str] | None = None,
         log: Log = LOG,
     ) -> AsyncIterator[AsyncKukuri]:
         """Start a sidecar with the profile of ``app``. Its log goes to the logger ``kukuri``."""
-        params = initialize_params(app, network, data_dir, ephemeral, config)
+        params = initialize_params(app, network, data_dir, ephemeral, config) | sealing(storage_key)
         node = AsyncKukuri(has_profile=not params.get("ephemeral"))
 
         async def prepare(sidecar: AsyncSidecar) -> None:
@@ -133,15 +135,18 @@ class AsyncKukuri:
         data_dir: FilePath | None = None,
         password: str | None = None,
         new_device: bool = False,
+        storage_key: str = NOT_SEALED,
         command: Command | None = None,
         env: dict[str, str] | None = None,
         log: Log = LOG,
     ) -> ProfileRestoreResult:
         """Make the profile of ``app``, or one in ``data_dir``, from a backup. Call it before ``open``.
 
-        ``new_device`` keeps the data but takes a new id, as is needed after a theft.
+        ``new_device`` keeps the data but takes a new id, as is needed after a theft. ``storage_key``
+        seals the profile at once.
         """
         more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
+        more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
         async with AsyncSidecar(command, env=env, log=log) as sidecar:
             return await sidecar.call(

@@ -327,7 +327,7 @@ class NodeState:
             while not self._is_closed:
                 if event := (yield NextEvent()):
                     yield from self._pass_on(event)
-        except RpcError as error:  # A sidecar that is too old has refused the subscription.
+        except RpcError as error:  # The sidecar is too old for the subscription, or the profile is locked.
             self.close(error)
 
     def _pass_on(self, event: Json) -> Steps[None]:

@@ -1,0 +1,121 @@
+"""Both Python clients seal a profile with `storage_key`, and show the key to nobody."""
+
+import os
+import signal
+import traceback
+from pathlib import Path
+
+import anyio
+import pytest
+from kukuri_client import Kukuri, RpcError, Sidecar, TestNetwork, aio
+
+from peers import released
+from peers.sidecar import ROOT, command
+
+pytestmark = pytest.mark.e2e
+
+ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
+PROGRAM = {"command": command(), "env": ENV}
+KEY, OTHER = "5a" * 32, "6b" * 32
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+@pytest.fixture(scope="module")
+def options():
+    with TestNetwork(**PROGRAM) as network:
+        yield {"app": "garden", "network": network, **PROGRAM}
+
+
+def kill(sidecar) -> None:
+    os.kill(sidecar.pid, getattr(signal, "SIGKILL", signal.SIGTERM))
+
+
+def is_locked():
+    return pytest.raises(RpcError, check=lambda error: error.kind == "profile_locked")
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("key", [None, "", b"", KEY[2:], KEY + "\n", KEY.encode()], ids=range(6))
+async def test_an_empty_or_malformed_key_starts_nothing(key, tmp_path: Path) -> None:
+    given = {"app": "garden", "storage_key": key, "command": tmp_path / "missing"}
+    for client in (Kukuri, aio.Kukuri):
+        with pytest.raises(ValueError, match="storage_key") as refused:
+            await client.open(**given).__aenter__()
+        assert KEY[:8] not in str(refused.value)
+        with pytest.raises(ValueError, match="storage_key"):
+            await client.restore("backup", **given)
+
+
+@pytest.mark.anyio
+async def test_open_and_restore_seal_the_profile(options, tmp_path: Path) -> None:
+    backup, restore = tmp_path / "backup", {"password": "thorn", "storage_key": KEY, **PROGRAM}
+    async with aio.Kukuri.open(**options, data_dir=tmp_path / "opened", storage_key=KEY) as node:
+        await node.backup(backup, password="thorn")
+    Kukuri.restore(backup, data_dir=tmp_path / "blocking", **restore)
+    await aio.Kukuri.restore(backup, data_dir=tmp_path / "async", **restore)
+    for name in ("opened", "blocking", "async"):
+        with is_locked() as refused:
+            Kukuri.open(**options, data_dir=tmp_path / name, storage_key=OTHER).close()
+    # Crash reporters print the variables of each frame. The first two are this test and `open`.
+    frames = traceback.TracebackException.from_exception(refused.value, capture_locals=True).stack[2:]
+    assert OTHER not in str([frame.locals for frame in frames])
+    with Kukuri.open(**options, data_dir=tmp_path / "async", storage_key=KEY) as restored:
+        assert restored.id == node.id
+
+
+@pytest.mark.long
+@pytest.mark.anyio
+@pytest.mark.skipif(os.name == "nt", reason="it replaces the folder of an open profile")
+async def test_a_restart_has_the_key_and_a_locked_profile_ends_the_rooms(options, tmp_path: Path) -> None:
+    own, foreign = tmp_path / "own", tmp_path / "foreign"
+    Kukuri.open(**options, data_dir=foreign, storage_key=OTHER).close()
+    async with aio.Kukuri.open(**options, data_dir=own, storage_key=KEY) as node:
+        room, is_back = await node.create("roses"), anyio.Event()
+        room.on("rejoin", lambda _: is_back.set())
+        kill(node.sidecar)
+        await is_back.wait()
+        messages = room.messages()
+        kill(node.sidecar)
+        own.rename(tmp_path / "aside")
+        foreign.rename(own)
+        with is_locked():
+            await anext(messages)
+        with is_locked():
+            await node.call("ping")
+
+
+@pytest.mark.long
+def test_a_locked_profile_is_not_tried_again(options, tmp_path: Path) -> None:
+    keys, pauses = [KEY, OTHER, KEY], []
+    params = {"api_version": 1, "client": {"name": "garden"}, "config": options["network"].config}
+
+    def prepare(sidecar: Sidecar) -> None:
+        sidecar.call("initialize", **params, data_dir=str(tmp_path), storage_key_hex=keys.pop(0))
+
+    with Sidecar.keep(
+        prepare, **PROGRAM, first_pause_s=0.01, on_down=lambda _, pause: pauses.append(pause)
+    ) as kept:
+        events = kept.subscribe()
+        kill(kept)
+        with is_locked():
+            list(events)
+        with is_locked():
+            kept.subscribe().get()
+    assert (keys, pauses[1:]) == ([KEY], [float("inf")])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("commit", [*released.COMMITS, released.SIXTH, released.SEVENTH, released.EIGHTH])
+def test_a_release_refuses_the_key_and_makes_no_plain_profile(commit: str, tmp_path: Path) -> None:
+    config = {"enable_dht": False, "enable_dns": False, "enable_local": False, "enable_pkarr": False}
+    config["net"] = {"bind_v4": "127.0.0.1:0", "bind_v6": None}
+    log = []
+    program = {"command": released.command(commit=commit), "log": log.append}
+    with pytest.raises(RpcError, match="storage_key_hex") as refused:
+        Kukuri.open("garden", config=config, data_dir=tmp_path, storage_key=KEY, **program).close()
+    assert KEY not in str([refused.value, refused.value.details, log])
+    assert not list(tmp_path.iterdir())
