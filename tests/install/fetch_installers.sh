@@ -1,5 +1,5 @@
 #!/bin/sh
-# fetch_installers.sh FOLDER: fetch Yarn, TypeScript and the wheels that let pip install this repository offline.
+# fetch_installers.sh FOLDER: fetch Yarn, TypeScript, keyring and the wheels that let pip install this repository offline.
 set -eu
 build/need.sh node
 echo "fetching Yarn, TypeScript and wheels into $1 (once) ..."
@@ -13,3 +13,5 @@ for requirements in "$1/program.txt" tests/install/tools/requirements.lock; do
     --use-pep517 --wheel-dir "$1/wheels" --requirement "$requirements"
 done
 .venv/bin/python -m pip install --quiet --disable-pip-version-check --no-index --find-links "$1/wheels" --target "$1/uv" uv
+.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes --target "$1/keyring" \
+  --requirement tests/install/tools/keyring.lock
