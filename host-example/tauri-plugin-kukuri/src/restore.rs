@@ -70,9 +70,7 @@ impl Places {
         }
         let is_locked = |file: File| matches!(file.try_lock(), Err(TryLockError::WouldBlock));
         // In a sealed profile, `lock` is a folder that holds the locked file.
-        let lock = profile.join("lock");
-        let inside = fs::read_dir(&lock).into_iter().flatten().flatten().map(|entry| entry.path());
-        if inside.chain([lock]).any(|path| File::open(path).is_ok_and(is_locked)) {
+        if ["lock", "lock/lock"].iter().any(|name| File::open(profile.join(name)).is_ok_and(is_locked)) {
             return Err(Error::new("profile_in_use", "another process has the profile open: end it first"));
         }
         if profile.exists() {
