@@ -374,11 +374,19 @@ def test_topics_that_the_manifest_cannot_name_are_compared_too(ada, monkeypatch,
     assert not reason or reason in " ".join(warnings)
 
 
-def test_a_keeper_that_has_lost_its_enrolled_groups_keeps_the_backup(ada):
-    EnrolledTable(ada).add(Row(bytes(32), bytes(32), bytes(32), None, 1, 1, "kept"))
+@pytest.mark.parametrize("event", ["lost table", "damaged table", "lost group", "deleted group"])
+def test_a_keeper_that_has_lost_enrolled_groups_keeps_the_backup(ada, event):
+    (table := EnrolledTable(ada)).add(Row(bytes(32), bytes(32), bytes(32), None, 1, 1, "kept"))
+    log = shutil.copy(next(ada.glob("group-*.log")), ada / f"group-{'0' * 64}.log")
     assert [night(ada, files=False).kept_as for _ in range(2)] == [None, None]
-    (ada / TABLE_FILE).unlink()
-    assert night(ada, files=False).kept_as
+    if event == "damaged table":
+        content = (ada / TABLE_FILE).read_bytes()
+        (ada / TABLE_FILE).write_bytes(content[:4096].ljust(len(content), b"\0"))
+    else:
+        (ada / TABLE_FILE if event == "lost table" else log).unlink()
+    if event == "deleted group":
+        table.move(bytes(32), "deleted")
+    assert bool(night(ada, files=False).kept_as) == (event != "deleted group")
 
 
 # --- two devices, one path ----------------------------------------------------------------------------------

@@ -15,6 +15,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.backup.amounts import Tally
 from kukuri_sidecar.node.backup.contents import (
     DATABASE,
+    ENROLLED,
     FILE_INDEX,
     GROUP_LOG,
     SETTINGS,
@@ -84,6 +85,7 @@ class Findings:
             (names_in(folder, SETTINGS), self._settings),
             (names_in(folder, GROUP_LOG), self._log),
             (names_in(folder, DATABASE) + names_in(folder, FILE_INDEX) * has_files, self._database),
+            (names_in(folder, ENROLLED), self._database),
             (stored_files(folder, self.unreadable) if has_files else (), self._stored),
         ):
             for name in names:
@@ -139,6 +141,9 @@ class Findings:
                         return self._rows(sql, "kind, position, envelope", ledger.checksum)
                     case "state", 1:
                         return self._rows(sql, "position, write", merge.checksum)
+                    case "enrolled.sqlite", _:
+                        kept = sql.execute("SELECT lower(hex(id)) FROM groups WHERE state = 'kept'")
+                        self.remembered += [group_id for (group_id,) in kept]
             except sqlite3.Error as exc:
                 if not is_damage(exc):
                     raise
