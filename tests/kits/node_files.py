@@ -25,6 +25,7 @@ FORKED = {
     "files",
     "inspector",
     "keep",
+    "keychain",
     "own_writes",
     "page_guards",
     "provide",

@@ -10,6 +10,8 @@ mod page;
 mod permissions;
 #[path = "sidecar/restore.rs"]
 mod restore;
+#[path = "sidecar/sealed.rs"]
+mod sealed;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -25,17 +27,18 @@ use tokio::time::timeout;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn app(options: Options) -> tauri::App<MockRuntime> {
-    app_in(mock_context(noop_assets()), options)
+    mock_builder()
+        .plugin(with(on_loopback(options)))
+        .build(mock_context(noop_assets()))
+        .expect("the app starts")
 }
 
-fn app_in(context: tauri::Context<MockRuntime>, options: Options) -> tauri::App<MockRuntime> {
-    // Loopback only.
+fn on_loopback(options: Options) -> Options {
     let config = json!({
         "enable_dht": false, "enable_dns": false, "enable_local": false, "enable_pkarr": false,
         "net": { "bind_v4": "127.0.0.1:0", "bind_v6": null },
     });
-    let options = Options { config: Some(config), ..options };
-    mock_builder().plugin(with(options)).build(context).expect("the app starts")
+    Options { config: Some(config), ..options }
 }
 
 fn ephemeral() -> tauri::App<MockRuntime> {
@@ -122,6 +125,17 @@ async fn is_held_back(from: &tauri::App<MockRuntime>, to: &tauri::App<MockRuntim
         "endpoint_id": ticket, "payload_b64": "aGk=", "message_id": number.to_string(), "timeout_ms": 2000,
     });
     assert_eq!(from.kukuri().call::<Value>("peer.send", message).await.unwrap_err().kind, "outcome_unknown");
+}
+
+#[test]
+#[cfg(unix)]
+fn a_lost_execute_bit_is_named() {
+    let program = profile("not-executable");
+    std::fs::write(&program, "#!/bin/sh\n").unwrap();
+    let app = app(Options { program: Some(program.clone()), ephemeral: true, ..Options::default() });
+    let error = block_on(app.kukuri().call::<Value>("ping", json!({}))).unwrap_err();
+    assert!(error.message.contains("chmod +x"), "{error}");
+    std::fs::remove_file(program).unwrap();
 }
 
 #[test]
