@@ -1,6 +1,6 @@
 import type { SharedFile } from "kukuri-sidecar/page";
 import { useEntries, useFileUrl } from "kukuri-sidecar/react";
-import { useEffect, useState } from "react";
+import { useEffect, useRef, useState } from "react";
 
 import { Confirm, Dialog, TextForm, Time, Title, useAction } from "./controls";
 import { addComment, addPicture, COMMENT_LENGTH, deleteCard, moveCard, type BoardRoom, type Card, type Lane } from "./model";
@@ -18,8 +18,12 @@ export function CardDialog({ room, card, lanes, hasUnread, onClose }: Props) {
   const index = lane.cards.indexOf(card);
   const move = (to: Lane, next?: Card) => run(() => moveCard(room, card, to, next));
 
+  // A failed write is taken back, which runs the effect again.
+  const marked = useRef<typeof comments>(null);
   useEffect(() => {
-    if (hasUnread && comments.length > 0) markRead(room, card.id, comments).catch(console.warn); // The badge then stays.
+    if (!hasUnread || comments.length === 0 || marked.current === comments) return;
+    marked.current = comments;
+    markRead(room, card.id, comments).catch(console.warn); // The badge then stays.
   }, [room, card.id, comments, hasUnread]);
 
   function attach(input: HTMLInputElement) {
