@@ -6,6 +6,7 @@ import { entriesStore, entryStore } from "../stores.mjs";
 import { eventually, range, startNodes } from "../testing/nodes.mjs";
 import { until } from "../testing/ports.mjs";
 import { killSidecar } from "../testing/real_sidecar.mjs";
+import { prefixScope, Watch } from "../watch.mjs";
 
 const { nodes: [node], close } = await startNodes(1);
 after(close);
@@ -73,6 +74,19 @@ test("single keys never show half of a write, also while they mount and after a 
   for (const n of range(5)) await fromOutside(keys, n);
   await eventually(values, keys.map(() => 4));
   assert.deepEqual(halves, []);
+});
+
+test("the view of a dead process never counts as having a write of the next one", async () => {
+  let [version, isReached] = [9, false];
+  const watch = new Watch({ run: () => 1 }, prefixScope("", () => ({ version, entries: [], next: null })));
+  await watch.next();
+  watch.stopped();
+  watch.expect((version = 1), () => (isReached = true));
+  const next = watch.next();
+  assert.equal(isReached, false);
+  watch.reload();
+  await next;
+  assert.equal(isReached, true);
 });
 
 test("a malformed key fails only its own store", async (t) => {

@@ -242,18 +242,15 @@ test("a member who may only read, was removed or has left gets a rollback", asyn
 test("a sidecar that is killed among writes loses none, and the store never goes back", async () => {
   const alone = await nodes[1].create("Alone");
   const ada = await bind(alone);
-  for (const n of range(8)) await alone.state.set("other", n); // The next process has lower versions.
-  await put(alone, ada, { ready: 1 });
-  await until(ada.store.hasValues);
   const remove = alone.on("state", () => {
     remove();
     killSidecar(nodes[1].sidecar.pid);
   });
-  ada.store.setTable("t", Object.fromEntries(range(200).map((n) => [`r${n}`, cellsOf(5)])));
+  ada.store.setTable("t", Object.fromEntries(range(6).map((n) => [`r${n}`, cellsOf(199)])));
   const changes = [];
   ada.store.addCellListener(null, null, null, (_, ...change) => changes.push(change.slice(0, 4)));
   await ada.saved();
   await put(alone, ada, { "t/r0/c0": "later" });
   await eventually(() => changes, [["t", "r0", "c0", "later"]]);
-  assert.equal(Object.keys(await ada.stored()).length, 1201);
+  assert.equal(Object.keys(await ada.stored()).length, 1200);
 });

@@ -22,16 +22,19 @@ for (const seed of range(Number(process.env.SEEDS ?? 2)).map((n) => FIRST + n)) 
     const rowOf = (n, valueOf) => Object.fromEntries(KNOWN[n].map((cell) => [cell, valueOf(cell)]));
     const members = await Promise.all(rooms.map((room, n) => bind(room, `${seed}/`, rowOf(n, () => ({ type: "number", default: -1 })))));
     const [created, deleted, edited] = [new Map(), new Set(), new Map()];
+    const rewritten = new Set(); // the rows that were deleted or restored since the last meeting
 
     for (const step of range(200)) {
       const n = pick([0, 1, 2]);
       const { store, rows, undo, redo, saved } = members[n];
+      if (step % 50 === 0) await nodes[n].setOffline(true);
       const before = rows();
       const id = pick(Object.keys(before).sort());
       const create = () => store.setRow("t", `r${step}`, rowOf(n, () => step)) && created.set(`r${step}`, n);
-      const edit = () => store.setCell("t", id, pick([OWN[n], OWN[n], "shared"]), step);
+      const edit = () => store.setCell("t", pick(Object.keys(before).sort().slice(0, 4)), pick([OWN[n], OWN[n], "shared"]), step);
       (id ? pick([create, create, edit, edit, edit, edit, edit, edit, undo, undo, redo, () => store.delRow("t", id)]) : create)();
       const now = rows();
+      for (const one of created.keys()) if (one !== `r${step}` && one in before !== one in now) rewritten.add(one);
       for (const [one, row] of Object.entries(before)) {
         if (!now[one]) deleted.add(one);
         else if (now[one][OWN[n]] !== row[OWN[n]]) edited.set(`t/${one}/${OWN[n]}`, now[one][OWN[n]]);
@@ -45,15 +48,21 @@ for (const seed of range(Number(process.env.SEEDS ?? 2)).map((n) => FIRST + n)) 
       await Promise.all([...members.map(({ saved }) => saved()), ...nodes.map((node) => node.setOffline(false))]);
       const list = async (room) => (await room.state.list({ prefix: `${seed}/` })).map(({ key, value, time }) => [key, value, time]);
       await until(async () => (await Promise.all(rooms.map(list))).every((one, _, [first]) => isDeepStrictEqual(one, first)));
+      await check();
     }
 
-    const keys = await members[0].stored();
-    const alive = [...created.keys()].filter((id) => keys[`t/${id}`]);
-    for (const [n, { rows }] of members.entries()) await eventually(rows, Object.fromEntries(alive.map((id) => [id, rowOf(n, (cell) => keys[`t/${id}/${cell}`] ?? -1)])));
-    for (const id of alive) for (const cell of KNOWN[created.get(id)]) assert.ok(`t/${id}/${cell}` in keys, `${id} lacks ${cell}`);
-    for (const id of created.keys()) assert.ok(deleted.has(id) || alive.includes(id), `${id} is lost`);
-    // A deletion writes every cell, so it is no edit of a different one.
-    for (const [key, value] of edited) if (!deleted.has(key.split("/")[1])) assert.equal(keys[key] ?? -1, value, key);
+    async function check() {
+      const keys = await members[0].stored();
+      const alive = [...created.keys()].filter((id) => keys[`t/${id}`]);
+      for (const [n, { rows }] of members.entries()) await eventually(rows, Object.fromEntries(alive.map((id) => [id, rowOf(n, (cell) => keys[`t/${id}/${cell}`] ?? -1)])));
+      for (const id of alive) for (const cell of KNOWN[created.get(id)]) assert.ok(`t/${id}/${cell}` in keys, `${id} lacks ${cell}`);
+      for (const id of created.keys()) assert.ok(deleted.has(id) || alive.includes(id), `${id} is lost`);
+      // A deletion writes every cell, so it is no edit of a different one.
+      for (const [key, value] of edited) if (!rewritten.has(key.split("/")[1])) assert.equal(keys[key] ?? -1, value, key);
+      edited.clear();
+      rewritten.clear();
+    }
+
     await Promise.all(members.map(({ destroy }) => destroy()));
   });
 }
