@@ -22,7 +22,10 @@ const Kukuri = {
     if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
     let id, rooms;
     const prepare = async (sidecar) => {
-      id = (await sidecar.call("initialize", params)).endpoint_id;
+      const started = await sidecar.call("initialize", params);
+      // These name the files that stay plain.
+      if (params.storage_key_hex && !id) for (const text of started.warnings) process.emitWarning(text, "KukuriWarning");
+      id = started.endpoint_id;
       void rooms?.restarted(id); // Its calls wait until this function has returned.
     };
     const onDown = (...why) => {
@@ -81,6 +84,8 @@ async function keepingSwitch(kept, config, method, params, options) {
 
 /** Even `undefined` is refused, as a keychain that has returned nothing must not lead to a plain profile. */
 function sealing(options) {
+  const misspelt = Object.keys(options).find((name) => name !== "storageKey" && /^storage_?key/i.test(name));
+  if (misspelt) throw new TypeError(`storageKey seals the profile, and ${misspelt} would leave it plain`);
   if (!("storageKey" in options)) return {};
   const key = options.storageKey;
   if (!key) throw new TypeError("storageKey is empty: leave it out for a profile that is not sealed");

@@ -51,7 +51,7 @@ async def test_an_empty_or_malformed_key_starts_nothing(key, tmp_path: Path) -> 
 
 
 @pytest.mark.anyio
-async def test_open_and_restore_seal_the_profile(options, tmp_path: Path) -> None:
+async def test_open_and_restore_seal_the_profile(options, caplog, tmp_path: Path) -> None:
     backup, restore = tmp_path / "backup", {"password": "thorn", "storage_key": KEY, **PROGRAM}
     async with aio.Kukuri.open(**options, data_dir=tmp_path / "opened", storage_key=KEY) as node:
         await node.backup(backup, password="thorn")
@@ -63,8 +63,10 @@ async def test_open_and_restore_seal_the_profile(options, tmp_path: Path) -> Non
     # Crash reporters print the variables of each frame. The first two are this test and `open`.
     frames = traceback.TracebackException.from_exception(refused.value, capture_locals=True).stack[2:]
     assert OTHER not in str([frame.locals for frame in frames])
+    (tmp_path / "async/groups.json.bak").write_text("{}")
     with Kukuri.open(**options, data_dir=tmp_path / "async", storage_key=KEY) as restored:
         assert restored.id == node.id
+    assert "'groups.json.bak' may hold keys" in caplog.text
 
 
 @pytest.mark.long

@@ -18,7 +18,7 @@ from peers.sidecar import ROOT
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "key").write_text(KEY.hex().upper() + "\n", encoding="utf-16")
+    (tmp_path / "key").write_text(f'"{KEY.hex().upper()}"\n', encoding="utf-16")
     copy = shutil.copytree(ROOT / "tests/compat/sealed-1", tmp_path / "me")
     (copy / "identity.json").chmod(0o600)
     return copy
@@ -50,8 +50,9 @@ def test_the_key_is_typed_or_in_a_file(monkeypatch, line, typed, refusal):
 
 
 def test_the_key_is_no_argument_and_released_abbreviations_stay(capsys):
-    with pytest.raises(SystemExit):
-        parsed(f"serve keeper --data-dir me --storage-key {KEY.hex()}")
+    for option in "--storage-key ", "--storage-key-hex=":
+        with pytest.raises(SystemExit):
+            parsed(f"serve keeper --data-dir me {option}{KEY.hex()}")
     assert KEY.hex() not in capsys.readouterr().err
     assert (parsed("chat staff --ask").ask_password, parsed("watch --s 3").seconds) == (True, 3)
 

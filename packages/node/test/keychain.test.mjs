@@ -27,6 +27,7 @@ test("an empty or malformed key starts nothing", async () => {
     await assert.rejects(Kukuri.open(options), isRefusal);
     await assert.rejects(Kukuri.restore("backup", options), isRefusal);
   }
+  for (const name of ["storage_key", "storageKeyHex"]) await assert.rejects(Kukuri.open({ app: "garden", binary: join(folder, "missing"), [name]: KEY }), isRefusal);
 });
 
 test("a page of Tauri is told that it cannot set a key", async () => {
@@ -45,6 +46,9 @@ test("the key outlasts a restart and shows nowhere, and a locked profile is not 
     fs.renameSync(dataDir, join(folder, "aside"));
     fs.renameSync(restored, dataDir);
   };
+  fs.mkdirSync(dataDir);
+  fs.writeFileSync(join(dataDir, "groups.json.bak"), "{}");
+  process.on("warning", ({ message }) => shown.push(message));
   const node = await Kukuri.open({ ...OPTIONS, dataDir, storageKey: KEY, onDown, onLog: (line) => shown.push(line) });
   const { port1, port2 } = new MessageChannel();
   const served = serve(node, port1, { permissions: ["default", "manage", "backup", "restore"] });
@@ -54,6 +58,7 @@ test("the key outlasts a restart and shows nowhere, and a locked profile is not 
   for (const method of ["initialize", "profile.restore"]) await assert.rejects(page.call(method, { storage_key_hex: OTHER }), { kind: "not_allowed" });
 
   const room = await node.create("roses");
+  assert.ok(shown.some((one) => String(one).startsWith("'groups.json.bak' may hold keys")));
   killSidecar(node.sidecar.pid);
   await new Promise((resolve) => room.on("rejoin", resolve));
   for (const method of ["node.info", "config.get", "log.get"]) shown.push(await node.call(method));

@@ -167,7 +167,9 @@ def _add_storage_key(command: argparse.ArgumentParser) -> None:
     key.add_argument("--ask-storage-key", action="store_true", help="type the key that seals the profile")
     key.add_argument("--storage-key-file", metavar="FILE", help="read that key from this file")
     advice = "--ask-storage-key or --storage-key-file"
-    command.add_argument("--storage-key", nargs="?", action=_Refused, const=advice, help=argparse.SUPPRESS)
+    command.add_argument(
+        "--storage-key", "--storage-key-hex", nargs="?", action=_Refused, const=advice, help=argparse.SUPPRESS
+    )
 
 
 def _add_streams(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

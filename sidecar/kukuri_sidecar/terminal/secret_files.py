@@ -12,6 +12,7 @@ from kukuri_sidecar.node.config.file import MAX_CONFIG_BYTES
 from kukuri_sidecar.node.storage.sealing import CHECK_FILE
 from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text, split_lines
 from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.wire.pasted import clean_id
 
 
 def read_lines(path: str, option: str) -> list[str]:
@@ -57,11 +58,11 @@ def read_storage_key(arguments: argparse.Namespace) -> bytes | None:
     if arguments.data_dir is None:
         raise UnusableInput("a storage key belongs to a profile: add --data-dir DIR")
     lines = [_ask("storage key: ", "storage-key")] if path is None else read_lines(path, "--storage-key-file")
-    if not re.fullmatch("[0-9a-fA-F]{64}", text := " ".join(lines).strip()):
+    if not re.fullmatch("[0-9a-f]{64}", text := clean_id("".join(lines))):
         raise UnusableInput("a storage key is 64 hexadecimal digits")
     # A slip of the finger would seal the profile with a key that nobody has.
     is_new = path is None and not os.path.exists(os.path.join(arguments.data_dir, CHECK_FILE))
-    if is_new and _ask("once more: ", "storage-key").strip() != text:
+    if is_new and clean_id(_ask("once more: ", "storage-key")) != text:
         raise UnusableInput("the two storage keys differ")
     return bytes.fromhex(text)
 

@@ -1,5 +1,6 @@
 """Sealed profiles on the disk: wrong keys, kills, damage and backups."""
 
+import errno
 import json
 import os
 import shutil
@@ -19,7 +20,7 @@ from kukuri_sidecar.node.backup.restoring import restore
 from kukuri_sidecar.node.backup.summary import summary
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable, Row
 from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
-from kukuri_sidecar.node.storage.profile import MAX_FILE_BYTES, Profile
+from kukuri_sidecar.node.storage.profile import MAX_FILE_BYTES, Profile, write_private
 from kukuri_sidecar.node.storage.sealing import BLOCK_BYTES, CHECK_FILE, MAGIC, seal, unseal
 from kukuri_sidecar.wire import keys
 from kukuri_sidecar.wire.private_topic import TopicKeys
@@ -214,6 +215,35 @@ def test_files_that_cannot_be_sealed_are_named(plain):
     assert night(plain, "roses", storage_key=KEY).is_damaged
 
 
+@pytest.mark.parametrize("full_at", ["", LIST])
+def test_a_full_disk_fails_the_start_rather_than_leave_keys_plain(plain, monkeypatch, full_at):
+    def write(path, chunks, name):
+        if full_at in name:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write_private(path, chunks, name)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("kukuri_sidecar.node.storage.profile.write_private", write)
+        with pytest.raises(StorageError, match="space"):
+            start(plain, KEY)
+    assert (plain / "lock").is_dir() == bool(full_at)
+    assert_whole(plain, KEY)
+    assert revealing(plain, *SECRETS) == []
+
+
+def test_plain_copies_by_other_programs_are_named_and_left(plain):
+    names = ["identity (conflicted copy).json", f"{LIST}.bak"]
+    for name in names:
+        shutil.copy(plain / LIST, plain / name)
+    start(plain, KEY)
+    shutil.copy(plain / LIST, plain / f"{LIST}.old")
+    assert [one.split("'")[1] for one in start(plain, KEY).opened.warnings] == names
+
+
+def test_a_copy_without_empty_files_keeps_the_lock_that_shuts_out_releases(sealed):
+    assert (sealed / "lock/lock").stat().st_size
+
+
 def test_a_partly_sealed_table_keeps_every_key(sealed):
     EnrolledTable(sealed).add(second := replace(ROW, group_id=b"b" * 32))
     start(sealed, KEY)
@@ -226,6 +256,7 @@ def test_a_key_without_a_profile_has_no_effect():
 
 def test_a_restore_names_a_file_that_is_too_large_to_seal(plain, tmp_path, monkeypatch):
     night(plain)
+    monkeypatch.setattr("kukuri_sidecar.node.storage.sealing_pass.ROOM_BYTES", 1)
     for module in "backup.restoring", "storage.profile":
         monkeypatch.setattr(f"kukuri_sidecar.node.{module}.MAX_FILE_BYTES", (plain / LIST).stat().st_size - 1)
     warnings = restore(tmp_path / "backup", tmp_path / "new", None, quiet, storage_key=KEY)
@@ -252,7 +283,7 @@ def test_a_backup_needs_key_and_password_and_then_opens_without_the_key(sealed, 
     assert restore(tmp_path / "backup", tmp_path / "new", "roses", quiet) == []
     assert_whole(tmp_path / "new", None)
     (sealed / "enrolled.sqlite").write_bytes(b"")
-    assert not night(sealed, "roses", storage_key=KEY).is_damaged
+    assert night(sealed, "roses", storage_key=KEY).is_damaged
 
 
 @pytest.mark.parametrize("new_device", [False, True])
