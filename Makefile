@@ -97,6 +97,12 @@ $(JS_TOOLS) $(DHT_JS): %/node_modules/.package-lock.json: %/package-lock.json
 	cd $* && npm ci --no-audit --no-fund --ignore-scripts --loglevel=error
 	@touch $@
 
+# Of the 300 packages among those tools, make test needs only this one.
+TINYBASE := packages/node_modules/tinybase/package.json
+$(TINYBASE): packages/package-lock.json
+	cd packages && npm ci --omit=dev --omit=optional --no-audit --no-fund --ignore-scripts --loglevel=error
+	@rm $(JS_TOOLS) && touch $@
+
 ##@ Tests
 BOARD := host-example/board/node_modules/.package-lock.json
 YJS := host-example/yjs/node_modules/.package-lock.json
@@ -106,9 +112,10 @@ test-long: CHOSEN = not interop and not slow and (long or hypothesis)
 test-long: ## what test-all adds to make test, and the property tests with all their examples
 test-all: CHOSEN = not interop and not slow
 test-all: ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and released sidecars
-FOR_TESTS := $(BINARY) $(DHT_JS) $(JS_TOOLS) $(if $(ARGS),,.cache/compiled) .cache/iroh-wheels/.ready .cache/debian/.ready
+FOR_TESTS := $(BINARY) $(DHT_JS) $(if $(ARGS),,.cache/compiled) .cache/iroh-wheels/.ready .cache/debian/.ready
 test-long test-all $(if $(ARGS),test): $(CAN_LINT)
-test-long test-all $(if $(ARGS),test): FOR_TESTS += .cache/installers/.ready $(YJS)
+test-long test-all $(if $(ARGS),test): FOR_TESTS += .cache/installers/.ready $(YJS) $(JS_TOOLS)
+test: FOR_TESTS += $(if $(ARGS),,$(TINYBASE))
 test-long test-all: FOR_TESTS += .cache/runtimes/.ready released
 test-long test-all: EXAMPLES = --all-examples
 # After its set-up, make test needs neither git history nor a registry, so it refuses releases and downloads.
