@@ -193,7 +193,7 @@ class Node:
         self.peers = Peers()
         self.direct = SimpleNamespace()
         self.discovery = Discovery(emit)
-        self.insight = SimpleNamespace(tick=lambda: None)
+        self.tick = lambda: None
 
     @classmethod
     async def open(cls, options: NodeOptions, emit: Emit) -> Node:

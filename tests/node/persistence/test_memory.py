@@ -494,7 +494,7 @@ class TestNode:
         node = await Node.open(NodeOptions(data_dir=profile.path, config=config), lambda _: None)
         kept = min(3, limit)
         assert node.opened.restored_topics == kept
-        assert len(node.opened.warnings) == (limit < 3)
+        assert any("limits.topics" in one for one in node.opened.warnings) == (limit < 3)
         async with anyio.create_task_group() as tasks:
             with anyio.fail_after(10):
                 await tasks.start(node.run)
