@@ -65,12 +65,21 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             seen.add(function)
     if not config.option.all_examples:
         few_examples.apply(items)
+        if hasattr(config, "workerinput"):
+            items.sort(key=_turn_of)
     items.sort(key=lambda item: item.path.name == "test_produced.py")
     wanted = {
         path for folder in ("e2e", "rpc") for path in (Path(__file__).parent / folder).glob("test_*.py")
     }
     is_cut = config.option.keyword or getattr(config.option, "lf", False) or hasattr(config, "workerinput")
     produced.is_whole_run = not is_cut and wanted <= {item.path for item in items}
+
+
+def _turn_of(item: pytest.Item) -> tuple[int, int]:
+    """Mix files that wait with files that compute, and end with short ones, so that no core is idle."""
+    file = item.nodeid.partition("::")[0]
+    stage = file.endswith(".py") + file.startswith(("tests/proto/", "tests/wire/"))
+    return stage, zlib.crc32(file.encode())
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

@@ -154,6 +154,7 @@ async def test_only_fetches_beyond_their_bound_are_refused(trio):
         await until(is_idle, "end of the calls")
 
 
+@pytest.mark.repeated
 @pytest.mark.parametrize("moment", ["handshake", "request"])
 async def test_a_provider_with_an_allow_list_is_passed_over(trio, moment):
     honest, reader, _ = trio

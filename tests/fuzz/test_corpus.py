@@ -13,7 +13,10 @@ from fuzz.targets import INPUTS_PER_LIFE, TARGETS, replay
 
 @pytest.mark.parametrize(
     "name",
-    [pytest.param(one, marks=[pytest.mark.long] if one == "quic_short_ways" else []) for one in TARGETS],
+    [
+        pytest.param(one, marks=[pytest.mark.long] if one in ("quic_short_ways", "quic_peers") else [])
+        for one in TARGETS
+    ],
 )
 def test_targets_take_whatever_was_learned(name: str) -> None:
     learned = [*seeds(name), *chain.from_iterable(lives("corpus", name))]

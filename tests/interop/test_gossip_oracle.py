@@ -646,6 +646,7 @@ def test_what_our_core_only_announces_the_oracle_asks_for(oracle: Oracle, cores:
     assert a.got["Graft"] + b.got["Graft"] == 1
 
 
+@pytest.mark.long
 def test_our_shuffle_is_answered(oracle: Oracle, cores: list[CoreNode]) -> None:
     a = cores[0]
     join(a)

@@ -193,6 +193,7 @@ class Node:
         self.peers = Peers()
         self.direct = SimpleNamespace()
         self.discovery = Discovery(emit)
+        self.insight = SimpleNamespace()
         self.tick = lambda: None
 
     @classmethod

@@ -32,7 +32,7 @@ async def burst_s(town, line, is_group, is_adaptive):
     return town.now - began
 
 
-@pytest.mark.repeated
+@pytest.mark.long
 @pytest.mark.parametrize("is_group", [True, False])
 @pytest.mark.parametrize("cause", LATER)
 def test_a_burst_takes_little_longer_than_without_adapting(cause, is_group):

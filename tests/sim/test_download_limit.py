@@ -73,6 +73,7 @@ async def test_a_large_download_begins_at_half_of_the_limit(town, kind, cap, is_
         tasks.cancel_scope.cancel()
 
 
+@pytest.mark.long
 @in_town
 async def test_streams_and_files_share_the_limit_and_pay_off_their_first_windows(town):
     pair = await Pair().meet(town)
@@ -100,6 +101,7 @@ async def test_downloads_that_fit_into_a_window_keep_to_the_limit(town, kind):
     assert 10 <= town.now - began < 16
 
 
+@pytest.mark.long
 @in_town
 async def test_files_that_fit_into_one_turn_keep_to_the_limit(town):
     pair = await Pair().meet(town)

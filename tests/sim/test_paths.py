@@ -72,7 +72,7 @@ async def test_all_leave_the_relay_once_one_has_found_a_direct_path(town, side, 
     await friends.judge()
 
 
-@pytest.mark.repeated
+@pytest.mark.long
 @pytest.mark.parametrize("side", [0, 1])
 @pytest.mark.parametrize("mode", ["prefer", "only"])
 @in_town

@@ -80,13 +80,13 @@ def _fill(client: Host, dialled, up: int) -> None:
         client.pump()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_acked_late", [False, True])
 # At 30 % loss with late ACKs, one seed in twelve misses the limit; 3 is one of them.
 @pytest.mark.parametrize("seed", [1, 2, 4])
 @pytest.mark.parametrize(
     ("loss", "rate", "limit_s"), [(0.01, 1_000, 0.25), (0.05, 1_000, 0.5), (0.2, 100, 0.5), (0.3, 100, 1.0)]
 )
-@pytest.mark.repeated
 def test_messages_arrive_in_time_over_a_lossy_path(
     loss: float, rate: int, limit_s: float, seed: int, is_acked_late: bool
 ) -> None:
@@ -121,6 +121,7 @@ def test_a_shallow_queue_is_not_overrun() -> None:
     assert dropped < 0.09
 
 
+@pytest.mark.long
 def test_equal_flows_share_a_shallow_queue() -> None:
     """Without an upper limit after a queue overflow, the two flows drop a fifth of all packets."""
     shares, dropped = rates(NAME, NAME, queue_s=0.02)
