@@ -22,6 +22,7 @@ from kukuri_sidecar.node.history.queries.index_keys import emoji_column
 from kukuri_sidecar.node.history.queries.packed_mark import PackedMark
 from kukuri_sidecar.node.history.queries.search import Search
 from kukuri_sidecar.node.history.timeline.position import Position
+from kukuri_sidecar.node.storage import sealing
 from kukuri_sidecar.wire import account, account_secret, private_files
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.addr import EndpointAddr
@@ -167,6 +168,17 @@ def _account_secret_in_text(data: bytes) -> None:
     assert account_secret.decode_secret(text) == _ID
 
 
+def _sealed_file(data: bytes) -> None:
+    """Foreign bytes never open, and damage within one block loses nothing."""
+    name, text, size = "groups.json", b"[" + data, sealing.BLOCK_BYTES
+    sealing.is_sound(data)
+    assert sealing.unseal(_KEY, name, data) == data
+    file = bytearray(sealing.seal(_KEY, name, text))
+    at = len(sealing.MAGIC) + sum(data[:1]) % (len(file) // size) * size
+    file[at : at + len(data[:size])] = data[:size]
+    assert sealing.unseal(_KEY, name, bytes(file)) == text
+
+
 def _account_label(data: bytes) -> None:
     """No change keeps the signature, and a host can be told of any saved label."""
     assert account.is_label(data, _PAPER.endpoint_id, _ID, _ID) == (data == _LABEL)
@@ -175,6 +187,7 @@ def _account_label(data: bytes) -> None:
 
 CONTENTS: dict[str, Target] = {
     "account_label": _account_label,
+    "sealed_file": _sealed_file,
     "account_secret_in_text": _account_secret_in_text,
     "account_entry": _account_entry,
     "account_secret": _account_secret,
@@ -231,6 +244,7 @@ def content_seeds() -> dict[str, list[bytes]]:
             b"My KUKURI-SECRET:\n>\0\nKeep it safe.",
             "<p>「\0」<br/>=\n&gt;".encode(),
         ],
+        "sealed_file": [b"\x01", sealing.MAGIC + bytes(2 * sealing.BLOCK_BYTES)],
         "account_label": [_LABEL, _LABEL[:8] + _LABEL[-64:]],
         "read_mark": [
             encode_whole(ReadMark(floor_ms, {bytes([at]) * 12: (at, NOW_MS + at) for at in range(count)}))[0]
