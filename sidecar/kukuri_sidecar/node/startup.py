@@ -23,7 +23,6 @@ from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
 from kukuri_sidecar.node.storage.location import open_default
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.storage.sealing_pass import seal_profile
 from kukuri_sidecar.node.storage.usual_key import check_key
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.traces import Traces
@@ -87,6 +86,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     )
     config, warnings = settings.effective.config, list(settings.warnings)
     if profile and options.storage_key:
+        from kukuri_sidecar.node.storage.sealing_pass import seal_profile  # It loads SQLite.
+
         if options.secret_key_seed is None and (profile.path / identity.IDENTITY_FILE).exists():
             identity.from_profile(profile)  # Sealing must not hide that the key is damaged or was exposed.
         warnings += seal_profile(profile, options.storage_key)
