@@ -118,8 +118,8 @@ sim-dht: $(CAN_TEST) ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core 
 	@$< $(@D) || echo "parsers will be fuzzed on CPython, at a fifth of the speed"
 
 ##@ Tests
-mutants: $(CAN_TEST) ## [ONLY="backup freed"]: put faults into the sidecar and the clients: does make test notice each?
+mutants: $(CAN_TEST) $(TINYBASE) ## [ONLY="backup freed"]: put faults into the sidecar and the clients: does make test notice each?
 	PYTHONPATH=tests $(PY) -m mutants.report $(ONLY)
 
-guards: $(CAN_TEST) ## [ARGS="node/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in make test
+guards: $(CAN_TEST) $(TINYBASE) ## [ARGS="node/groups --diff main"] [ARGS="--kept --drop 60"]: the checks that never refuse anything in make test
 	PYTHONPATH=tests $(PY) -m mutants.guards $(ARGS)

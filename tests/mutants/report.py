@@ -55,6 +55,7 @@ class Copy:
                 shutil.copytree(path, root / path.name, symlinks=True, ignore=built)
             elif path.name not in ("dist", ".git"):
                 (shutil.copy if path.is_file() else os.symlink)(path, root / path.name)
+        (root / "packages/node_modules").symlink_to(ROOT / "packages/node_modules")
 
     def first_failure(self, tests: str | list[str]) -> str | None:
         line = [sys.executable, "-m", "pytest", "-qx", "--tb=no", "-rfE", "-p", "no:cacheprovider"]
