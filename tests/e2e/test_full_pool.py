@@ -3,6 +3,7 @@
 from contextlib import AsyncExitStack
 from functools import partial
 
+import anyio
 import pytest
 
 from e2e.groups import bring, create, invite, reads, say
@@ -48,7 +49,12 @@ async def test_every_group_admits_her_and_carries_messages_and_files(groups, peo
             for other in (near,) if config else (near, members[-1]):
                 await passes_a_file(topic, ada, other)
                 await passes_a_file(topic, other, ada)
-        level = (await ada.call("metrics.get"))["limits"]["max_peers"]
+        # Unless `max_peers` is set, a room's first member gets in before another peer has given way.
+        with anyio.fail_after(90):
+            while (level := (await ada.call("metrics.get"))["limits"]["max_peers"])["used"] > level["max"]:
+                assert not config
+                assert level["used"] <= level["max"] + groups
+                await anyio.sleep(0.1)
         assert 0.9 * level["max"] <= level["used"] <= level["max"]
 
 
