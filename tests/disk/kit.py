@@ -11,6 +11,7 @@ from enum import IntEnum
 from pathlib import Path
 
 from e2e.hosts import until
+from kukuri_sidecar.node.groups.log_file import is_intact
 from kukuri_sidecar.node.storage.sqlite_file import connect_read_only
 from kukuri_sidecar.node.storage.sqlite_log import is_marked
 from peers.sidecar import node
@@ -88,7 +89,9 @@ def is_flushed(folder):
 
 def check_files(folder):
     """Check a copy, so that the next sidecar finds the logs as they were left."""
-    assert not [*folder.glob("*.corrupt"), *folder.glob("*.damaged")]
+    for path in (*folder.glob("*.corrupt"), *folder.glob("*.damaged")):
+        # A kill can leave half an entry in a group's log, and the next start keeps a copy before it cuts.
+        assert path.match("group-*.log*") and is_intact(path.read_bytes()), path.name
     with tempfile.TemporaryDirectory() as scratch:
         for path in (found := databases(shutil.copytree(folder, Path(scratch, "copy")))):
             with closing(sqlite3.connect(path)) as sql:

@@ -148,3 +148,22 @@ async def test_no_answered_write_is_lost(disk, seed, run):
             await caller.check(host)
     check_files(disk.path)
     print(dict(sum((caller.counts for caller in callers), Counter())))
+
+
+async def test_a_kill_within_an_entry_of_a_groups_log_loses_nothing_that_was_answered(disk, rng):
+    caller = None
+    for _ in range(10):  # A periodic save may take the kill instead.
+        async with disk.node() as host:
+            caller = caller or Promises("a", await create(host), is_group=True)
+            caller.actions = [caller.invite]
+            await caller.check(host)
+            if any(disk.path.glob("group-*.log.corrupt")):
+                break
+            await caller.invite(host, rng)
+            disk.fail(Fault.KILL)
+            await work_until_struck(host, [caller], rng, disk)
+            await host.process.wait()
+        disk.fail(Fault.NONE)
+    else:
+        pytest.fail("no kill hit the log")
+    check_files(disk.path)
