@@ -10,6 +10,7 @@ from math import inf
 
 from anyio.lowlevel import RunVar
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.buckets import TokenBucket
 
 REQUESTS_PER_S, REQUESTS_BURST = 20.0, 32.0  # Ours.
@@ -50,15 +51,12 @@ class RelayPace:
         return self._slow if now < self._slowed_at + SLOW_FOR_S else self._fast
 
 
-_PACES = RunVar[dict[str, RelayPace]]("pkarr paces")
+_PACES = RunVar[BoundedMap[str, RelayPace]]("pkarr paces")
 
 
 def pace_of(url: str) -> RelayPace:
     """Return the relay's pace, which the whole process shares and which outlasts a new configuration."""
     if (paces := _PACES.get(None)) is None:
-        _PACES.set(paces := {})
+        _PACES.set(paces := BoundedMap(MAX_PACED_RELAYS))
     key = url.rstrip("/")
-    paces[key] = pace = paces.pop(key, None) or RelayPace()
-    if len(paces) > MAX_PACED_RELAYS:
-        del paces[next(iter(paces))]
-    return pace
+    return paces.renew(key, paces.get(key) or RelayPace())

@@ -8,6 +8,7 @@ from math import inf
 
 from msgspec import Struct, field
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.delivery.number_set import NumberSet
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 
@@ -114,7 +115,7 @@ class Log:
     def __init__(self) -> None:
         # Both tables are in the order of last use. Key: topic id and session key.
         self._proven: dict[bytes, Session] = {}
-        self._unproven: dict[bytes, Session] = {}
+        self._unproven: BoundedMap[bytes, Session] = BoundedMap(MAX_UNPROVEN_SESSIONS)
         self._holding: dict[Session, None] = {}
         self.size_bytes = 0
         # A session of this size is safe from eviction at the present load.
@@ -142,10 +143,7 @@ class Log:
         """Return a session, which is created if it is unknown."""
         if session := self.find(topic_id, key):
             return session
-        if len(self._unproven) >= MAX_UNPROVEN_SESSIONS:
-            del self._unproven[next(iter(self._unproven))]
-        session = self._unproven[topic_id + key] = Session(topic_id, key, self.forgot_at)
-        return session
+        return self._unproven.add(topic_id + key, Session(topic_id, key, self.forgot_at))
 
     def of_topic(self, topic_id: TopicId) -> Iterator[Session]:
         """Yield a topic's sessions, those with the most recent messages first."""

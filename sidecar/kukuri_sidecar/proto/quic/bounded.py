@@ -37,6 +37,7 @@ from aioquic.quic.recovery import QuicPacketSpace
 from aioquic.quic.stream import QuicStream
 from aioquic.tls import Epoch, ExtensionType
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.errors import LimitReached, LocalProtocolError
 from kukuri_sidecar.proto.patience import Fixed, patience_s
 from kukuri_sidecar.proto.quic.full_packets import FullPackets
@@ -115,7 +116,7 @@ class BoundedConnection(QuicConnection):
         self._readings: dict[int, _Reading] = {}
         # Key: the id of a fully received stream. Value: how many of its bytes the application has not read.
         self._ended: dict[int, int] = {}
-        self._sizes: dict[int, int] = {}
+        self._sizes: BoundedMap[int, int] = BoundedMap(MAX_SIZES)
         self._extra: dict[int, int] = {}  # By how many bytes the windows of some streams are wider.
         self._aside = 0  # Unread bytes for which the connection's window has made room.
         self._allowed_bidi = limits.streams_bidi
@@ -575,9 +576,7 @@ class BoundedConnection(QuicConnection):
         return True
 
     def _remember_size(self, stream_id: int, size: int) -> None:
-        self._sizes[stream_id] = size
-        if len(self._sizes) > MAX_SIZES:
-            del self._sizes[next(iter(self._sizes))]
+        self._sizes.add(stream_id, size)
 
     # --- overrides of aioquic ------------------------------------------------------------------------------
 
