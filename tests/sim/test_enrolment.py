@@ -347,6 +347,54 @@ async def test_a_caller_at_a_limit_leaves_the_others_served(town, monkeypatch, l
     assert await offer(eve, served) == (limit != "NETWORK_GROUPS_PER_DAY")
 
 
+async def app_in_the_office(town, served, number):
+    """Start an app whose address is in the same /24 as that of the others from this function."""
+    host = Host(town.laptop(NO_SERVERS | {"keepers": [served.address]}, router="none"))
+    router, routers = host.laptop.router, town.internet.routers
+    routers[ip := f"13.0.0.{number}"] = routers.pop(router.ip)
+    router.ip = ip
+    await host.laptop.start()
+    return host
+
+
+@pytest.mark.parametrize("fills_total", [False, True])
+@in_town
+async def test_a_network_at_every_limit_at_once_leaves_the_others_served(town, monkeypatch, fills_total):
+    limits = {"DEVICE_GROUPS": 2, "NETWORK_WAITING": 1, "NETWORK_GROUPS_PER_DAY": 3, "LEAST_SHARE": 3}
+    for limit, value in limits.items():
+        monkeypatch.setattr(allowances, limit, value)
+    config, quota = NO_SERVERS | {"limits": {"topics": 12}, "max_peers": 12}, 1 << 18
+    served = await open_keeper(town, config, quota=quota, total=quota * (1 if fills_total else 4))
+    ada, ben = await app(town, served), await app(town, served)
+    await bring(ada, old := await gets(ada, await create(ada), served), ben)
+    await ben.laptop.quit()
+
+    eve, second, third, fourth = [await app_in_the_office(town, served, number) for number in range(1, 5)]
+    full = [await gets(eve, await create(eve), served) for _ in range(2)]
+    assert not await offer(eve, served)
+    for topic in full:
+        assert await kept(eve, topic, await share(eve, topic, town.rng.randbytes(125_000))) == "kept"
+    assert await offer(second, served)
+    await sleep(31)
+    assert [await findings(eve, one) for one in full] == [["keeper_full"]] * 2
+    assert [await offer(one, served) for one in (second, third)] == [False, False]
+    ask = encode_request(Request(Step.ASK, bytes.fromhex(full[0])))  # Any connected caller gets a yes.
+    assert [await send(one, served, ask) for one in (third, fourth)] == [True, False]
+
+    new = await create(cem := await app(town, served))
+    await say(ada, old, b"hello")
+    assert await kept(ada, old, photo := await share(ada, old, b"a rose")) == "kept"
+    await ada.laptop.quit()
+    await ben.laptop.start()
+    assert b"hello" in await ben.wait_messages(old, 2)
+    assert await fetch(ben, old, photo) == b"a rose"
+    if fills_total:
+        assert await findings(cem, new) == ["keeper_refused"]
+    else:
+        await gets(cem, new, served, 1)
+    assert len(EnrolledTable(served.laptop._profile).read("waiting")) == 1
+
+
 @in_town
 async def test_relayed_callers_share_one_allowance_of_groups_and_connections(town, monkeypatch):
     for limit, value in {"LEAST_SHARE": 1, "NETWORK_GROUPS_PER_DAY": 2, "DEVICE_GROUPS": 1}.items():
