@@ -7,6 +7,7 @@ import json
 from asyncio import gather, sleep
 from base64 import b64encode
 from contextlib import asynccontextmanager
+from copy import copy
 from itertools import count
 from traceback import format_exc
 
@@ -29,6 +30,7 @@ class Life:
         self.town, self.rng, self.program = town, town.rng, program
         self.people = self.ada, self.ben = Person("Ada"), Person("Ben")
         self.rooms, self.told = [], []
+        self._keychain = copy(town.rng)  # So a seed tells the same life with a release that cannot seal.
         self._numbers = count(1)
         self._outsiders = []  # Removed computers, which run on in other hands until the next event.
         self._pending = []  # The removals that the user has been told to check again.
@@ -172,9 +174,10 @@ class Life:
 
     async def restores(self, person, same_device=False):
         old, path = person.devices.pop(0), self.town.new_folder() / "backup"
-        await old.call("profile.backup", path=str(path), files=True)
+        password = "correct horse battery" if "storage_key" in old.options else None
+        await old.call("profile.backup", path=str(path), files=True, password=password)
         await old.kill()
-        person.devices.append(new := await self._buy(person, path, new_device=not same_device))
+        person.devices.append(new := await self._buy(person, path, password, new_device=not same_device))
         new.never_in = old.never_in
         for room in self._rooms_of(person):
             room.inherit(old, new)
@@ -196,6 +199,7 @@ class Life:
 
     async def crashes(self, person):
         await person.devices[0].kill()
+        self._maybe_seal(person.devices[0])
         await person.devices[0].start()
 
     async def opens_files(self, person):
@@ -263,15 +267,20 @@ class Life:
     def _rooms_of(self, person):
         return [one for one in self.rooms if person in one.ids]
 
-    async def _buy(self, person, backup=None, **options):
+    async def _buy(self, person, backup=None, password=None, **options):
         device = self.town.laptop(CONFIG, router="none", program=self.program)
         device.name = f"{person.name[0]}{len(self.town.laptops)}"
         device.never_in = {one.id for one in self.rooms if person not in one.ids}
+        self._maybe_seal(device)
         if backup:
             restore = self.program.module("node.backup.restoring").restore
-            restore(backup, device._profile, None, lambda *_: None, **options)
+            restore(backup, device._profile, password, lambda *_: None, **options, **device.options)
         await start_with_own_key(device)
         return device
+
+    def _maybe_seal(self, device):
+        if self.program is OURS and self._keychain.random() < 0.5:
+            device.options.setdefault("storage_key", self._keychain.randbytes(32))
 
     async def _unlock(self, person, device):
         if person.secret:
