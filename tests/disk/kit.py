@@ -91,7 +91,8 @@ def check_files(folder):
     """Check a copy, so that the next sidecar finds the logs as they were left."""
     for path in (*folder.glob("*.corrupt"), *folder.glob("*.damaged")):
         # A kill can leave half an entry in a group's log, and the next start keeps a copy before it cuts.
-        assert path.match("group-*.log*") and is_intact(path.read_bytes()), path.name
+        assert path.match("group-*.log*"), path.name
+        assert is_intact(path.read_bytes()), path.name
     with tempfile.TemporaryDirectory() as scratch:
         for path in (found := databases(shutil.copytree(folder, Path(scratch, "copy")))):
             with closing(sqlite3.connect(path)) as sql:
