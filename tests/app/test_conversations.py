@@ -84,7 +84,7 @@ def test_a_hit_is_jumped_to_and_a_private_message_waits_for_its_reader(
             ada.click(".private-news a")
             ada.wait_for("Not a word", ".messages")
             ada.wait_for("passed on", ".passed")
-            assert not ada.text(".private-news")
+            ada.wait("read mark", lambda: not ada.text(".private-news"))
             photograph(ada, "private")
 
 
