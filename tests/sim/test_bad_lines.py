@@ -41,7 +41,7 @@ async def path_of(laptop):
 
 
 @pytest.mark.repeated
-@pytest.mark.parametrize("number", [2, 3, 4, 5, 7, 116, 138, 164])
+@pytest.mark.parametrize("number", [2, 3, 4, 5, 7, 94, 116, 138, 164])
 def test_a_story_keeps_its_promises(number):
     story = bad_lines.tell(number)
     assert not story.broken, str(story)

@@ -16,6 +16,7 @@ from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.receive_rate_limit import BATCH_FRACTION, SLACK
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.persistence.memory import held_bans, resume_bans
+from kukuri_sidecar.node.topics.swarm import EXCUSED_BURST
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, Fault
 from kukuri_sidecar.wire.gossip_messages import Gossip, IHave, Prune
 from kukuri_sidecar.wire.hashes import message_id
@@ -188,6 +189,15 @@ async def test_whoever_passes_a_busy_topic_on_is_slowed_down_but_not_banned(worl
     victim, _, relay = await neighbours(world, 3)
     assert await flood(relay, victim, hops=3, seconds=20) > 20 - 1e-6
     assert victim.peers.links.traffic.slowed > 0
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+async def test_a_few_announced_payloads_may_stay_away(world, over):
+    victim, _, friend = await neighbours(world, 3)
+    await anyio.sleep(30)  # What a new neighbor announces at first may be from before we came.
+    friend.say(victim, IHave(tuple((message_id(b"%d" % one), 1) for one in range(EXCUSED_BURST + over))))
+    await anyio.sleep(12)
+    assert victim.peers.reputation.of(friend.id).faults == ({Fault.FALSE_PROMISES: 1} if over > 0 else {})
 
 
 async def test_whoever_announces_what_nobody_has_is_banned(world: World) -> None:

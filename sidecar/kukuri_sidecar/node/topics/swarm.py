@@ -26,6 +26,7 @@ from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
 from kukuri_sidecar.node.topics.streams import TopicStreams
 from kukuri_sidecar.node.topics.swarm_owner import SwarmOwner
+from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.proto.gossip.events import (
     ClosePeer,
@@ -53,7 +54,7 @@ from kukuri_sidecar.proto.gossip.events import (
 from kukuri_sidecar.proto.gossip.limits import TopicCounters
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.proto.patience import EXCHANGE_ROUND_TRIPS
-from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.proto.score import MAX_RATED, Fault
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.envelope import MAGIC
 from kukuri_sidecar.wire.gossip_messages import (
@@ -86,6 +87,8 @@ FLOOD_CHECK_S = 0.9
 MAX_NODES_PER_MESSAGE = 16
 # With a longer round trip, an honest peer's payload can arrive after gossip has stopped waiting for it.
 PROMISE_RTT_S = BroadcastConfig().missing_s / EXCHANGE_ROUND_TRIPS
+# A path that stalls or narrows holds up an honest peer's payloads too, and a few cost us next to nothing.
+EXCUSED_PER_S, EXCUSED_BURST = 1.0, 32
 
 
 class _Flood(Struct):
@@ -110,6 +113,7 @@ class Swarm(StreamHandler):
         self._limits = config.limits
         self._watch = LinkWatch(peers.links, self)
         self._floods: WeakKeyDictionary[Link, _Flood] = WeakKeyDictionary()
+        self._excuses = BucketPerKey(EXCUSED_PER_S, EXCUSED_BURST, MAX_RATED)
         self._inbox: deque[GossipInput] = deque()
         self._armed = inf
         peers.links.serve(None, self)
@@ -352,7 +356,8 @@ class Swarm(StreamHandler):
             case PeerDataLearned(peer, data):
                 self._learn(peer, data)
             case PromisesBroken(peer, count) if self._peers.links.rtt_s(peer) <= PROMISE_RTT_S:
-                self._peers.reputation.report(peer, Fault.FALSE_PROMISES, count)
+                if unexcused := count - self._excuses.of(peer).take_up_to(now, count):
+                    self._peers.reputation.report(peer, Fault.FALSE_PROMISES, unexcused)
 
     def _shed(self) -> bool:
         """Have gossip drop the neighbours that the pool has no room for; return whether there are any."""
