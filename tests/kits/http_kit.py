@@ -5,6 +5,8 @@ from __future__ import annotations
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from math import inf
+from unittest.mock import patch
 
 import anyio
 from anyio.abc import SocketStream
@@ -26,7 +28,9 @@ async def scripted(
 
     async with listener, anyio.create_task_group() as tasks:
         tasks.start_soon(outer.serve, serve)
-        yield port
+        # After a pause of this process, the client would race a second connection, which no script expects.
+        with patch("kukuri_sidecar.net.tcp.HEAD_START_S", inf):
+            yield port
         tasks.cancel_scope.cancel()
 
 
