@@ -152,6 +152,10 @@ async def test_addresses_are_published_only_after_the_relay_has_failed(relay_is)
     async def names_addresses():
         return (await record())[0]
 
+    async def names_no_address():
+        addresses, relays = await record()
+        return relays and not addresses
+
     with lab(network=NETWORK) as net:
         relay, server, host = net.host(), net.host(), net.host()
         net.far(relay, delay_s=0.6 if relay_is == "far" else 0)
@@ -173,14 +177,15 @@ async def test_addresses_are_published_only_after_the_relay_has_failed(relay_is)
             else:
                 served.process.send_signal(signal.SIGSTOP)
                 try:
+                    moved_at = anyio.current_time()
                     host.move()
                     await until(has_no_relay, "lost relay")
-                    # On a busy machine, a fixed number of look-ups would outlast the node's patience.
-                    resume_at = anyio.current_time() + 2
-                    while anyio.current_time() < resume_at:
-                        assert not await names_addresses()
+                    await until(names_addresses, "record with addresses")
+                    # The relay is lost after 3 s and has failed after 5. A busy machine only adds to that.
+                    assert anyio.current_time() - moved_at >= 5
                 finally:
                     served.process.send_signal(signal.SIGCONT)
+                await until(names_no_address, "record without addresses")
             await until(names_the_relay, "record with the relay after the move")
             net.far(relay, delay_s=0)
             served.process.terminate()
