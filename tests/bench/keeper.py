@@ -18,6 +18,7 @@ from collections import Counter
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from random import Random
+from statistics import median
 
 import anyio
 import msgspec
@@ -42,12 +43,14 @@ from sim.town.system import OURS, released_program
 CACHE = Path(__file__).parents[2] / ".cache" / "bench"
 RETURN_S, PATIENCE_S, CALM_S, IDLE_S = 180, 300, 40, 20
 MESSAGES, NEW_GROUPS, NEW_USERS = 100, 20, 16
+ROUNDS = 5  # One round alone may also hold a garbage collection, or the keeper's periodic work.
 
 
 class Keeper:
     def __init__(self, folder):
         self.profile, self._config = folder / "profile", folder / "config.json"
-        self._config.write_text(json.dumps(NO_SERVERS | {"log": {"level": "warning"}}))
+        # The friends who arrive come on top of the default number of peers.
+        self._config.write_text(json.dumps(NO_SERVERS | {"log": {"level": "warning"}, "max_peers": 1_200}))
         self._written = Counter()
         # The port is ours also while the keeper is down, as the users go on calling it.
         self._holder = _bound(0)
@@ -180,6 +183,51 @@ class Span:
         return time.monotonic(), self._keeper.cpu_s, time.process_time(), carried
 
 
+def spread(costs_s):
+    least, middle, most = (1e3 * pick(costs_s) for pick in (min, median, max))
+    return f"CPU {middle:.1f} ms ({least:.1f} to {most:.1f})"
+
+
+async def messages(keeper, users, idle, show):
+    costs_s, some = [], users[:MESSAGES]
+    for _ in range(ROUNDS):
+        span = Span(keeper, [])
+        await keeper.write(some, 0.02)
+        assert await keeper.kept(some) == len(some)
+        await anyio.sleep(2)
+        costs_s.append(span.end().beyond(idle, "cpu_s") / len(some))
+    show("A message", spread(costs_s))
+
+
+async def arrivals(keeper, friends, idle, show):
+    costs_s = []
+    for at in range(0, len(friends), NEW_USERS):
+        span, some = Span(keeper, []), friends[at : at + NEW_USERS]
+        for friend in some:
+            await friend.go_online()
+            await anyio.sleep(0.1)
+        with anyio.fail_after(60):
+            while any(one.stored < 1 + ROUNDS for one in some):  # noqa: ASYNC110
+                await anyio.sleep(0.1)
+        await anyio.sleep(3)
+        costs_s.append(span.end().beyond(idle, "cpu_s") / len(some))
+    show("A friend arrives and catches up", spread(costs_s))
+
+
+async def new_groups(keeper, users, makers, idle, show):
+    costs_s, sizes = [], []
+    for maker in makers:
+        await maker.create()
+        span, own = Span(keeper, users), Span(keeper, [maker])
+        for _ in range(NEW_GROUPS):
+            await maker.create()
+        await anyio.sleep(3)
+        costs_s.append(span.end().beyond(idle, "cpu_s") / NEW_GROUPS)
+        sizes.append((own.end().bytes + max(0, span.beyond(idle, "bytes"))) / NEW_GROUPS)
+    size = median(sizes)
+    show("A new group", f"{spread(costs_s)}, {size / 1e3:.0f} kB", "under 50 kB", size < 50_000)
+
+
 async def measure(tasks, keeper, groups, arguments, show):
     count = len(groups) // GROUPS_PER_USER
     program = released_program(released.EIGHTH) if arguments.released else OURS
@@ -221,33 +269,14 @@ async def measure(tasks, keeper, groups, arguments, show):
         served = sum(one.node.topics.knows(topic, keeper_id) for one in users for topic in one.topic_ids)
         show("Groups with the keeper as a neighbour", str(served), str(len(groups)), served == len(groups))
 
-        span, some = Span(keeper, users), users[:MESSAGES]
-        await keeper.write(some, 0.02)
-        assert await keeper.kept(some) == len(some)
-        await anyio.sleep(2)
-        show("A message", f"CPU {1e3 * span.end().beyond(idle, 'cpu_s') / len(some):.1f} ms")
-
-        friends = [await offline(count + number) for number in range(min(count, NEW_USERS))]
-        span = Span(keeper, users)
-        for friend in friends:
-            await friend.go_online()
-            await anyio.sleep(0.1)
-        with anyio.fail_after(60):
-            while any(friend.stored < 2 for friend in friends):  # noqa: ASYNC110
-                await anyio.sleep(0.1)
-        await anyio.sleep(3)
-        cost_ms = 1e3 * span.end().beyond(idle, "cpu_s") / len(friends)
-        show("A friend arrives and catches up", f"CPU {cost_ms:.0f} ms")
-
-        maker = await User(OURS, seed_of(2 * count)).start(tasks, keepers=[address])
-        await maker.create()
-        span, own = Span(keeper, users), Span(keeper, [maker])
-        for _ in range(NEW_GROUPS):
-            await maker.create()
-        await anyio.sleep(3)
-        cost_s = span.end().beyond(idle, "cpu_s") / NEW_GROUPS
-        size = (own.end().bytes + max(0, span.beyond(idle, "bytes"))) / NEW_GROUPS
-        show("A new group", f"CPU {1e3 * cost_s:.0f} ms, {size / 1e3:.0f} kB", "under 50 kB", size < 50_000)
+        await messages(keeper, users, idle, show)
+        friends = [await offline(count + number) for number in range(min(count, ROUNDS * NEW_USERS))]
+        await arrivals(keeper, friends, idle, show)
+        makers = [
+            await User(OURS, seed_of(2 * count + number)).start(tasks, keepers=[address])
+            for number in range(ROUNDS)
+        ]
+        await new_groups(keeper, users, makers, idle, show)
         peaked()
     stopped()
     if not arguments.no_restart:
