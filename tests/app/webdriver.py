@@ -56,8 +56,9 @@ class Window:
         return self._call("POST", "/execute/sync", {"script": script, "args": arguments})
 
     def find(self, selector: str) -> str:
-        found = self._call("POST", "/element", {"using": "css selector", "value": selector})
-        return str(found[ELEMENT])
+        """Wait for an element, as a page draws its parts one after another."""
+        query = {"using": "css selector", "value": selector}
+        return str(self.wait(selector, lambda: self._call("POST", "/elements", query))[0][ELEMENT])
 
     def click(self, selector: str) -> None:
         self._call("POST", f"/element/{self.find(selector)}/click")
