@@ -16,6 +16,7 @@ import tempfile
 import time
 from collections import Counter
 from contextlib import asynccontextmanager, closing
+from itertools import cycle, islice
 from pathlib import Path
 from random import Random
 from statistics import median
@@ -189,9 +190,9 @@ def spread(costs_s):
 
 
 async def messages(keeper, users, idle, show):
-    costs_s, some = [], users[:MESSAGES]
+    costs_s, writers = [], cycle(users)  # The same writers again would find their databases open.
     for _ in range(ROUNDS):
-        span = Span(keeper, [])
+        span, some = Span(keeper, []), list(islice(writers, MESSAGES))
         await keeper.write(some, 0.02)
         assert await keeper.kept(some) == len(some)
         await anyio.sleep(2)
@@ -207,7 +208,7 @@ async def arrivals(keeper, friends, idle, show):
             await friend.go_online()
             await anyio.sleep(0.1)
         with anyio.fail_after(60):
-            while any(one.stored < 1 + ROUNDS for one in some):  # noqa: ASYNC110
+            while not all(one.stored for one in some):  # noqa: ASYNC110 - these nodes drop their events
                 await anyio.sleep(0.1)
         await anyio.sleep(3)
         costs_s.append(span.end().beyond(idle, "cpu_s") / len(some))
@@ -269,8 +270,10 @@ async def measure(tasks, keeper, groups, arguments, show):
         served = sum(one.node.topics.knows(topic, keeper_id) for one in users for topic in one.topic_ids)
         show("Groups with the keeper as a neighbour", str(served), str(len(groups)), served == len(groups))
 
-        await messages(keeper, users, idle, show)
-        friends = [await offline(count + number) for number in range(min(count, ROUNDS * NEW_USERS))]
+        # Those whose friends arrive write no more, so that each friend fetches the same.
+        visited = min(count - 1, ROUNDS * NEW_USERS)
+        await messages(keeper, users[visited:], idle, show)
+        friends = [await offline(count + number) for number in range(visited)]
         await arrivals(keeper, friends, idle, show)
         makers = [
             await User(OURS, seed_of(2 * count + number)).start(tasks, keepers=[address])
