@@ -190,7 +190,8 @@ class Node:
         """Leave all topics, wait for peers to ACK our data, and disconnect, all within ``deadline_s``."""
         deadline = anyio.current_time() + deadline_s
         queued_by_topic, connections = self.topics.queued_messages, list(self.endpoint.connections)
-        await self.history.send_last_marks(deadline)
+        await self.history.before_exit(deadline)
+        await self.shared_states.before_exit(deadline)
         for service in reversed(self.context.services):
             await service.stop(deadline)
         trouble = self.profile.worst_trouble() if self.profile else None

@@ -157,6 +157,23 @@ async def test_a_neighbour_cannot_pass_on_half_a_write_or_a_forged_one(village):
     assert await ada.map() == {"from": b"-5", "to": b"+5"}
 
 
+@pytest.mark.parametrize("case", ["honest", "forged", "slow host"])
+async def test_the_queued_writes_of_a_neighbour_that_goes_pass_the_usual_checks(village, monkeypatch, case):
+    ada = await device(village)
+    eve = await device(village, ada)
+    monkeypatch.setattr("kukuri_sidecar.node.replication.inbox.PAUSE_S", 60)
+    await push(eve, ada, forge(eve, {b"key": b"first"}))
+    ada.member.states.has_room = lambda _: case != "slow host"
+    last = forge(eve, {b"key": b"the last"})
+    for _ in range(12):
+        await push(eve, ada, last.replace(b"the last", b"a forged") if case == "forged" else last)
+    assert await ada.map() == {"key": b"first"}
+    eve.member.peers.links.get(ada.member.id).connection.close(0, "")
+    await anyio.sleep(1)
+    assert await ada.map() == {"key": b"the last" if case == "honest" else b"first"}
+    assert (eve.member.id in ada.member.peers.reputation.refused()[0]) == (case == "forged")
+
+
 @pytest.mark.parametrize("over", [-1, 0, 1])
 async def test_at_the_bound_the_writer_gets_an_error(village, over):
     ada = await device(village, max_bytes=1_000)

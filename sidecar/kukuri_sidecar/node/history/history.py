@@ -48,9 +48,6 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.replication.saver import Saver
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
 
-LAST_MARKS_S = 0.5  # An exit waits at most this long for read marks, and a quarter of its time.
-ERASED_MARKS_S = 5.0  # A leave waits longer, as no later run can send them.
-
 
 class History(Replication["TopicHistory", "HistoryStore"]):
     """Keeps the history of each topic that asks for one, and the cursors of all topics."""
@@ -80,30 +77,15 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         super().adopt(predecessor)
         self.following.adopt(predecessor.following)
 
-    async def send_last_marks(self, deadline: float) -> None:
-        """Write the read marks that the person's other devices lack, before an exit leaves the topics."""
-        await self._send_marks(self.open.values(), min(LAST_MARKS_S, (deadline - anyio.current_time()) / 4))
-
-    async def before_silence(self) -> None:
-        """Send the read marks that are pending."""
-        await self._send_marks(self.open.values(), LAST_MARKS_S)
-
-    async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
-        """Send one topic's read marks."""
-        await self._send_marks([self.open[topic_id]], ERASED_MARKS_S if is_last else LAST_MARKS_S)
-
-    async def _send_marks(self, histories: Iterable[TopicHistory], wait_s: float) -> None:
-        read = (one for one in histories if one.topic.access.name != "keeper")
+    async def _send_held(self, copies: Iterable[TopicHistory]) -> None:
+        """Write the read marks that the person's other devices lack. The state then sends them."""
+        read = (one for one in copies if one.topic.access.name != "keeper")
         if unsent := [one for one in read if one.store.notes.below(UNSENT, 1)]:
             from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 
-            with anyio.move_on_after(wait_s):
-                async with anyio.create_task_group() as tasks:
-                    for history in unsent:
-                        tasks.start_soon(history.part(ReadMarks).sharing.flush)
-                # A neighbour ignores what arrives after our goodbye, which travels on another stream.
-                with anyio.move_on_after(LAST_MARKS_S):
-                    await self._peers.links.wait_acknowledged()
+            async with anyio.create_task_group() as tasks:
+                for history in unsent:
+                    tasks.start_soon(history.part(ReadMarks).sharing.flush)
 
     # --- for each topic's part -----------------------------------------------------------------------------
 

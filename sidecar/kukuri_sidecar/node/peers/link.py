@@ -280,6 +280,11 @@ class Link:
         if len(self._outgoing) > 1 and (outgoing := self._outgoing.pop(topic_id, None)):
             self.connection.send(outgoing.stream_id, b"", end=True)
 
+    def awaits_ack(self, header: TopicId) -> bool:
+        """Return whether the peer has yet to acknowledge some of our stream with this header."""
+        outgoing = self._outgoing.get(header)
+        return outgoing is not None and self.connection.acked(outgoing.stream_id) < outgoing.written
+
     @property
     def backlog_bytes(self) -> int:
         """The bytes that wait to be sent or acknowledged."""

@@ -34,10 +34,6 @@ class HiddenState(Protocol):
     def owner(self) -> bytes:
         """Whose own keys this node writes."""
 
-    @property
-    def is_pushing(self) -> bool:
-        """Whether a write still waits to be sent to a neighbour."""
-
     def hidden(self, owner: bytes, key: bytes) -> bytes | None:
         """Return a value."""
 

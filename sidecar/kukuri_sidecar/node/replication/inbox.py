@@ -11,7 +11,7 @@ from collections.abc import Callable
 import anyio
 from msgspec import Struct, field
 
-from kukuri_sidecar.node.replication.stream import is_page
+from kukuri_sidecar.node.replication.stream import is_page, is_pushed_page
 from kukuri_sidecar.node.replication.window import SHARED_GETS
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.topics import Topics
@@ -78,6 +78,24 @@ class HistoryInbox:
         if self._queues and self._is_waiting:
             self._next_at, self._is_waiting = 0.0, False
             self._timer_queue.set(self, self._next_at, self._handle_next)
+
+    def hurry(self, peer: EndpointId, topic_id: TopicId) -> None:
+        """Handle a peer's pushes for a topic now, as far as the host and the disk have room."""
+        if (queue := self._queues.pop(peer, None)) is None:
+            return
+        bodies, queue.bodies = queue.bodies, deque()
+        for body in bodies:
+            if is_pushed_page(body) and body[1:33] == topic_id and self._takes_pages(topic_id):
+                queue.size_bytes -= len(body)
+                self._handle(peer, body)
+            else:
+                queue.bodies.append(body)
+        if queue.bodies:
+            self._queues[peer] = queue
+        elif queue.has_overflowed:
+            self._restart(peer)
+        if not self._queues:
+            self._timer_queue.cancel(self)
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return (used, maximum) for each limit, measured on the fullest queue."""

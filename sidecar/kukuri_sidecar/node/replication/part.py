@@ -37,6 +37,9 @@ class Owner(Protocol):
     async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
         """Send what has been held back, before a pause or, if it ``is_last``, a leave."""
 
+    def take_pushes(self, peer: EndpointId, topic_id: TopicId) -> None:
+        """Handle what a neighbour has pushed, and is still queued."""
+
     async def release(self, topic_id: TopicId) -> None:
         """Close a topic's copy."""
 
@@ -111,6 +114,8 @@ class CopyPart(Part):
     def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
         """End the exchange with a neighbour."""
         if self._copy:
+            if reason != "local":  # Its goodbye can overtake its last writes, as only they are queued.
+                self._service.take_pushes(peer, self.topic.topic_id)
             self._copy.neighbor_down(peer)
 
     def told(self, peer: EndpointId, message: Told) -> None:

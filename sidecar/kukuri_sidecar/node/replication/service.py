@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from kukuri_sidecar.proto.history.exchange import HistoryMessage
 
 STOPPED_TOGETHER = 64
+LAST_SEND_S = 0.5  # An exit waits at most this long for what is held back, and a quarter of its time.
+ERASED_SEND_S = 5.0  # A leave waits longer, as no later run can send it.
 
 _Copy = TypeVar("_Copy", bound="LocalCopy")
 _Store = TypeVar("_Store", bound="SqlStore")
@@ -88,6 +90,20 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
         self.disk.at_stop.append(partial(_together, [one.close for one in copies]))
         self.disk.at_stop += [one.flush for one in copies]
 
+    async def before_exit(self, deadline: float) -> None:
+        """Send what has been held back, before an exit leaves the topics."""
+        with anyio.move_on_after(min(LAST_SEND_S, (deadline - anyio.current_time()) / 4)):
+            await self._send_held(self.open.values())
+
+    async def before_silence(self) -> None:
+        """Send what has been held back."""
+        with anyio.move_on_after(LAST_SEND_S):
+            await self._send_held(self.open.values())
+
+    @abstractmethod
+    async def _send_held(self, copies: Iterable[_Copy]) -> None:
+        """Send what these copies hold back. The caller limits the time."""
+
     # --- for each topic's part -----------------------------------------------------------------------------
 
     async def load(self, topic: Topic, settings: TopicSettings) -> tuple[SqlStore, Saver | None] | None:
@@ -109,6 +125,12 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
 
     async def send_pending(self, topic_id: TopicId, *, is_last: bool) -> None:
         """Send what has been held back, before a pause or, if it ``is_last``, a leave."""
+        with anyio.move_on_after(ERASED_SEND_S if is_last else LAST_SEND_S):
+            await self._send_held([self.open[topic_id]])
+
+    def take_pushes(self, peer: EndpointId, topic_id: TopicId) -> None:
+        """Handle what a neighbour has pushed, and is still queued."""
+        self._inbox.hurry(peer, topic_id)
 
     async def release(self, topic_id: TopicId) -> None:
         """Close a topic's copy, and keep its file."""

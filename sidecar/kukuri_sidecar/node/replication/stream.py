@@ -47,6 +47,11 @@ def _is_asked_page(body: bytes) -> bool:
     return is_page(body) and any(body[_HEAD_BYTES - 4 : _HEAD_BYTES])
 
 
+def is_pushed_page(body: bytes) -> bool:
+    """Return whether a frame holds entries that answer no question."""
+    return is_page(body) and not _is_asked_page(body)
+
+
 class _Pace(Struct):
     frames: TokenBucket = field(default_factory=lambda: TokenBucket(FRAMES_PER_S, 2))
     asked_frames: TokenBucket = field(default_factory=lambda: TokenBucket(ASKED_FRAMES_PER_S, 16))

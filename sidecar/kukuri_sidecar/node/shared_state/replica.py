@@ -125,8 +125,12 @@ class Replica(LocalCopy):
 
     @property
     def is_pushing(self) -> bool:
-        """Whether a write still waits to be sent to a neighbour."""
-        return any(one.contents for one in self.exchange.outboxes.values())
+        """Whether a write is still on its way to a neighbour."""
+        links = self._sender.links
+        return bool(self._calls and self.exchange.partners) or any(
+            one.contents or ((link := links.get(peer)) and link.awaits_ack(STATE_STREAM))
+            for peer, one in self.exchange.outboxes.items()
+        )
 
     @property
     def is_writing(self) -> bool:

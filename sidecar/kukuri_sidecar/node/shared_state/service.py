@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 import anyio
@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import ModeMismatch
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.inbox import MAX_INBOX_BYTES
-from kukuri_sidecar.node.replication.service import Replication
+from kukuri_sidecar.node.replication.service import LAST_SEND_S, Replication
 from kukuri_sidecar.node.replication.stream import HistorySender
 from kukuri_sidecar.node.service import Fill, NodeContext
 from kukuri_sidecar.node.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM, file_name
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.shared_state.layouts import Layouts
     from kukuri_sidecar.node.shared_state.replica import Replica
     from kukuri_sidecar.node.shared_state.store import StateStore
+
+POLL_S = 0.005
 
 
 class SharedStates(Replication["Replica", "StateStore"]):
@@ -54,6 +56,12 @@ class SharedStates(Replication["Replica", "StateStore"]):
         if state := self.open.get(topic_id):
             return state
         raise ModeMismatch("this topic has no shared state: join it in mode signed with `state`")
+
+    async def _send_held(self, copies: Iterable[Replica]) -> None:
+        """A neighbour ignores writes that arrive after our goodbye, which travels on another stream."""
+        with anyio.move_on_after(LAST_SEND_S):  # A leave goes on with its handover.
+            while copies := [one for one in copies if one.is_pushing]:  # noqa: ASYNC110 - no one event ends it
+                await anyio.sleep(POLL_S)
 
     # --- for each topic's part -----------------------------------------------------------------------------
 

@@ -82,9 +82,7 @@ class MarkSharing:
         self.resume()
         state, sending, topic = self._state, self._sending, self._history.topic
         try:
-            while (
-                state and (sending.is_busy or state.is_pushing) and sending.can_work and topic.join.neighbors
-            ):
+            while state and sending.is_busy and sending.can_work and topic.join.neighbors:
                 sending.step()
                 await anyio.sleep(POLL_S)
         finally:
