@@ -50,3 +50,22 @@ async def test_a_silent_member_delays_a_pause_briefly_and_only_for_a_write(town,
     began = now()
     await ENDS["pause"](ada)
     assert now() - began == pytest.approx(LAST_SEND_S * has_written, abs=0.1)
+
+
+@pytest.mark.parametrize("how", ["remove", "block", "pause"])
+@in_town
+async def test_queued_writes_are_dropped_if_we_end_the_exchange(town, monkeypatch, how):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    monkeypatch.setattr(inbox, "PAUSE_S", 10.0)
+    for key in ("handled", "queued"):
+        await write(ben, key)
+        await sleep(0.5)
+    if how == "remove":
+        await ada.call("group.remove", endpoint_id=ben.laptop.id)
+    elif how == "block":
+        await ada.laptop.call("peer.set", endpoint_id=ben.laptop.id, blocked=True)
+    else:
+        await ENDS[how](ada)
+    await sleep(30)
+    assert [one["key"] for one in (await ada.call("state.list"))["entries"]] == ["handled"]

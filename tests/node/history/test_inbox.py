@@ -17,6 +17,7 @@ from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES
 from kukuri_sidecar.wire import access
 from kukuri_sidecar.wire.envelope import seal, verify_envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, decode_history, encode_history
+from kukuri_sidecar.wire.reconcile import Entries, encode_reconcile
 from sim.keepers import Member, Village
 from sim.nodes import TOPIC, until
 
@@ -128,3 +129,23 @@ async def test_a_crowd_does_not_wait_for_an_iteration_each(
         inbox.add(number.to_bytes(32), b"frame")
     await anyio.sleep(PAUSE_S / 2)
     assert len(handled) == at_once
+
+
+@pytest.mark.parametrize("has_others", [False, True])
+async def test_only_one_topics_pushes_are_hurried_and_an_overflow_is_still_repaired(
+    village: Village, has_others: bool
+) -> None:
+    a, b, _ = await village.talkers(0)
+    inbox, handled = inbox_of(a)
+    push, answer, elsewhere = (
+        encode_reconcile(Entries(topic_id, number, True, b"", (b"entry",)))
+        for topic_id, number in ((TOPIC, 0), (TOPIC, 1), (bytes(32), 0))
+    )
+    others = [answer, elsewhere] if has_others else []
+    a.offers.clear()
+    for body in (*others, push, bytes(MAX_INBOX_BYTES + SPARE_BYTES)):
+        inbox.add(b.id, body)
+    inbox.hurry(b.id, TOPIC)
+    assert (handled, inbox.fill()["history_inbox_bytes"][0]) == ([push], sum(map(len, others)))
+    await anyio.sleep(1)
+    assert (handled, len(a.offers)) == ([push, *others], 1)

@@ -114,7 +114,8 @@ class CopyPart(Part):
     def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
         """End the exchange with a neighbour."""
         if self._copy:
-            if reason != "local":  # Its goodbye can overtake its last writes, as only they are queued.
+            # A goodbye can overtake the last writes. A removal looks like a goodbye, but must cut them off.
+            if reason != "local" and self.topic.access.lets_in(peer):
                 self._service.take_pushes(peer, self.topic.topic_id)
             self._copy.neighbor_down(peer)
 

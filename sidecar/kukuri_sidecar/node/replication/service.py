@@ -130,7 +130,8 @@ class Replication(Service, StreamHandler, ABC, Generic[_Copy, _Store]):
 
     def take_pushes(self, peer: EndpointId, topic_id: TopicId) -> None:
         """Handle what a neighbour has pushed, and is still queued."""
-        self._inbox.hurry(peer, topic_id)
+        if not self._peers.reputation.refuses(peer):
+            self._inbox.hurry(peer, topic_id)
 
     async def release(self, topic_id: TopicId) -> None:
         """Close a topic's copy, and keep its file."""
