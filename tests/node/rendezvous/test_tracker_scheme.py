@@ -265,6 +265,54 @@ async def test_a_slot_that_others_hold_is_no_failure(member: Member, dht: FakeDh
     assert len(dht.puts) <= 60
 
 
+class LongestPauses(Random):
+    def random(self) -> float:
+        return 0.999
+
+
+@pytest.mark.parametrize(
+    ("is_replaced", "has_neighbor", "write", "puts"),
+    [
+        (True, False, STORED, 5),
+        (False, False, STORED, 1),
+        (True, True, STORED, 1),
+        (True, False, CONFLICT, 1),
+    ],
+    ids=["replaced", "still there", "has a neighbor", "never stored"],
+)
+async def test_an_isolated_member_writes_a_replaced_record_again_after_10_seconds(
+    dht: FakeDht, is_replaced: bool, has_neighbor: bool, write: WriteReport, puts: int
+) -> None:
+    member = Member(dht, LongestPauses(0), 1)
+    dht.write = write
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(run_for, 55, member)
+        await anyio.sleep(2)
+        member.neighbors = [key(9).endpoint_id] if has_neighbor else []
+        for _ in range(26):
+            if is_replaced:
+                dht.items = {}
+            dht.add_record(key(2))
+            await anyio.sleep(2)
+    assert len(dht.puts) == puts
+    assert all(b - a >= 10 for (a, _), (b, _) in itertools.pairwise(dht.puts))
+
+
+async def test_a_second_write_that_is_refused_is_followed_by_the_usual_pause(dht: FakeDht) -> None:
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(run_for, 55, Member(dht, LongestPauses(0), 1))
+        await anyio.sleep(2)
+        dht.items, dht.write = {}, CONFLICT
+    assert len(dht.puts) == 2
+
+
+async def test_our_own_record_is_no_source_of_peers(member: Member, dht: FakeDht) -> None:
+    dht.add_record(member.identity, [key(3).endpoint_id])
+    dht.add_record(key(2))
+    await run_for(2, member)
+    assert member.found == [key(2).endpoint_id]
+
+
 async def test_neighbors_of_publishers_are_found_and_we_never_are(member: Member, dht: FakeDht) -> None:
     peers = [key(n).endpoint_id for n in (3, 4)]
     dht.add_record(key(2), [*peers, member.id])

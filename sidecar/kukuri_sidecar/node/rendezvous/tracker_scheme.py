@@ -1,12 +1,14 @@
 """Rendezvous scheme ``tracker``: topic members store signed, encrypted records in the DHT.
 
-All members write to the same DHT key, called the slot, which changes every minute. Each DHT node keeps the
-first record that it receives for a slot. A record lists the ids of its publisher and up to five neighbours.
-Their addresses must come from elsewhere, such as bootstrap settings, gossip or earlier connections.
+All members write to the same DHT key, called the slot, which changes every minute. Each DHT node keeps one
+record per slot: some keep the first that they receive, and others the last. A record lists the ids of its
+publisher and up to five neighbours. Their addresses must come from elsewhere, such as bootstrap settings,
+gossip or earlier connections.
 
-The scheme is compatible with the Rust crate distributed-topic-tracker 0.3, with three differences:
+The scheme is compatible with the Rust crate distributed-topic-tracker 0.3, with four differences:
 
 - The crate retries a write if another member has already filled the slot. We do not.
+- While we have no neighbour, we write sooner if our record has disappeared. The crate does not.
 - The crate polls every 1.5 s while it has no neighbour. We slow down after a minute.
 - The crate uses BEP 44 compare-and-swap. We do not, because all records have the same sequence number.
 """
@@ -105,6 +107,7 @@ class TrackerScheme:
         self._wall_ms = wall_ms
         self._counters = counters
         self._failures = 0  # Counts our consecutive DHT puts that no node stored.
+        self._stored_at = inf  # When a DHT node stored our latest put, or inf if none did.
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
         """Keep announcing ourselves in the DHT, and yield the topic members found there. Ids may repeat."""
@@ -114,11 +117,15 @@ class TrackerScheme:
             await self._pace.turn(lambda: not self._pace.rounds)
             present, past = self._slots()
             records = await self._read_all([present, past])
+            own = [found.pop(self._identity.endpoint_id, None) for found in records.values()]
             for candidate in self._choose(records):
                 if len(self._neighbors()) >= ENOUGH_NEIGHBORS:
                     break
                 yield candidate
                 await anyio.sleep(JOIN_SETTLE_S)
+            if not any(own) and not self._neighbors():
+                # A newcomer can replace our record before reading it, and then cannot find us.
+                publish_at = min(publish_at, self._stored_at + PUBLISH_INTERVAL_S)
             if anyio.current_time() >= publish_at:
                 pause = PUBLISH_INTERVAL_S + PUBLISH_JITTER_S * self._rng.random()
                 if len(records[present]) >= MAX_SLOT_RECORDS or await self._publish(self._slots()[0]):
@@ -147,10 +154,10 @@ class TrackerScheme:
         return found
 
     async def _read(self, slot: Slot, records: dict[EndpointId, TrackerRecord]) -> None:
-        """Read ``slot`` from every DHT node that stores it, and add other members' records to ``records``.
+        """Read ``slot`` from every DHT node that stores it, and add the members' records to ``records``.
 
-        Different nodes can hold different records: all members write with the same sequence number, so each
-        node keeps the first record that it received.
+        Different nodes can hold different records: all members write with the same sequence number, so the
+        order of arrival decides which record a node keeps.
         """
         command = partial(_get, slot)
         self._counters.lookups += 1
@@ -162,8 +169,7 @@ class TrackerScheme:
                     # Anyone who knows the topic can write this DHT item, so it may be malformed.
                     with suppress(DecodeError):
                         record = record_in(slot, finding.item)
-                        if record.publisher != self._identity.endpoint_id:
-                            records.setdefault(record.publisher, record)
+                        records.setdefault(record.publisher, record)
 
     def _choose(self, found: dict[Slot, dict[EndpointId, TrackerRecord]]) -> list[EndpointId]:
         """Choose which peers to send a gossip Join to, given the records found in the DHT.
@@ -186,18 +192,21 @@ class TrackerScheme:
     async def _publish(self, slot: Slot) -> bool:
         """Write our topic membership record to the DHT; return False if the write needs a retry.
 
-        All members write to the same key, and each DHT node keeps the first record that it receives. So we do
-        not retry if another member's record is already there.
+        All members write to the same key, so we do not retry if a node refuses ours because it holds another
+        member's record.
         """
         record = sign_record(slot, self._identity, self._neighbors(), self._message_hashes())
         randomness = self._rng.getrandbits(8 * SEAL_RANDOM_BYTES).to_bytes(SEAL_RANDOM_BYTES, "big")
         command = partial(_put, record_item(slot, seal_record(slot, record, randomness)))
         is_there = False
+        self._stored_at = inf
         with own_line().move_on_after(PUT_TIMEOUT_S, LOOKUP_ROUND_TRIPS):
             async with self._dht.lookup(command) as findings:
                 async for finding in findings:
                     if isinstance(finding, LookupFinished) and finding.report.write:
                         is_there |= finding.report.write.outcome is not WriteOutcome.FAILED
+                        if finding.report.write.stored:
+                            self._stored_at = anyio.current_time()
         self._counters.announces += is_there
         return is_there
 
