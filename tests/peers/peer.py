@@ -228,7 +228,8 @@ class RustPeer:
     ) -> Event:
         """Dial without gossip and disconnect after `hold_s`. PeerError carries the QUIC or TLS reason."""
         fields = {"timeout_ms": round(timeout_s * 1000), "hold_ms": round(hold_s * 1000), "say": say}
-        return await self.command("connect_probe", within_s=timeout_s + 1, peer=peer, alpn=alpn, **fields)
+        within_s = timeout_s + hold_s + DEADLINE_S
+        return await self.command("connect_probe", within_s=within_s, peer=peer, alpn=alpn, **fields)
 
     async def stats(self) -> Event:
         """Return `connections {opened, closed, live}`, `topics`, and the non-zero counters."""
