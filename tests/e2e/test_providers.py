@@ -111,3 +111,31 @@ async def test_the_host_decides_who_comes_in() -> None:
             for event in host.events
             if event["type"] == "topic.neighbor_up" and event["endpoint_id"] == foe.endpoint_id
         ]
+
+
+async def test_a_provider_is_registered_before_the_node_has_a_socket() -> None:
+    """The first request of a process, and a start that fails in between, must not lose it."""
+    async with sidecar() as host, node() as stranger:
+        assert await host.call("provider.register", name="door", kinds=["admission"]) == {"replaced": False}
+        taken = {"net": {"bind_v4": stranger.info["bound"][0], "bind_v6": None}}
+        with pytest.raises(RpcError, match="invalid_config"):
+            await host.call("initialize", api_version=1, ephemeral=True, config=LOOPBACK | taken)
+        await host.call("provider.register", name="gone", kinds=["admission"])
+        assert await host.call("provider.unregister", name="gone") == {"was_registered": True}
+        await host.initialize()
+        sending = await stranger.send("peer.send", endpoint_id=host.address, message_id="a", payload_b64="aGk=")
+        question = await asked(host, "door", "admission")
+        await host.call("provider.respond", request_id=question["request_id"], error="not a member")
+        await refusal(stranger, "refused", sending)
+        assert {event["provider"] for event in host.events if event["type"] == "provider.request"} == {"door"}
+
+
+async def test_a_provider_from_before_the_start_publishes_and_resolves() -> None:
+    async with sidecar() as host, node() as other:
+        await host.call("provider.register", name="directory", kinds=["publish", "resolve"])
+        await host.initialize(config=CONFIG)
+        assert (await asked(host, "directory", "publish"))["ticket"]
+        connecting = await host.send("peer.connect", peer=other.endpoint_id)
+        question = await asked(host, "directory", "resolve")
+        await host.call("provider.respond", request_id=question["request_id"], items=[other.address])
+        await host.answer(connecting)

@@ -50,9 +50,9 @@ async def find_key(pow_bits: int) -> SecretKey:
 async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> Node:
     """Shut ``node`` down and return a new, not yet running node with the key ``secret``.
 
-    The new node keeps the topics, per-peer settings, known addresses, configuration and the application's
-    discovery providers. Raises HostIdentity if the old key came from the application, and StorageError if the
-    new key cannot be written. In both cases the old node keeps running.
+    The new node keeps the topics, per-peer settings, known addresses and configuration. Raises HostIdentity
+    if the old key came from the application, and StorageError if the new key cannot be written. In both cases
+    the old node keeps running.
     """
     require_own_key(node)
     async with node.live_config.lock:
@@ -62,7 +62,6 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
         await node.shutdown(deadline_s)
     successor = Node(_with_known_peers(state, node.peers), node.context.emit)
     node.profile = None  # the successor now owns the profile and will close it
-    successor.providers.adopt(node.providers)
     successor.history.adopt(node.history)
     successor.shared_states.adopt(node.shared_states)
     successor.requests.adopt(node.requests, handlers)

@@ -18,6 +18,7 @@ from kukuri_sidecar.errors import ShuttingDown
 if TYPE_CHECKING:
     from kukuri_sidecar.events import Emit
     from kukuri_sidecar.node.node import Node, ShutdownReport
+    from kukuri_sidecar.node.providers.registry import ProviderRegistry
     from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.wire.keys import SecretKey
 
@@ -52,12 +53,22 @@ class NodeTask:
 
     def __init__(self, on_crash: Callable[[], None], on_loaded: Callable[[], None] = lambda: None) -> None:
         self.node: Node | None = None
+        self._providers: ProviderRegistry | None = None
         self._on_crash = on_crash
         self._on_loaded = on_loaded
         self._loop = asyncio.get_running_loop()
         self._loading: asyncio.Future[None] | None = None
         self._running: asyncio.Task[None] | None = None
         self._stopping: asyncio.Task[ShutdownReport | None] | None = None
+
+    @property
+    def providers(self) -> ProviderRegistry:
+        """The providers of the node that runs or is starting, or those that the next node will take."""
+        from kukuri_sidecar.node.providers.registry import ProviderRegistry
+
+        if self._providers is None:
+            self._providers = ProviderRegistry()
+        return self._providers
 
     def start_loading(self) -> asyncio.Future[None]:
         """Start importing the node's modules in a thread (only once); return a future to await."""
@@ -98,6 +109,7 @@ class NodeTask:
         return successor
 
     async def _start(self, node: Node) -> None:
+        self._move_providers(node.providers)
         is_bound: asyncio.Future[None] = self._loop.create_future()
         running = self._loop.create_task(self._run(node, is_bound))
         try:
@@ -105,12 +117,17 @@ class NodeTask:
             if not is_bound.done():
                 raise _cause(running.exception())
         except BaseException:
+            self._move_providers(None)
             running.cancel()
             await asyncio.wait((running,), timeout=STOP_MARGIN_S)
             await node.shutdown(0)
             raise
         self.node, self._running = node, running
         running.add_done_callback(self._on_end)
+
+    def _move_providers(self, registry: ProviderRegistry | None) -> None:
+        former, self._providers = self.providers, registry
+        self.providers.adopt(former)
 
     def stop(self, deadline_s: float) -> asyncio.Task[ShutdownReport | None]:
         """Start the node's shutdown, unless already started, and return the task that performs it.

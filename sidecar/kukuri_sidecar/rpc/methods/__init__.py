@@ -11,6 +11,8 @@ from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING, NoReturn
 
+from msgspec import Raw
+
 from kukuri_sidecar.errors import NotInitialized
 from kukuri_sidecar.rpc.methods import backups, feed, process
 from kukuri_sidecar.rpc.registry import Method, table
@@ -27,6 +29,21 @@ class _NotLoaded:
 
     def __call__(self, call: Call, params: Params) -> NoReturn:
         raise NotInitialized("call initialize first")
+
+
+class _Loading:
+    """Placeholder for an early method that ``load`` imports; calling it waits for that."""
+
+    early = True
+    waits = is_plain = False
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    async def __call__(self, call: Call, params: Params) -> Raw:
+        await call.server.loaded()
+        outcome = METHODS[self._name](call, params)
+        return outcome if isinstance(outcome, Raw) else await outcome
 
 
 _EARLY = table(
@@ -129,6 +146,7 @@ _LATE = {
 }
 
 METHODS: dict[str, Handler] = {**_EARLY, **dict.fromkeys(_LATE, _NotLoaded())}
+METHODS |= {name: _Loading(name) for name, at in _LATE.items() if at == "providers"}
 
 
 @cache

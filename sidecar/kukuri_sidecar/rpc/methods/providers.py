@@ -95,7 +95,7 @@ class ProviderRespondResult(Result):
     ]
 
 
-@rpc("provider.register")
+@rpc("provider.register", early=True)
 def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderRegisterResult:
     """Register the application as a discovery provider, so that it can answer the node's peer lookups.
 
@@ -109,22 +109,23 @@ def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderReg
 
     A provider can also decide whether to accept an unknown peer that has connected. Such a request has the
     kind `admission` and a shorter timeout of 1 s. Respond with `error` to refuse the peer; any other response
-    or a timeout admits it. The peer cannot take part in any topic until it is admitted.
+    or a timeout admits it. The peer cannot take part in any topic until it is admitted. Register such a
+    provider before `initialize`, so that no peer connects unasked.
     """
-    providers = call.server.node.providers
+    providers = call.server.providers
     owed = providers.register(params.name, params.kinds, call.server.ask)
     call.after_answer(lambda: providers.repeat(owed or ()))
     return ProviderRegisterResult(replaced=owed is not None)
 
 
-@rpc("provider.respond", errors=(InvalidPeer,))
+@rpc("provider.respond", errors=(InvalidPeer,), early=True)
 def provider_respond(call: Call, params: ProviderRespondParams) -> ProviderRespondResult:
     """Respond to a `provider.request` event. A request may get several responses.
 
     One invalid item rejects the whole response, and the request stays pending. `index` in the error details
     identifies that item. A late response is not an error; it returns `taken: false`.
     """
-    taken = call.server.node.providers.respond(
+    taken = call.server.providers.respond(
         params.request_id,
         [read_peer(text, index) for index, text in enumerate(params.items)],
         is_last=params.done,
@@ -133,7 +134,7 @@ def provider_respond(call: Call, params: ProviderRespondParams) -> ProviderRespo
     return ProviderRespondResult(taken=taken)
 
 
-@rpc("provider.unregister")
+@rpc("provider.unregister", early=True)
 def provider_unregister(call: Call, params: ProviderUnregisterParams) -> ProviderUnregisterResult:
     """Remove a discovery provider. Its pending requests fail with `offline`."""
-    return ProviderUnregisterResult(was_registered=call.server.node.providers.unregister(params.name))
+    return ProviderUnregisterResult(was_registered=call.server.providers.unregister(params.name))
