@@ -52,6 +52,27 @@ async def test_a_blocked_peer_is_refused_now_and_after_a_restart(tmp_path: Path)
             await host.call("peer.connect", peer=other.address)
 
 
+async def test_what_is_set_for_a_peer_survives_a_kill_right_after_the_answer(tmp_path: Path) -> None:
+    async def killed_after(method, **params):
+        async with node(data_dir=str(tmp_path)) as host:
+            await host.call(method, **params)
+            host.process.kill()
+            await host.process.wait()
+
+    async with node() as other:
+        await killed_after("peer.connect", peer=other.address, persist=True)
+        await killed_after("peer.set", endpoint_id=other.endpoint_id, pinned=True, weight=7)
+        async with node(data_dir=str(tmp_path)) as host:
+            await host.wait("peer.state", endpoint_id=other.endpoint_id, state="connected")
+            opinion = await host.call("peer.set", endpoint_id=other.endpoint_id)
+            assert opinion == {"blocked": False, "pinned": True, "weight": 7}
+        await killed_after("peer.disconnect", endpoint_id=other.endpoint_id, forget=True)
+        assert other.endpoint_id not in (tmp_path / "peers.json").read_text()
+        await killed_after("peer.set", endpoint_id=other.endpoint_id, blocked=True)
+        async with node(data_dir=str(tmp_path)) as host:
+            await refused(host, "peer_blocked", "peer.connect", peer=other.address)
+
+
 @pytest.mark.long
 async def test_a_peer_that_was_to_be_kept_is_dialled_after_a_restart(tmp_path: Path) -> None:
     """One run after the other, until it is disconnected; without `persist` it is only remembered."""

@@ -455,6 +455,12 @@ class Keeper:
             if self.is_on:
                 await _write(partial(self._memory.save_hints, self._hints()))
 
+    async def save_opinions(self) -> None:
+        """Write only what the host has set for peers, if it has changed."""
+        async with self._lock:
+            if self.is_on:
+                await _write(partial(self._memory.save_opinions, self._opinions()))
+
     async def _save(self) -> None:
         # Copy the state here on the event loop, so that it cannot change while the worker thread writes it.
         peers, records = self._peers(), self._records()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
@@ -49,6 +50,7 @@ from kukuri_sidecar.rpc.methods.values import (
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.persistence.persistence import Autosave
     from kukuri_sidecar.node.peers import info as peer_info
 
 CONNECT_S = 10.0
@@ -279,6 +281,8 @@ async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResu
     hint = read_peer(params.peer)
     timeout_s = CONNECT_S if params.timeout_ms is None else Fixed(params.timeout_ms / MS_PER_S)
     peer = await call.server.node.peers.connect(hint, timeout_s, persist=params.persist)
+    if params.persist and (autosave := call.server.node.autosave):
+        await autosave.keeper.save()
     return PeerConnectResult(
         endpoint_id=peer.endpoint_id.hex(),
         path=literal(peer.path),
@@ -295,12 +299,16 @@ async def peer_disconnect(call: Call, params: PeerDisconnectParams) -> PeerDisco
     with `peer.set`.
     """
     endpoint_id = read_endpoint_id(params.endpoint_id)
-    was_connected = await call.server.node.peers.disconnect(endpoint_id, forget=params.forget)
+    node = call.server.node
+    must_save = params.forget or endpoint_id in node.peers.kept
+    was_connected = await node.peers.disconnect(endpoint_id, forget=params.forget)
+    if must_save and node.autosave:
+        await node.autosave.keeper.save()
     return PeerDisconnectResult(was_connected=was_connected)
 
 
 @rpc("peer.set", errors=(UnknownPeer,))
-def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult:
+def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult | Awaitable[PeerSetResult]:
     """Block, pin or weight a peer.
 
     The node refuses connections with a blocked peer, but other topic members can still forward that peer's
@@ -310,7 +318,7 @@ def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult:
     peer. `weight` is added to the peer's score.
 
     The peer must be known to this node (see `peer.list`). Changes apply immediately and are saved in the
-    profile, unless `persist_peers` is off.
+    profile before the call returns, unless `persist_peers` is off.
     """
     from kukuri_sidecar.node.peers.opinions import Opinion
 
@@ -324,7 +332,14 @@ def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult:
     peers.judge(endpoint_id, opinion)
     if params.pinned or params.blocked is False:
         peers.pardon(endpoint_id)
-    return PeerSetResult(blocked=opinion.blocked, pinned=opinion.pinned, weight=opinion.weight)
+    result = PeerSetResult(blocked=opinion.blocked, pinned=opinion.pinned, weight=opinion.weight)
+    autosave = call.server.node.autosave
+    return _once_saved(autosave, result) if autosave else result
+
+
+async def _once_saved(autosave: Autosave, result: PeerSetResult) -> PeerSetResult:
+    await autosave.keeper.save_opinions()
+    return result
 
 
 @rpc("peer.list")
