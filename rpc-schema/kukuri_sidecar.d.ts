@@ -622,6 +622,8 @@ export interface ConfigSetResult {
   changed: Array<string>;
   /** true: the change was written to the profile. Always false with `dry_run` and for an `ephemeral` node, which has no profile. */
   persisted: boolean;
+  /** Why `persist` may not have its effect at the next start, in English: the node has no profile, or `initialize` was given another value, which overrides a saved one. */
+  warnings: Array<string>;
 }
 
 /** Timeouts and retries of connections, in milliseconds. */
@@ -856,7 +858,7 @@ export interface EventsSubscribeParams {
 export interface EventsSubscribeResult {
   /** Number of the subscription, which every one of its events carries. Numbers are never reused. */
   subscription: number;
-  /** One line in English for each pattern in `types` that matches no event. */
+  /** One line in English for each pattern in `types` that matches no event, and for an empty `types` or `topic_ids`. */
   warnings: Array<string>;
 }
 
@@ -2996,7 +2998,7 @@ export interface TopicJoinResult {
   max_payload_bytes: number;
   /** true: the topic is new. false: it was joined or paused before. */
   created: boolean;
-  /** Warnings in English: the name has outer spaces or invisible characters or is not NFC (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group. */
+  /** Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group. */
   note: string | null;
   /** The topic's name, also from an invitation; null: it has none. */
   name: string | null;

@@ -587,6 +587,8 @@ class ConfigSetResult(TypedDict, total=False):
     """Dotted names of the fields whose value in force is different now."""
     persisted: Required[bool]
     """true: the change was written to the profile. Always false with `dry_run` and for an `ephemeral` node, which has no profile."""
+    warnings: Required[list[str]]
+    """Why `persist` may not have its effect at the next start, in English: the node has no profile, or `initialize` was given another value, which overrides a saved one."""
 
 class ConnectConfig(TypedDict, total=False):
     """Timeouts and retries of connections, in milliseconds."""
@@ -795,7 +797,7 @@ class EventsSubscribeResult(TypedDict, total=False):
     subscription: Required[int]
     """Number of the subscription, which every one of its events carries. Numbers are never reused."""
     warnings: Required[list[str]]
-    """One line in English for each pattern in `types` that matches no event."""
+    """One line in English for each pattern in `types` that matches no event, and for an empty `types` or `topic_ids`."""
 
 class EventsUnsubscribeParams(TypedDict, total=False):
     """Params of `events.unsubscribe`."""
@@ -2772,7 +2774,7 @@ class TopicJoinResult(TypedDict, total=False):
     created: Required[bool]
     """true: the topic is new. false: it was joined or paused before."""
     note: Required[str | None]
-    """Warnings in English: the name has outer spaces or invisible characters or is not NFC (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group."""
+    """Warnings in English: the name has outer spaces or invisible characters, is not NFC or looks like an id (it is used unchanged), a private topic has the name of this public one, the key is not random, `remember` could not be saved, or a restored device was removed from this group."""
     name: Required[str | None]
     """The topic's name, also from an invitation; null: it has none."""
     access: Required[Literal["keeper", "private", "public"]]

@@ -47,7 +47,11 @@ async def test_every_switch_of_discovery_is_turned_while_topics_live() -> None:
         for name in SWITCHES:
             for value in (False, True) if name in config else ():
                 answer = await one.call("config.set", patch={name: value})
-                assert answer == {"changed": [name] if config[name] is not value else [], "persisted": False}
+                assert answer == {
+                    "changed": [name] if config[name] is not value else [],
+                    "persisted": False,
+                    "warnings": [],
+                }
                 config = (await one.call("config.get"))["config"]
                 assert config[name] is value
                 assert await is_asked(one, name.removeprefix("enable_")) is value
@@ -133,10 +137,10 @@ async def test_layers_from_the_bundle_to_the_host(tmp_path: Path) -> None:
     async with sidecar("--config", str(bundle)) as host:
         assert len((await host.call("initialize", **options))["warnings"]) == 2
         dry = await host.call("config.set", patch={"max_peers": 20}, dry_run=True, persist=True)
-        assert dry == {"changed": ["max_peers"], "persisted": False}
+        assert dry == {"changed": ["max_peers"], "persisted": False, "warnings": []}
         assert (await host.call("config.get"))["config"]["max_peers"] == 10
         answer = await host.call("config.set", patch={"max_peers": 20}, persist=True)
-        assert answer == {"changed": ["max_peers"], "persisted": True}
+        assert answer == {"changed": ["max_peers"], "persisted": True, "warnings": []}
         assert await close_stdin(host) == 0
     async with sidecar("--config", str(bundle)) as host:
         await host.call("initialize", **options)

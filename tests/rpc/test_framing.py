@@ -38,6 +38,9 @@ HEADERS = [
     b"Content-Length: 17\r\nX: y\r\n\r\n",
     b"X: y\r\n\r\n",
     b"c",
+    b"Content-Length: 2",
+    b"\n",
+    b"\r",
     b"\r\n\r\n",
     b"{}",
     b"x" * LIMIT,
@@ -171,6 +174,12 @@ def test_a_header_without_a_length_ends_the_stream(block: bytes) -> None:
     first = b"Content-Length: 2\r\n\r\n{}"
     assert frames(first + block + first) == [b"{}", FramingFault.BROKEN]
     assert frames(*(bytes([byte]) for byte in first + block + first)) == [b"{}", FramingFault.BROKEN]
+
+
+@pytest.mark.parametrize("end", [b"\n\n", b"\r\n\n", b"\n\r\n", b"\r\r\n\r\r\n", b"\r\n", b"\nX: y\n\n"])
+def test_a_header_with_wrong_line_ends_is_not_waited_for(end: bytes) -> None:
+    data = b"Content-Length: 2" + end + b"{}"
+    assert frames(data) == frames(*(bytes([byte]) for byte in data)) == [FramingFault.LINE_ENDS]
 
 
 def test_the_largest_header_is_read() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from kukuri_sidecar.rpc.schema.document import openrpc_json
 from kukuri_sidecar.rpc.schema.generated import files
-from kukuri_sidecar.rpc.schema.reference import _pretty
+from kukuri_sidecar.rpc.schema.reference import GROUPS, _grouped, _pretty
 from rpc.process import ROOT
 
 PAGE = files(ROOT / "rpc-schema")["README.md"].decode()
@@ -47,9 +47,21 @@ def test_examples_fit_the_page(value: object, text: str) -> None:
     assert _pretty(value) == text
 
 
-def test_the_overview_has_every_method_under_its_subject() -> None:
-    rows = re.findall(r"^\| ([a-z ]+) \| (\[`.*) \|$", PAGE, re.MULTILINE)
-    subjects = {name: subject for subject, links in rows for name in re.findall(r"`(.+?)`", links)}
-    assert set(subjects) == {method["name"] for method in DOCUMENT["methods"]}
-    some = [subjects[name] for name in ("group.create", "state.set", "blob.add", "log.get")]
-    assert some == ["groups", "shared state", "files", "health and logs"]
+def test_every_method_stands_once_in_the_overview_and_in_its_section() -> None:
+    overview = re.findall(r"\[`(.+?)`\]", PAGE.partition("\n## Methods\n")[2].partition("\n## ")[0])
+    assert sorted(overview) == sorted(method["name"] for method in DOCUMENT["methods"])
+    parts = (part.partition("\n") for part in PAGE.split("\n## "))
+    sections = {title: re.findall(r"^### `(.+)`$", text, re.MULTILINE) for title, _, text in parts}
+    assert [name for title in GROUPS for name in sections[title]] == overview
+    main = sections["Main methods"]
+    assert overview[: len(main)] == main
+    assert len(main) <= 18
+    assert {"initialize", "config.set", "topic.join", "topic.publish", "events.subscribe"} <= set(main)
+    some = {"Rooms": "state.set", "Groups": "group.create", "Files": "blob.add", "Streams": "stream.listen"}
+    assert all(name in sections[title] for title, name in some.items())
+
+
+@pytest.mark.parametrize("name", ["topic.new", "new.method"])
+def test_a_method_without_a_group_stops_the_generator(name: str) -> None:
+    with pytest.raises(ValueError, match=f"add {name} to GROUPS"):
+        _grouped(["ping", name])

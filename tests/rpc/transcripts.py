@@ -73,6 +73,7 @@ GAINED = {
         "last_error",
     ): {"access": "public"},
     ("subscription",): {"warnings": []},
+    ("changed", "persisted"): {"warnings": "<array>"},
 }
 # What `node.info` and `topic.list` gained after release 0.2.0, by a member that only they have.
 OPTIONAL = {

@@ -26,6 +26,7 @@ class Configured(Struct, frozen=True):
 
     changed: tuple[str, ...]
     is_persisted: bool
+    warnings: tuple[str, ...] = ()
 
 
 class LiveConfig:
@@ -44,8 +45,9 @@ class LiveConfig:
         """
         async with self.lock:
             change = self._settings.propose(patch, persist=persist)
+            warnings = self._settings.saving_warnings(change) if persist else ()
             if dry_run:
-                return Configured(change.changed, is_persisted=False)
+                return Configured(change.changed, is_persisted=False, warnings=warnings)
             check_test_guard(change.effective.config)
             if change.effective.config.offline and not self._context.config.offline:
                 for service in self._context.services:
@@ -67,7 +69,7 @@ class LiveConfig:
                     await service.fall_silent()
             elif was_offline and not is_offline:
                 self._context.network_changed(NetworkChange.MOVED)  # This ends every back-off.
-            return Configured(change.changed, is_persisted)
+            return Configured(change.changed, is_persisted, warnings)
 
     async def change_port(self) -> None:
         """Move each socket that uses an OS-assigned port to a new port. Raises InvalidConfig on failure."""

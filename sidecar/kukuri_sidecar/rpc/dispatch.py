@@ -20,6 +20,8 @@ from msgspec import UNSET, Raw
 from kukuri_sidecar.errors import (
     Cancelled,
     InternalError,
+    InvalidConfig,
+    InvalidParams,
     InvalidRequest,
     LimitReached,
     MethodNotFound,
@@ -61,6 +63,9 @@ MAX_HELD_BYTES = 8 << 20
 # LSP and MCP each define a notification that cancels a request. Key: the notification's method name. Value:
 # the param that holds the request id.
 _CANCEL = {"$/cancelRequest": "id", "notifications/cancelled": "requestId"}
+# Libraries for LSP and MCP send such notifications unasked, and a server may ignore them.
+_OPTIONAL = ("$/", "notifications/")
+_MISTAKES = (InvalidConfig, InvalidParams, MethodNotFound, NotInitialized)
 
 _log = logging.getLogger(__name__)
 
@@ -203,9 +208,7 @@ class Dispatcher:
         request = _Request(message, self._make_call(request_id), reply)
         handler = self._methods.get(name)
         if handler is None:
-            return self._answer(
-                request, MethodNotFound(f"no method {name[:64]!r}: `rpc.discover` lists them")
-            )
+            return self._answer(request, self._not_found(name))
         if request.key in self._by_id:
             reason = "a request with this id is in flight"
             return self._answer(request, InvalidRequest(reason, reason=reason))
@@ -231,6 +234,13 @@ class Dispatcher:
                 self._initializing.add(request)
             return self._track(request, outcome)
         self._answer(request, outcome)
+
+    def _not_found(self, name: str) -> MethodNotFound:
+        from kukuri_sidecar.rpc.mistakes import did_you_mean
+
+        guess = did_you_mean(name, list(self._methods))
+        advice = f"{guess} `rpc.discover` lists all" if guess else "`rpc.discover` lists them"
+        return MethodNotFound(f"no method {name[:64]!r}: {advice}")
 
     def _admit(self, request: _Request, handler: Handler) -> None:
         if error := self._count(request, waits=handler.waits and not request.is_ahead_of_node):
@@ -335,6 +345,9 @@ class Dispatcher:
             return request.reply(answer(call.request_id, outcome), (call,))
         error = _as_error(outcome, name)
         self._on_error(name, error)
+        if request.message.id is UNSET and isinstance(error, _MISTAKES) and not name.startswith(_OPTIONAL):
+            # The error's message stays out of the log, as it may quote a param.
+            _log.warning("%r failed with %s: give it an `id` to get the answer", name[:64], error.kind)
         request.reply(self._failure(call.request_id, error), (call,))
 
     def _reply(self, body: bytes | None, calls: Sequence[Call]) -> None:

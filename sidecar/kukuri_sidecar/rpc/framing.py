@@ -9,6 +9,7 @@ skipped frame, so that the caller can look for the JSON-RPC request id.
 
 from __future__ import annotations
 
+import re
 from enum import Enum
 from typing import Final, Literal, NamedTuple
 
@@ -24,12 +25,21 @@ Framing = Literal["ndjson", "lsp"]
 _BOM: Final = b"\xef\xbb\xbf"
 _BLANK: Final = b" \t\r\n"
 _HEADER_END: Final = b"\r\n\r\n"
+# Wrong ends and a first line that is no header count too, or their sender would wait for an answer for ever.
+_ANY_HEADER_END: Final = re.compile(rb"\r\n\r\n|\n\r{0,2}\n|\n[{\[]|\A[^:\n]*\n")
 
 
 class FramingFault(Enum):
-    """Returned in place of a frame that could not be read."""
+    """Returned in place of a frame that could not be read. No further frame follows."""
 
-    BROKEN = "a header block names no length: no further frame can be found"
+    BROKEN = (
+        "a header block names no length, so no further frame can be found: "
+        "send one JSON value on each line, or a Content-Length that counts bytes, not characters"
+    )
+    LINE_ENDS = (
+        "a header must end in \\r\\n\\r\\n, not in a bare \\n: write it in binary mode, "
+        "or leave it out and send one JSON value on each line"
+    )
 
 
 class OversizeFrame(NamedTuple):
@@ -74,8 +84,18 @@ class Framer:
         self._body_bytes: int | None = None  # the Content-Length of the frame being read, once it is known
         self._skip_bytes = 0  # bytes of an oversized Content-Length frame that are still to be discarded
 
+    @property
+    def is_in_frame(self) -> bool:
+        """Whether the input so far ends in the middle of a frame."""
+        return bool(self._buffer) or self._body_bytes is not None
+
+    @property
+    def open_line(self) -> bytes:
+        """The line whose newline has not come yet; empty with headers."""
+        return bytes(self._buffer) if self.framing == "ndjson" else b""
+
     def feed(self, data: bytes) -> list[Frame]:
-        """Add input and return the completed frames. No frame follows a ``FramingFault.BROKEN``."""
+        """Add input and return the completed frames. No frame follows a ``FramingFault``."""
         if not self._started:
             self._buffer += data
             if not self._start():
@@ -170,17 +190,18 @@ class Framer:
     def _header(self) -> FramingFault | None:
         """Consume a header block, if it is complete, and store its Content-Length in ``_body_bytes``.
 
-        For an oversized frame, set ``_skip_bytes`` instead. Return BROKEN if the header is invalid.
+        For an oversized frame, set ``_skip_bytes`` instead. Return a fault if the header is invalid.
         """
         self._skip_blank()
-        end = self._buffer.find(_HEADER_END)
+        found = _ANY_HEADER_END.search(self._buffer)
+        end = found.start() if found else -1
         if end < 0 and len(self._buffer) < MAX_HEADER_BYTES + len(_HEADER_END):
             return None
         length = _content_length(bytes(self._buffer[:end])) if 0 <= end <= MAX_HEADER_BYTES else None
-        if length is None:
+        if length is None or not self._buffer.startswith(_HEADER_END, end):
             self._broken = True
             self._buffer.clear()
-            return FramingFault.BROKEN
+            return FramingFault.BROKEN if length is None else FramingFault.LINE_ENDS
         del self._buffer[: end + len(_HEADER_END)]
         if length > self._limit:
             self._skipping, self._skip_bytes = OversizeFrame(), length
@@ -190,7 +211,7 @@ class Framer:
 
 
 def _content_length(block: bytes) -> int | None:
-    for line in block.split(b"\r\n"):
+    for line in block.split(b"\n"):
         name, _, value = line.partition(b":")
         if name.strip().lower() == b"content-length":
             digits = value.strip()

@@ -68,11 +68,25 @@ def parse(frame: Frame) -> object:
     except RecursionError:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0) from None
     except (msgspec.DecodeError, UnicodeDecodeError) as exc:
+        from kukuri_sidecar.rpc.mistakes import about_frame
+
+        text = "; ".join(filter(None, (str(exc), about_frame(frame, str(exc)))))
         # The error text has no byte offset if the frame is truncated or is not UTF-8.
         found = _OFFSET.search(str(exc))
-        raise ParseError(str(exc), offset=int(found[1]) if found else _end_of_utf8(frame)) from None
+        raise ParseError(text, offset=int(found[1]) if found else _end_of_utf8(frame)) from None
     _check((value,), 0)
     return value
+
+
+def lacks_only_newline(line: bytes) -> bool:
+    """Return whether ``line`` ends like a request, and no further text can belong to it."""
+    if not line.rstrip().endswith((b"}", b"]")):
+        return False
+    try:
+        msgspec.json.decode(line)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as exc:
+        return "trailing characters" in str(exc)
+    return True
 
 
 def classify(message: object) -> Literal["request", "notification", "answer", "invalid"]:
@@ -90,6 +104,8 @@ def classify(message: object) -> Literal["request", "notification", "answer", "i
 
 def why_invalid(message: object) -> str:
     """Say how to correct a message that ``classify`` calls invalid."""
+    if isinstance(message, str) and message.startswith("{"):
+        return "it was encoded as JSON twice"
     if not isinstance(message, dict):
         return 'send an object such as {"jsonrpc":"2.0","id":1,"method":"ping"}'
     if message.get("jsonrpc") != "2.0":

@@ -98,9 +98,9 @@ class Method:
 
     def _decode(self, params: Params) -> Struct:
         if isinstance(params, list):
-            raise InvalidParams(
-                "params must be passed by name, in an object", path="", reason="an object is expected"
-            )
+            known = ", ".join(self.params.__struct_encode_fields__) or "no params"
+            text = f"params must be passed by name, in an object; {self.name} takes {known}"
+            raise InvalidParams(text, path="", reason="an object is expected")
         if "node_id" in params and "endpoint_id" in self.params.__struct_fields__:
             params = _renamed(params)
         try:
@@ -111,20 +111,16 @@ class Method:
         try:
             return msgspec.convert(without_nulls(params, self.params), self.params)
         except msgspec.ValidationError as exc:
+            from kukuri_sidecar.rpc.mistakes import about_param
+
             path, reason = locate(str(exc))
+            advice = about_param(self.name, self.params, params, path, reason)
             if path.endswith("_b64") and (
                 ("`bytes`" in reason and "length" not in reason) or "base64" in reason
             ):
                 reason = _BASE64
             text = f"{path}: {reason}" if path else reason
-            raise InvalidParams(text + self._next_step(path, params), path=path, reason=reason) from None
-
-    def _next_step(self, path: str, params: Mapping[str, object]) -> str:
-        known = self.params.__struct_encode_fields__
-        is_unknown = path in params and path not in known
-        if "topic_id" in known and (path == "topic_id" or (path == "topic" and is_unknown)):
-            return "; pass the `topic_id` that `topic.join` returned"
-        return f"; {self.name} takes {', '.join(known) or 'no params'}" if is_unknown else ""
+            raise InvalidParams(text + advice, path=path, reason=reason) from None
 
 
 def rpc(

@@ -12,7 +12,15 @@ from kukuri_sidecar.errors import EnvLocked, StorageError
 from kukuri_sidecar.node.config.chosen import RunningConfig
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, replace_target
-from kukuri_sidecar.node.config.layers import Effective, Layer, changes_of, resolve, value_of, with_changes
+from kukuri_sidecar.node.config.layers import (
+    Effective,
+    Layer,
+    changes_of,
+    flattened,
+    resolve,
+    value_of,
+    with_changes,
+)
 from kukuri_sidecar.node.config.sources import ConfigSource, load, merge, user_file
 from kukuri_sidecar.node.storage.profile import Profile
 
@@ -51,6 +59,7 @@ class Settings:
         self.warnings = [warning for source in sources.values() for warning in source.warnings]
         self._layers: dict[str, Layer] = {name: source.values for name, source in sources.items()}
         self.effective = merge(sources)
+        self._host_at_start = self._layers["host"]
 
     @property
     def config(self) -> Config:
@@ -91,6 +100,21 @@ class Settings:
         changed = [f for f in changes if value_of(effective.config, f) != value_of(self.effective.config, f)]
         return ConfigChange(effective, tuple(changed), host, user, changes)
 
+    def saving_warnings(self, change: ConfigChange) -> tuple[str, ...]:
+        """Say why saving ``change`` may not have its effect at the next start."""
+        if self._profile is None:
+            return ("`persist` has no effect, as this node has no profile: the change ends with the process",)
+        given, config = flattened(self._host_at_start), change.effective.config
+        # A client that restarts a sidecar passes other values than the application will, hence the "if".
+        return tuple(
+            f"{field}: `initialize` was given another value, which overrides the saved configuration "
+            "if it is passed again at the next start"
+            for field, value in change.patch.items()
+            if field in given
+            and field not in change.effective.locked
+            and not _is_same(given[field], value, value_of(config, field))
+        )
+
     def save(self, change: ConfigChange) -> bool:
         """Write the change to the profile's configuration file. Return False if there is no profile.
 
@@ -120,3 +144,9 @@ class Settings:
         """Apply a proposed change."""
         self._layers |= {"user": change.user, "host": change.host}
         self.effective = change.effective
+
+
+def _is_same(given: object, patched: object, in_force: object) -> bool:
+    if given is None:  # At the start, null is a value, which for an address family means "off".
+        return in_force in (None, "off")
+    return given in (patched, in_force)

@@ -151,7 +151,7 @@ METHODS |= {name: _Loading(name) for name, at in _LATE.items() if at == "provide
 
 @cache
 def contract() -> dict[str, Method]:
-    """Import and return all methods, in the order in which the API reference lists them."""
+    """Import and return all methods, in the order in which the OpenRPC document lists them."""
     late = (getattr(import_module(f"{__name__}.{at}"), name.replace(".", "_")) for name, at in _LATE.items())
     return _EARLY | table(*late)
 

@@ -77,6 +77,13 @@ class ConfigSetResult(Result):
             "`ephemeral` node, which has no profile."
         ),
     ]
+    warnings: Annotated[
+        list[str],
+        Meta(
+            description="Why `persist` may not have its effect at the next start, in English: the node has "
+            "no profile, or `initialize` was given another value, which overrides a saved one."
+        ),
+    ]
 
 
 @rpc("config.get")
@@ -103,4 +110,8 @@ async def config_set(call: Call, params: ConfigSetParams) -> ConfigSetResult:
     open.
     """
     configured = await call.server.configure(params.patch, persist=params.persist, dry_run=params.dry_run)
-    return ConfigSetResult(changed=list(configured.changed), persisted=configured.is_persisted)
+    return ConfigSetResult(
+        changed=list(configured.changed),
+        persisted=configured.is_persisted,
+        warnings=list(configured.warnings),
+    )

@@ -99,7 +99,11 @@ class EventsSubscribeResult(Result):
         ),
     ]
     warnings: Annotated[
-        list[str], Meta(description="One line in English for each pattern in `types` that matches no event.")
+        list[str],
+        Meta(
+            description="One line in English for each pattern in `types` that matches no event, and for an "
+            "empty `types` or `topic_ids`."
+        ),
     ]
 
 
@@ -155,6 +159,10 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
     feed = call.server.feed
     number = params.subscription
     warnings = _warnings(params.types or [])
+    if params.types == []:
+        warnings.append("`types` is empty, so no event matches: leave it out to get all")
+    if params.topic_ids == []:
+        warnings.append("`topic_ids` is empty, so no event of a topic matches: leave it out to get all")
     if number is None:
         if params.after_seq is not None:
             raise invalid("after_seq", "it belongs to a subscription")
@@ -205,9 +213,8 @@ def _warning(pattern: str) -> str | None:
     names = list(TYPE_NAMES.values())
     if any(matches([pattern], name) for name in names):
         return None
-    from difflib import get_close_matches
+    from kukuri_sidecar.rpc.mistakes import did_you_mean
 
-    groups = [f"{name.partition('.')[0]}.*" for name in names if "." in name]
-    nearest = get_close_matches(pattern.lower(), names + groups, n=1)
-    advice = f"did you mean {nearest[0]!r}?" if nearest else f"the types are {', '.join(sorted(names))}"
+    groups = dict.fromkeys(f"{name.partition('.')[0]}.*" for name in names if "." in name)
+    advice = did_you_mean(pattern, [*names, *groups]) or f"the types are {', '.join(sorted(names))}"
     return f"no event type matches {pattern!r}; {advice}"

@@ -214,6 +214,11 @@ async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
         raise invalid("data_dir", "an absolute path is expected")
     node = await call.server.initialize(lambda: _node_options(params, call.server.bundle))
     opened = node.opened
+    warnings = [*opened.warnings, *node.history.warnings, *node.shared_states.warnings]
+    if params.ephemeral and params.data_dir is not None:
+        warnings.append(
+            "`data_dir` is ignored, as `ephemeral` is true: this node has no profile and saves nothing"
+        )
     return InitializeResult(
         api_version=API_VERSION,
         version=__version__,
@@ -221,7 +226,7 @@ async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
         endpoint_id=node.endpoint_id.hex(),
         identity=opened.identity,
         locked=list(opened.locked),
-        warnings=[*opened.warnings, *node.history.warnings, *node.shared_states.warnings],
+        warnings=warnings,
         restored_topics=opened.restored_topics,
     )
 

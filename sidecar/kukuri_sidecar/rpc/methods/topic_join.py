@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta, field
@@ -249,9 +250,10 @@ class TopicJoinResult(Result):
     note: Annotated[
         str | None,
         Meta(
-            description="Warnings in English: the name has outer spaces or invisible characters or is not "
-            "NFC (it is used unchanged), a private topic has the name of this public one, the key is not "
-            "random, `remember` could not be saved, or a restored device was removed from this group."
+            description="Warnings in English: the name has outer spaces or invisible characters, is not NFC "
+            "or looks like an id (it is used unchanged), a private topic has the name of this public one, "
+            "the key is not random, `remember` could not be saved, or a restored device was removed from "
+            "this group."
         ),
     ]
     name: Annotated[
@@ -342,6 +344,10 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     settings = joined.settings
     if params.history and params.history.is_limited and settings.history and settings.history.forever_bytes:
         warnings.append("`history` is ignored, as a group keeps its messages for ever: set only its size")
+    if request.keys is None and re.fullmatch("[0-9a-fA-F]{64}", params.topic or ""):
+        warnings.append(
+            "the name looks like a topic's id, but is hashed like any name: pass an id as `topic_id`"
+        )
     unsaved = joined.unsaved if node.autosave else "this node has no profile"
     is_typed = params.topic and params.derive != "folded" and base.invited is None
     return TopicJoinResult(

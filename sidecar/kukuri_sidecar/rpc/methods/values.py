@@ -87,9 +87,8 @@ def read_topic_id(text: str, path: str) -> TopicId:
     try:
         return _topic_id(clean_id(text))
     except DecodeError:
-        raise invalid(
-            path, "64 hex digits expected: copy all of it from the result of `topic.join`"
-        ) from None
+        reason = "64 hex digits expected: copy all of it from the result of `topic.join`"
+        raise invalid(path, f"{reason}, which takes a name as `topic`") from None
 
 
 def read_path(text: str, field: str = "path") -> Path:

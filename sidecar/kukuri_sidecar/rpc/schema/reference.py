@@ -9,25 +9,38 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from fnmatch import fnmatchcase
+from itertools import chain
 from typing import Any
 
 Json = Any  # any JSON value
 
 MAX_LINE_CHARS = 100  # longer JSON examples are split over several lines
+# The sections of the page, each with its rows of the overview. A method belongs to the first row that has its
+# name or `noun.*`.
 GROUPS = {
-    "process": ("initialize", "shutdown", "ping", "rpc.discover"),
-    "configuration": ("config.",),
-    "node": ("node.", "identity.", "profile."),
-    "discovery": ("discovery.", "privacy.", "provider."),
-    "peers": ("peer.",),
-    "topics": ("topic.",),
-    "groups": ("group.",),
-    "accounts": ("account.",),
-    "shared state": ("state.",),
-    "files": ("blob.",),
-    "streams": ("stream.",),
-    "events": ("events.",),
-    "health and logs": ("health.", "metrics.", "diagnostics.", "log."),
+    "Main methods": {
+        "start and stop": "initialize shutdown",
+        "configure discovery": "config.set config.get provider.register provider.respond",
+        "join and publish": "topic.join topic.publish topic.leave node.ticket",
+        "read events": "events.subscribe",
+        "see what discovery does": "discovery.resolve peer.list topic.diagnose metrics.get health.get",
+    },
+    "Rooms": {
+        "members": "topic.invite topic.members",
+        "history": "topic.history topic.count topic.follow topic.unfollow topic.sync",
+        "edits and reactions": "topic.edit topic.retract topic.react topic.mark_read",
+        "shared state": "state.*",
+        "requests": "topic.handle topic.request topic.send topic.respond topic.cancel",
+    },
+    "Groups": {"groups": "group.*", "accounts": "account.*"},
+    "Files": {"files": "blob.*"},
+    "Streams": {"streams": "stream.*"},
+    "Other methods": {
+        "node and profile": "ping rpc.discover node.* identity.* profile.*",
+        "peers and discovery": "peer.* topic.list discovery.* provider.* privacy.*",
+        "events and logs": "events.* diagnostics.* log.*",
+    },
 }
 _STEP = re.compile(r"(\d?)(-->|<--) (.*)")
 _LONG_HEX = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{48}([0-9a-f]{8})\b")
@@ -133,9 +146,13 @@ def reference(document: Mapping[str, Json], docs: Mapping[str, str], transcripts
     schemas = document["components"]["schemas"]
     examples = _examples(transcripts)
     head = _HEAD.replace("](docs/", "](../docs/")  # Source files cite pages from the root.
-    lines = [head, "## Methods", "", *_overview(document), ""]
-    for method in document["methods"]:
-        lines += _method(method, docs[method["name"]], schemas, examples.get(method["name"]))
+    methods = {method["name"]: method for method in document["methods"]}
+    groups = _grouped(list(methods))
+    lines = [head, "## Methods", "", *_overview(groups), ""]
+    for title, rows in groups.items():
+        lines += [f"## {title}", ""]
+        for name in chain.from_iterable(rows.values()):
+            lines += _method(methods[name], docs[name], schemas, examples.get(name))
     lines += [
         "## Events",
         "",
@@ -169,13 +186,30 @@ def reference(document: Mapping[str, Json], docs: Mapping[str, str], transcripts
 # --- Functions that render the documentation of RPC methods ------------------------------------------------
 
 
-def _overview(document: Mapping[str, Json]) -> Iterator[str]:
-    left = [method["name"] for method in document["methods"]]
-    yield from ("| | |", "|---|---|")
-    for group, beginnings in GROUPS.items():
-        names = [name for name in left if name.startswith(beginnings)]
-        left = [name for name in left if name not in names]
-        yield f"| {group} | {' · '.join(f'[`{name}`](#{_anchor(name)})' for name in names)} |"
+def _grouped(names: list[str]) -> dict[str, dict[str, list[str]]]:
+    """Return ``GROUPS`` with the methods of each row. Raises ValueError if a method is in none."""
+    left = list(names)
+
+    def take(patterns: str) -> list[str]:
+        taken = [name for pattern in patterns.split() for name in left if fnmatchcase(name, pattern)]
+        left[:] = [name for name in left if name not in taken]
+        return taken
+
+    groups = {title: {row: take(one) for row, one in rows.items()} for title, rows in GROUPS.items()}
+    if left:
+        raise ValueError(f"add {', '.join(left)} to GROUPS in rpc/schema/reference.py")
+    return groups
+
+
+def _overview(groups: Mapping[str, Mapping[str, list[str]]]) -> Iterator[str]:
+    yield "The main methods are enough to find peers, join a topic, publish and read events."
+    yield from ("", "| Section | Subject | Methods |", "|---|---|---|")
+    for title, rows in groups.items():
+        section = f"[{title}](#{_anchor(title)})"
+        for subject, names in rows.items():
+            links = " · ".join(f"[`{name}`](#{_anchor(name)})" for name in names)
+            yield f"| {section} | {subject} | {links} |"
+            section = ""
 
 
 def _method(
@@ -370,7 +404,7 @@ def _pretty(value: Json, indent: int = 0) -> str:
 
 
 def _anchor(name: str) -> str:
-    return name.replace(".", "").lower()
+    return name.replace(".", "").replace(" ", "-").lower()
 
 
 def _name(ref: Mapping[str, str]) -> str:
