@@ -12,7 +12,7 @@
 from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit
-from kukuri_client.feed import MAX_WAITING_EVENTS
+from kukuri_client.feed import MAX_WAITING_EVENTS, RestartedEvent
 from kukuri_client.find import find_sidecar
 from kukuri_client.keep import KeptSidecar
 from kukuri_client.kukuri import Kukuri, Messages, Room
@@ -52,7 +52,8 @@ from kukuri_client.session import TIMEOUT_S as TIMEOUT_S
 from kukuri_client.session import Json as Json
 from kukuri_client.state import State, Watch
 from kukuri_client.streams import Exposed, Forward
-from kukuri_client.subscription import Subscription
+from kukuri_client.subscription import NodeSubscription, Subscription
+from kukuri_client.provide import Provider
 
 __all__ = [
     "MAX_WAITING_EVENTS",
@@ -80,11 +81,14 @@ __all__ = [
     "Member",
     "Message",
     "Messages",
+    "NodeSubscription",
     "Notifications",
     "Page",
     "Person",
     "Progress",
+    "Provider",
     "Reaction",
+    "RestartedEvent",
     "Retracted",
     "Room",
     "RpcError",

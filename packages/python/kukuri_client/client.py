@@ -15,6 +15,7 @@ from kukuri_client.feed import Feed
 from kukuri_client.keep import KeptSidecar
 from kukuri_client.launch import GRACE_S, Command
 from kukuri_client.logs import Log, forward
+from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
 from kukuri_client.subscription import Subscription
@@ -62,7 +63,8 @@ class Sidecar:
 
         ``prepare`` sets up each new process: it calls ``initialize`` and joins topics. ``on_down`` gets the
         cause of each failure and the seconds until the next start; it runs in a background thread.
-        The pause doubles, up to 30 s.
+        The pause doubles, up to 30 s. What ``config.set`` and ``node.set_offline`` have changed is merged
+        into each later ``initialize``.
         """
         return KeptSidecar(lambda: cls(command, env=env, log=log), prepare, on_down, first_pause_s)
 
@@ -133,10 +135,11 @@ class Sidecar:
         return code
 
     def _request(
-        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None
+        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None,
+        *, patch: Patch | None = None,
     ) -> Any:
         answered = threading.Event()
-        request = Request(method, params, answered.set, feed)
+        request = Request(method, params, answered.set, feed, patch=patch)
         with self._session.calling(request):
             answered.wait(bounded(timeout_s))
             return request.outcome(timeout_s)

@@ -6,7 +6,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, cast
 
 if TYPE_CHECKING:
     from kukuri_client.schema import AnyEvent, LaggedEvent
@@ -14,6 +14,13 @@ if TYPE_CHECKING:
 MAX_WAITING_EVENTS = 4096
 GRANT_EVENTS = 256  # credit goes back to the sidecar in batches of this size
 GRANT_S = 0.1  # a reader with a backlog returns credit this often, so that senders see its progress
+
+
+class RestartedEvent(TypedDict):
+    """The sidecar was started again. Events may be missing, and what lasted only for a process is gone."""
+
+    type: Literal["restarted"]
+    ts_ms: int
 
 
 class Feed:
@@ -25,13 +32,15 @@ class Feed:
     def __init__(self, params: Mapping[str, Any], wake: Callable[[], None], *, is_kept: bool) -> None:
         self.params = params  # sent with the next `events.subscribe`
         self.is_kept = is_kept  # a kept feed outlives the sidecar process
+        self.tells_restarts = False
         self.id = 0
         self.has_ended = False
+        self.error: Exception | None = None
         self.unsubscribe: Callable[[], None] = lambda: None
         self._wake = wake
         self._events: deque[AnyEvent] = deque()
         self._lost: LaggedEvent | None = None
-        self._error: Exception | None = None
+        self._held: RestartedEvent | None = None  # Readers stop before it until calls reach the new process.
         self._grant: Callable[[int], None] | None = None
         self._taken = 0  # events taken whose credit we have not returned yet
         self._granted_at = 0.0
@@ -57,6 +66,19 @@ class Feed:
                 self._events.extend(events)
         self._wake()
 
+    def hold_for_restart(self) -> None:
+        """Queue one ``restarted`` before the events of a new process, however many starts it takes."""
+        with self._lock:
+            if self.tells_restarts and self.id and not self._held:
+                self._held = {"type": "restarted", "ts_ms": int(time.time() * 1000)}
+                self._events.append(cast("AnyEvent", self._held))
+
+    def release(self) -> None:
+        """Let readers take ``restarted`` and what follows it."""
+        with self._lock:
+            self._held = None
+        self._wake()
+
     def take_old(self) -> list[AnyEvent]:
         """Remove and return the unread events of dead processes, which no sidecar can replay."""
         with self._lock:
@@ -74,7 +96,9 @@ class Feed:
                 return
             self._events.append(event)
             if self._grant is None and len(self._events) > MAX_WAITING_EVENTS:
-                oldest = self._pop()
+                oldest = next(one for one in self._events if "seq" in one)  # The client's own events stay.
+                self._events.remove(oldest)
+                self._old = max(0, self._old - 1)
                 self._lost = self._lost or {
                     "subscription": oldest["subscription"],
                     "seq": oldest["seq"],
@@ -92,27 +116,27 @@ class Feed:
             if self._lost:
                 lost, self._lost = self._lost, None
                 return lost
-            if self._events:
+            if self._events and self._events[0] is not cast(object, self._held):
                 event = self._pop()
                 self._taken += 1
                 self._return_credit()
                 return event
             if self.has_ended:
-                raise self._error or stop()
+                raise self.error or stop()
             return None
 
     def end(self, error: Exception | None = None) -> None:
         """Accept no more events. Queued events can still be taken."""
         with self._lock:
             if not self.has_ended:
-                self.has_ended, self._error = True, error
+                self.has_ended, self.error = True, error
         self._wake()
 
     def close(self) -> list[AnyEvent]:
         """End the feed at once and unsubscribe. Return the events that were still queued."""
         with self._lock:
             unread = [event for event in (self._lost, *self._events) if event]
-            self.has_ended, self._lost, self._error = True, None, None
+            self.has_ended, self._lost, self.error = True, None, None
             self._events.clear()
         self.unsubscribe()
         self._wake()

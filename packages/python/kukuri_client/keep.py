@@ -8,9 +8,12 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Any, Protocol
 
+from kukuri_client.provide import Provider, start_answer
+from kukuri_client.patches import Patch
+from kukuri_client.providers import Providers, Registration
 from kukuri_client.restarts import OnDown, Restarts
 from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
-from kukuri_client.subscription import Subscription
+from kukuri_client.subscription import NodeSubscription, Subscription
 from kukuri_client.waiting import Waiters
 
 if TYPE_CHECKING:
@@ -28,7 +31,7 @@ class _Process(Protocol):
     def pid(self) -> int: ...
     def wait(self) -> Exception: ...
     def close(self) -> int: ...
-    def _request(self, method: str, params: Mapping[str, object], timeout_s: float) -> Any: ...
+    def _request(self, method: str, params: Mapping[str, object], timeout_s: float, *, patch: Patch | None) -> Any: ...
 
 
 class KeptSidecar:
@@ -44,6 +47,7 @@ class KeptSidecar:
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
         self._waiters = Waiters()
         self._restarts: Restarts[_Process] = Restarts(first_pause_s, self._waiters.wake)
+        self._providers = Providers(self._restarts, self._waiters.wake, start_answer)
         self._keeper = threading.Thread(target=self._keep, name="kukuri-sidecar-keeper", daemon=True)
 
     @property
@@ -79,8 +83,10 @@ class KeptSidecar:
     def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
         timeout_s = timeout_of(method, timeout_s)
         deadline = time.monotonic() + timeout_s
-        if process := self._waiters.until(self._restarts.ready, timeout_s):
-            return process._request(method, params, max(0.0, deadline - time.monotonic()))
+        with self._restarts.patches.waiting(method, params) as patch:
+            if process := self._waiters.until(self._restarts.ready, timeout_s):
+                left_s = max(0.0, deadline - time.monotonic())
+                return process._request(method, params, left_s, patch=patch)
         cause = "" if self._restarts.latest else ", because it was not started: use `with` or start()"
         raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s{cause}")
 
@@ -106,6 +112,22 @@ class KeptSidecar:
         self._waiters.until(self._restarts.add(events._feed), TIMEOUT_S)
         return events
 
+    def _follow(self, params: Mapping[str, object], timeout_s: float) -> NodeSubscription:
+        events = NodeSubscription(params)
+        with ExitStack() as if_failed:
+            if_failed.callback(events._feed.close)
+            self._restarts.add(events._feed)
+            if not self._waiters.until(lambda: self._restarts.has_subscribed(events._feed), timeout_s):
+                raise TimeoutError(f"events.subscribe: no answer within {timeout_s} s")
+            if_failed.pop_all()
+        return events
+
+    def _provide(self, provider: Registration) -> Provider:
+        with self._providers.adding(provider) as is_accepted:
+            if not self._waiters.until(is_accepted, TIMEOUT_S):
+                raise TimeoutError(f"provider.register: no answer within {TIMEOUT_S} s")
+        return Provider(lambda: self._waiters.until(self._providers.remove(provider), TIMEOUT_S))
+
     def close(self) -> None:
         """Stop the sidecar for good, as ``Sidecar.close`` does. Loops over events end.
 
@@ -121,7 +143,11 @@ class KeptSidecar:
         process = self._spawn()
         try:
             self._waiters.until(self._restarts.on_spawned(process), TIMEOUT_S)
+            self._waiters.until(self._providers.on_spawned(), TIMEOUT_S)
+            self._providers.require_registered()
             self._prepare(process)
+            self._waiters.until(self._providers.on_initialized(), TIMEOUT_S)
+            self._providers.require_registered()
         except BaseException:
             process.close()
             raise

@@ -13,15 +13,19 @@ from kukuri_client.launch import Command
 from kukuri_client.logs import Log
 from kukuri_client.notifications import Notifications
 from kukuri_client.room import Messages, Room
-from kukuri_client.rooms.node import LOG, NodeState
+from kukuri_client.provide import Provider
+from kukuri_client.providers import Handler, OnError, Registration
+from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
+from kukuri_client.rooms.node import LOG, NodeState, tell_down
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.queries import Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.session import Json
+from kukuri_client.session import TIMEOUT_S
 from kukuri_client.storage_key import NOT_SEALED, sealing
-from kukuri_client.subscription import Subscription
+from kukuri_client.subscription import NodeSubscription, Subscription
 from kukuri_client.waiting import bounded
 
 if TYPE_CHECKING:
@@ -37,7 +41,7 @@ T = TypeVar("T")
 class Kukuri:
     """A running sidecar with its rooms. It is started again when it dies. ``Kukuri.open`` makes one."""
 
-    def __init__(self, params: Json, command: Command | None, env: dict[str, str] | None, log: Log) -> None:
+    def __init__(self, params: Json, command: Command | None, env: dict[str, str] | None, log: Log, on_down: OnDown | None = None, first_pause_s: float = FIRST_PAUSE_S,) -> None:
         self._state = NodeState(has_profile=not params.get("ephemeral"))
         self._changed = threading.Condition()
         self._rooms: dict[str, Room] = {}
@@ -45,13 +49,21 @@ class Kukuri:
         """The person's devices, settings and name."""
 
         def prepare(sidecar: Sidecar) -> None:
-            started = sidecar.call("initialize", **self._state.switch.initialize_params(params))
+            started = sidecar.call("initialize", **params)
             mark = self._now(lambda: self._state.started(started["endpoint_id"]))
             if hasattr(self, "_events"):
                 self._events._feed.inherit([cast("schema.AnyEvent", mark)])
 
-        self.sidecar = Sidecar.keep(prepare, command, env=env, log=log, on_down=self._on_down)
-        """The ``KeptSidecar`` below the rooms, for ``subscribe``."""
+        def stopped(reason: Exception, pause_s: float) -> None:
+            self._now(self._state.stopped)
+            if on_down:
+                steps = tell_down(on_down, reason, pause_s)
+                threading.Thread(target=self._run, args=(steps,), name="kukuri-down", daemon=True).start()
+
+        self.sidecar = Sidecar.keep(
+            prepare, command, env=env, log=log, on_down=stopped, first_pause_s=first_pause_s
+        )
+        """The ``KeptSidecar`` below the rooms."""
         self.sidecar.start()
         try:
             self._events: Subscription = self.sidecar.subscribe(**self._run(self._state.event_filter()))
@@ -74,17 +86,20 @@ class Kukuri:
         command: Command | None = None,
         env: dict[str, str] | None = None,
         log: Log = LOG,
+        on_down: OnDown | None = None,
+        first_pause_s: float = FIRST_PAUSE_S,
     ) -> Kukuri:
         """Start a sidecar with the profile of ``app``. Its log goes to the logger ``kukuri``.
 
         ``data_dir`` names another folder for the profile. ``ephemeral`` uses none, which is the default in a
-        test ``network``. ``config`` is that of ``initialize``; the other arguments are those of ``Sidecar``.
+        test ``network``. ``config`` is that of ``initialize``; the other arguments are those of
+        ``Sidecar.keep``, but the restart does not wait for ``on_down``.
 
         ``storage_key`` seals the profile's keys. It is 32 random bytes as 64 hex digits, from the system's
         keychain. An empty value, even None, is an error.
         """
         params = initialize_params(app, network, data_dir, ephemeral, config) | sealing(storage_key)
-        return cls(params, command, env, log)
+        return cls(params, command, env, log, on_down, first_pause_s)
 
     @property
     def id(self) -> str:
@@ -101,6 +116,34 @@ class Kukuri:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def subscribe(
+        self, *, timeout_s: float = TIMEOUT_S, **params: Unpack[schema.EventsSubscribeParams]
+    ) -> NodeSubscription:
+        """Return a feed of the sidecar's events, once the sidecar has accepted the filter.
+
+        After a restart it goes on, and first yields ``{"type": "restarted"}``: events may be missing.
+        """
+        return self.sidecar._follow(params, timeout_s)
+
+    def provide(
+        self,
+        name: str,
+        *,
+        resolve: Handler | None = None,
+        publish: Handler | None = None,
+        rendezvous: Handler | None = None,
+        admission: Handler | None = None,
+        on_error: OnError | None = None,
+    ) -> Provider:
+        """Answer the sidecar's questions, also after a restart. Each call runs in a thread of its own.
+
+        A handler gets the ``provider.request`` event. ``resolve`` and ``rendezvous`` return or yield peers.
+        ``admission`` admits a peer only by returning True within 0.8 s. ``on_error`` gets what a handler has
+        raised, and the event; by default it is logged.
+        """
+        handlers = {"resolve": resolve, "publish": publish, "rendezvous": rendezvous, "admission": admission}
+        return self.sidecar._provide(Registration(name, handlers, on_error))
 
     @property
     def offline(self) -> bool:
@@ -180,9 +223,6 @@ class Kukuri:
         self._run(self._state.settle())
         self._now(self._state.close)
         self.sidecar.close()
-
-    def _on_down(self, _reason: Exception, _pause_s: float) -> None:
-        self._now(self._state.stopped)
 
     def _room(self, state: RoomState) -> Room:
         with self._changed:

@@ -11,6 +11,7 @@ from typing import Generic, Protocol, TypeVar
 
 from kukuri_client.errors import RpcError
 from kukuri_client.feed import Feed
+from kukuri_client.patches import Patches
 from kukuri_client.session import Request, Session
 
 FIRST_PAUSE_S = 1.0
@@ -28,18 +29,19 @@ Client = TypeVar("Client", bound=_HasSession)
 
 
 class Restarts(Generic[Client]):
-    """Tracks the latest process, the feeds and the backoff. ``wake`` is called when waiters can proceed."""
+    """Tracks the latest process, feeds, patches and backoff. ``wake`` is called when waiters can proceed."""
 
     def __init__(self, first_pause_s: float, wake: Callable[[], None]) -> None:
         self.latest: Client | None = None
         self.is_closed = False
+        self.patches = Patches()
         self._first_pause_s = self._pause_s = first_pause_s
         self._wake = wake
         self._failure: RpcError | None = None
         self._prepared: Client | None = None
         self._prepared_at: float | None = None
         self._feeds: list[Feed] = []
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
 
     def ready(self) -> Client | None:
         """Return the process if it is prepared and running. Raises RuntimeError after ``close``."""
@@ -50,7 +52,7 @@ class Restarts(Generic[Client]):
     def add(self, feed: Feed) -> Callable[[], bool]:
         """Subscribe a feed now and after every restart. Return a predicate: has the sidecar answered?"""
         json.dumps(feed.params)  # params that are not JSON must fail here, not at every restart
-        with self._lock:
+        with self.lock:
             self._feeds = [*self._open_feeds(), feed]
             if self.is_closed:
                 feed.end(self._failure)
@@ -59,14 +61,22 @@ class Restarts(Generic[Client]):
                 return lambda: request.is_done
             return lambda: True
 
+    def has_subscribed(self, feed: Feed) -> bool:
+        """Return whether a process has accepted the feed. Raises its refusal, or RuntimeError after close."""
+        self._require_open()
+        if feed.error:
+            raise feed.error
+        return bool(feed.id)
+
     def on_spawned(self, process: Client) -> Callable[[], bool]:
         """Subscribe all feeds at a new process. Return a predicate: has the sidecar answered them all?"""
-        with self._lock:
+        with self.lock:
             self._require_open()
             if self.latest:
                 for feed in self._open_feeds():
                     self.latest._session.resume_after_exit(feed)
-            self.latest = process
+                    feed.hold_for_restart()
+            self.latest, process._session.patches = process, self.patches
             requests = [self._subscribe(process, feed) for feed in self._open_feeds()]
         return lambda: all(request.is_done for request in requests)
 
@@ -74,6 +84,8 @@ class Restarts(Generic[Client]):
         """Let calls through to the latest process."""
         self._prepared, self._prepared_at = self.latest, time.monotonic()
         self._wake()
+        for feed in self._feeds:
+            feed.release()
 
     def next_pause_s(self) -> float:
         """Return the delay before the next start, and double the delay that follows it."""
@@ -94,7 +106,7 @@ class Restarts(Generic[Client]):
 
     def close(self) -> Client | None:
         """Refuse further calls and restarts. Return the process that the caller must close."""
-        with self._lock:
+        with self.lock:
             self.is_closed = True
         self._wake()
         return self.latest

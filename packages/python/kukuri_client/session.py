@@ -6,13 +6,14 @@ import itertools
 import json
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn
 
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained
 from kukuri_client.feed import Feed
+from kukuri_client.patches import Attempts, Patch, Patches, patch_of
 
 TIMEOUT_S = 30.0
 LONGEST_S = 2e6  # Windows cannot wait much longer
@@ -29,6 +30,8 @@ class Request:
     wake: Callable[[], None] = lambda: None
     feed: Feed | None = None  # receives the events if the call is `events.subscribe`
     has_credit: bool = True  # False once the sidecar has refused flow control for ``feed``
+    patch: Patch | None = None  # what the call changes in the configuration of a kept sidecar
+    attempts: Attempts | None = None  # the params of a kept sidecar's `initialize`
     is_done: bool = False
     result: Any = None
     error: Exception | None = None
@@ -53,6 +56,7 @@ class Session:
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self.exit: SidecarExit | None = None
         self.is_closing = False
+        self.patches: Patches | None = None  # Only the processes of a kept sidecar have them.
         self._write = write
         self._ids = itertools.count(1)
         self._requests: dict[int, Request] = {}
@@ -65,6 +69,8 @@ class Session:
         """Send a request and return its id. If the process has exited, the request fails at once."""
         with self._lock:
             number = next(self._ids)
+            if self.patches:
+                _keep_settings(self.patches, request)
             if self.exit:
                 request.finish(None, self.exit)
             else:
@@ -83,7 +89,9 @@ class Session:
                 if request.feed:
                     # The request stays pending, because only its response has the number to unsubscribe.
                     request.feed.close()
-                elif self._requests.pop(number, None):
+                elif number in self._requests:
+                    if not (request.patch or request.attempts):  # Their answers say what the next start gets.
+                        del self._requests[number]
                     self._send({"method": "$/cancelRequest", "params": {"id": number}})
             raise
 
@@ -96,8 +104,10 @@ class Session:
                     feed.push(message["params"])
             elif message.get("id") is None and "error" in message:
                 # The sidecar could not read a request and cannot say which, so all pending requests fail.
-                while self._requests:
-                    self._answer(self._requests.popitem()[1], message)
+                pending, self._requests = self._requests, {}
+                for failed in reversed(pending.values()):
+                    failed.patch = None  # It may have been applied all the same.
+                    self._answer(failed, message)
             elif request := self._requests.pop(message.get("id", 0), None):
                 self._answer(request, message)
 
@@ -151,6 +161,13 @@ class Session:
             request.has_credit = False  # an older sidecar
             self.send(request)
             return
+        if request.attempts:
+            with suppress(StopIteration):
+                request.params = request.attempts.send(error)
+                self.send(request)
+                return
+        if request.patch and self.patches:
+            self.patches.on_answer(request.patch, is_accepted=not error)
         if error:
             if request.feed:
                 request.feed.end(error)
@@ -182,6 +199,15 @@ class Session:
             if self._feeds.get(number) is feed:
                 del self._feeds[number]
                 self.send(Request("events.unsubscribe", {"subscription": number}))
+
+
+def _keep_settings(patches: Patches, request: Request) -> None:
+    if request.method == "initialize" and not request.attempts:
+        request.attempts = patches.attempts(request.params)
+        request.params = next(request.attempts)
+    elif patch := request.patch or patch_of(request.method, request.params):
+        request.patch, request.params = patch, patch.params
+        patches.on_send(patch)
 
 
 def timeout_of(method: str, given_s: float | None) -> float:

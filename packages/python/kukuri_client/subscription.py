@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
+from copy import deepcopy
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from kukuri_client.feed import MAX_WAITING_EVENTS as MAX_WAITING_EVENTS
 from kukuri_client.feed import Feed
 from kukuri_client.waiting import Waiters
 
 if TYPE_CHECKING:
-    from kukuri_client.schema import AnyEvent
+    from kukuri_client.feed import RestartedEvent  # noqa: F401
+    from kukuri_client.schema import AnyEvent  # noqa: F401 - the base classes name it
+
+Event = TypeVar("Event")
+Self = TypeVar("Self", bound="_Events[Any]")
 
 
-class Subscription(Iterator["AnyEvent"]):
-    """Events in order. Ends when it or the sidecar is closed; raises SidecarExit if the sidecar dies.
-
-    At most 4096 events are queued. The sidecar holds back further ones until you read.
-    """
-
+class _Events(Iterator[Event]):
     def __init__(self, params: Mapping[str, object], *, is_kept: bool = False) -> None:
         self._waiters = Waiters()
         self._feed = Feed(params, self._waiters.wake, is_kept=is_kept)
@@ -28,21 +28,36 @@ class Subscription(Iterator["AnyEvent"]):
         """The subscription's number in the latest process."""
         return self._feed.id
 
-    def __enter__(self) -> Subscription:
+    def __enter__(self: Self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __next__(self) -> AnyEvent:
+    def __next__(self) -> Event:
         return self.get()
 
-    def get(self, timeout_s: float | None = None) -> AnyEvent:
+    def get(self, timeout_s: float | None = None) -> Event:
         """Return the next event. Raises TimeoutError, SidecarExit, or StopIteration after ``close``."""
         if event := self._waiters.until(lambda: self._feed.take(StopIteration), timeout_s):
-            return event
+            return cast("Event", event)
         raise TimeoutError(f"no event within {timeout_s} s")
 
     def close(self) -> None:
         """Unsubscribe and drop the unread events. Loops over this subscription end, in every thread."""
         self._feed.close()
+
+
+class Subscription(_Events["AnyEvent"]):
+    """Events in order. Ends when it or the sidecar is closed; raises SidecarExit if the sidecar dies.
+
+    At most 4096 events are queued. The sidecar holds back further ones until you read.
+    """
+
+
+class NodeSubscription(_Events["AnyEvent | RestartedEvent"]):
+    """A subscription that goes on after a restart of the sidecar, and then first yields ``restarted``."""
+
+    def __init__(self, params: Mapping[str, object]) -> None:
+        super().__init__(deepcopy(params), is_kept=True)
+        self._feed.tells_restarts = True

@@ -28,6 +28,7 @@ from kukuri_client import (
     Person,
     Progress,
     Reaction,
+    RestartedEvent,
     Retracted,
     RpcError,
     Sent,
@@ -51,6 +52,8 @@ from kukuri_client.aio.state import AsyncWatch as Watch
 from kukuri_client.aio.streams import AsyncExposed as Exposed
 from kukuri_client.aio.streams import AsyncForward as Forward
 from kukuri_client.aio.subscription import AsyncSubscription as Subscription
+from kukuri_client.aio.subscription import AsyncNodeSubscription as NodeSubscription
+from kukuri_client.aio.provide import AsyncProvider as Provider
 from kukuri_client.rooms.account import (
     AccountDevice,
     AccountInfo,
@@ -95,5 +98,5 @@ __all__ += [
     "Synced",
     "TestNetwork",
 ]
-__all__ += ["Caller", "Exposed", "Forward", "StreamFailure"]
+__all__ += ["Caller", "Exposed", "Forward", "NodeSubscription", "Provider", "RestartedEvent", "StreamFailure"]
 __all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "find_sidecar", "tidy_name"]

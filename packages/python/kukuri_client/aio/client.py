@@ -19,6 +19,7 @@ from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.feed import Feed
 from kukuri_client.launch import GRACE_S, Command
+from kukuri_client.patches import Patch
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
 
@@ -148,12 +149,13 @@ class AsyncSidecar:
             tasks.start_soon(self._pump, serve, self._pumps[-1])
 
     async def _request(
-        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None
+        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None,
+        *, patch: Patch | None = None,
     ) -> Any:
         self._process()  # raises before the start, when no task would send the request
         await checkpoint_if_cancelled()
         answered = anyio.Event()
-        request = Request(method, params, answered.set, feed)
+        request = Request(method, params, answered.set, feed, patch=patch)
         with self._session.calling(request):
             with anyio.move_on_after(timeout_s):
                 await answered.wait()

@@ -9,8 +9,11 @@ from typing import TYPE_CHECKING, Any, Protocol
 import anyio
 from anyio.abc import TaskGroup
 
-from kukuri_client.aio.subscription import AsyncSubscription
+from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
+from kukuri_client.aio.provide import AsyncProvider, answer
+from kukuri_client.patches import Patch
+from kukuri_client.providers import Providers, Registration
 from kukuri_client.restarts import OnDown, Restarts
 from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
 
@@ -30,7 +33,7 @@ class _Process(Protocol):
     async def wait(self) -> Exception: ...
     async def close(self) -> int: ...
     async def _start(self, tasks: TaskGroup) -> None: ...
-    async def _request(self, method: str, params: Mapping[str, object], timeout_s: float) -> Any: ...
+    async def _request(self, method: str, params: Mapping[str, object], timeout_s: float, *, patch: Patch | None) -> Any: ...
 
 
 class AsyncKeptSidecar:
@@ -45,7 +48,9 @@ class AsyncKeptSidecar:
     ) -> None:
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
         self._waiters = AsyncWaiters()
+        self._tasks: TaskGroup
         self._restarts: Restarts[_Process] = Restarts(first_pause_s, self._waiters.wake)
+        self._providers = Providers(self._restarts, self._waiters.wake, lambda question: self._tasks.start_soon(answer, question))
 
     @property
     def pid(self) -> int | None:
@@ -56,7 +61,7 @@ class AsyncKeptSidecar:
         if self._restarts.latest:
             raise RuntimeError("a kept sidecar starts only once: call Sidecar.keep again")
         async with AsyncExitStack() as stack:
-            tasks = await stack.enter_async_context(background())
+            tasks = self._tasks = await stack.enter_async_context(background())
             stack.push_async_callback(self.close)
             tasks.start_soon(self._keep, tasks, await self._launch(tasks))
             self._stack = stack.pop_all()
@@ -73,8 +78,10 @@ class AsyncKeptSidecar:
     async def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
         timeout_s = timeout_of(method, timeout_s)
         deadline = anyio.current_time() + timeout_s
-        if process := await self._waiters.until(self._restarts.ready, timeout_s):
-            return await process._request(method, params, max(0.0, deadline - anyio.current_time()))
+        with self._restarts.patches.waiting(method, params) as patch:
+            if process := await self._waiters.until(self._restarts.ready, timeout_s):
+                left_s = max(0.0, deadline - anyio.current_time())
+                return await process._request(method, params, left_s, patch=patch)
         cause = "" if self._restarts.latest else ", because it was not started: use `async with`"
         raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s{cause}")
 
@@ -98,6 +105,22 @@ class AsyncKeptSidecar:
             if_cancelled.pop_all()
         return events
 
+    async def _follow(self, params: Mapping[str, object], timeout_s: float) -> AsyncNodeSubscription:
+        events = AsyncNodeSubscription(params)
+        with ExitStack() as if_failed:
+            if_failed.callback(events._feed.close)
+            self._restarts.add(events._feed)
+            if not await self._waiters.until(lambda: self._restarts.has_subscribed(events._feed), timeout_s):
+                raise TimeoutError(f"events.subscribe: no answer within {timeout_s} s")
+            if_failed.pop_all()
+        return events
+
+    async def _provide(self, provider: Registration) -> AsyncProvider:
+        with self._providers.adding(provider) as is_accepted:
+            if not await self._waiters.until(is_accepted, TIMEOUT_S):
+                raise TimeoutError(f"provider.register: no answer within {TIMEOUT_S} s")
+        return AsyncProvider(lambda: self._waiters.until(self._providers.remove(provider), TIMEOUT_S))
+
     async def close(self) -> None:
         """Stop the sidecar for good, as ``Sidecar.close`` does. Loops over events end."""
         try:
@@ -111,7 +134,11 @@ class AsyncKeptSidecar:
         await process._start(tasks)
         try:
             await self._waiters.until(self._restarts.on_spawned(process), TIMEOUT_S)
+            await self._waiters.until(self._providers.on_spawned(), TIMEOUT_S)
+            self._providers.require_registered()
             await self._prepare(process)
+            await self._waiters.until(self._providers.on_initialized(), TIMEOUT_S)
+            self._providers.require_registered()
         except BaseException:
             await process.close()
             raise

@@ -14,23 +14,27 @@ from kukuri_client.aio.client import AsyncSidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar
 from kukuri_client.aio.notifications import AsyncNotifications
 from kukuri_client.aio.room import AsyncMessages, AsyncRoom
-from kukuri_client.aio.subscription import AsyncSubscription
+from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
-from kukuri_client.rooms.node import LOG, NodeState
+from kukuri_client.aio.provide import AsyncProvider
+from kukuri_client.providers import Handler, OnError, Registration
+from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
+from kukuri_client.rooms.node import LOG, NodeState, tell_down
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.queries import Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
+from kukuri_client.session import TIMEOUT_S
 from kukuri_client.storage_key import NOT_SEALED, sealing
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
     from typing_extensions import Unpack
 
-    from kukuri_client.schema import AnyEvent, AsyncCall, ProfileBackupResult, ProfileRestoreResult
+    from kukuri_client.schema import AnyEvent, AsyncCall, EventsSubscribeParams, ProfileBackupResult, ProfileRestoreResult
 
 __all__ = ["AsyncKukuri", "AsyncMessages", "AsyncRoom"]
 
@@ -64,21 +68,27 @@ class AsyncKukuri:
         command: Command | None = None,
         env: dict[str, str] | None = None,
         log: Log = LOG,
+        on_down: OnDown | None = None,
+        first_pause_s: float = FIRST_PAUSE_S,
     ) -> AsyncIterator[AsyncKukuri]:
         """Start a sidecar with the profile of ``app``. Its log goes to the logger ``kukuri``."""
         params = initialize_params(app, network, data_dir, ephemeral, config) | sealing(storage_key)
         node = AsyncKukuri(has_profile=not params.get("ephemeral"))
 
         async def prepare(sidecar: AsyncSidecar) -> None:
-            started = await sidecar.call("initialize", **node._state.switch.initialize_params(params))
+            started = await sidecar.call("initialize", **params)
             mark = node._now(lambda: node._state.started(started["endpoint_id"]))
             if hasattr(node, "_events"):
                 node._events._feed.inherit([cast("AnyEvent", mark)])
 
-        def on_down(_reason: Exception, _pause_s: float) -> None:
+        def stopped(reason: Exception, pause_s: float) -> None:
             node._now(node._state.stopped)
+            if on_down:
+                node.sidecar._tasks.start_soon(node._run, tell_down(on_down, reason, pause_s))
 
-        node.sidecar = AsyncSidecar.keep(prepare, command, env=env, log=log, on_down=on_down)
+        node.sidecar = AsyncSidecar.keep(
+            prepare, command, env=env, log=log, on_down=stopped, first_pause_s=first_pause_s
+        )
         async with node.sidecar, background() as tasks:
             node._tasks = tasks
             node._events = await node.sidecar.subscribe(**await node._run(node._state.event_filter()))
@@ -99,6 +109,32 @@ class AsyncKukuri:
     def call(self) -> AsyncCall:
         """As ``Sidecar.call``."""
         return self.sidecar.call
+
+    async def subscribe(
+        self, *, timeout_s: float = TIMEOUT_S, **params: Unpack[EventsSubscribeParams]
+    ) -> AsyncNodeSubscription:
+        """Return a feed of the sidecar's events, once the sidecar has accepted the filter.
+
+        After a restart it goes on, and first yields ``{"type": "restarted"}``: events may be missing.
+        """
+        return await self.sidecar._follow(params, timeout_s)
+
+    async def provide(
+        self,
+        name: str,
+        *,
+        resolve: Handler | None = None,
+        publish: Handler | None = None,
+        rendezvous: Handler | None = None,
+        admission: Handler | None = None,
+        on_error: OnError | None = None,
+    ) -> AsyncProvider:
+        """As ``kukuri_client.Kukuri.provide``. The functions may be async, and must not block.
+
+        Each call is a task, which is cancelled when its question expires.
+        """
+        handlers = {"resolve": resolve, "publish": publish, "rendezvous": rendezvous, "admission": admission}
+        return await self.sidecar._provide(Registration(name, handlers, on_error))
 
     @property
     def offline(self) -> bool:

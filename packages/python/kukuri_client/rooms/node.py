@@ -12,6 +12,7 @@ from weakref import WeakSet
 
 from kukuri_client.errors import RpcError, SidecarExit, is_unknown
 from kukuri_client.names import tidy_name
+from kukuri_client.restarts import OnDown
 from kukuri_client.rooms.account import AccountState
 from kukuri_client.rooms.arrivals import Arrivals
 from kukuri_client.rooms.group import GROUP_TYPES, create_group
@@ -502,6 +503,14 @@ class NodeState:
             room.emit("rejoin", None)
         if missed:
             room.emit("gap", Gap(None, missed))
+
+
+def tell_down(on_down: OnDown, reason: Exception, pause_s: float) -> Steps[None]:
+    """Call the application's ``on_down``. Run it beside the restart, which its calls may wait for."""
+    try:
+        yield Tell(lambda _: on_down(reason, pause_s), None)
+    except Exception:
+        LOG.exception("on_down has failed")
 
 
 def _check_remembered(options: JoinOptions) -> None:

@@ -7,6 +7,7 @@ import re
 import secrets
 import unicodedata
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 
@@ -93,7 +94,7 @@ def initialize_params(
 ) -> Json:
     """Return the params of ``initialize`` for every process of one node."""
     merged = _merged(network.config if network else {}, config or {})
-    params: Json = {"api_version": 1, "client": {"name": app}, "config": merged}
+    params: Json = {"api_version": 1, "client": {"name": app}, "config": deepcopy(merged)}
     if data_dir is not None:
         params["data_dir"] = os.fspath(Path(data_dir).absolute())
     if ephemeral or (ephemeral is None and network and data_dir is None):

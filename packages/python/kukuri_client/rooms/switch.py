@@ -1,4 +1,4 @@
-"""The offline switch of one node, which stays in its position when the sidecar is started again."""
+"""The offline switch of one node and its listeners."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from contextlib import suppress
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.rooms.room import Listener
 from kukuri_client.rooms.steps import Call, Steps, Turn
-from kukuri_client.session import Json
 
 
 class Switch:
@@ -17,13 +16,8 @@ class Switch:
     def __init__(self, tell: Callable[[Listener, object], None]) -> None:
         self.is_offline = False
         self._tell = tell
-        self._config: Json = {}  # It stays empty until the switch is moved, as an older sidecar has none.
         self._listeners: list[Listener] = []
         self._turn = Turn()
-
-    def initialize_params(self, params: Json) -> Json:
-        """Return the params with which the next process starts."""
-        return {**params, "config": {**params.get("config", {}), **self._config}}
 
     def on(self, name: str, listener: Listener) -> Callable[[], None]:
         """Add a listener, and return a function that removes it."""
@@ -41,12 +35,7 @@ class Switch:
         """Move the switch."""
 
         def work() -> Steps[None]:
-            before, self._config = self._config, {"offline": offline}  # A process may start meanwhile.
-            try:
-                yield Call("node.set_offline", {"offline": offline})
-            except RpcError:
-                self._config = before
-                raise
+            yield Call("node.set_offline", {"offline": offline})
             self._show(offline)
 
         if not isinstance(offline, bool):
@@ -64,6 +53,6 @@ class Switch:
 
     def _show(self, offline: bool) -> None:
         if offline != self.is_offline:
-            self.is_offline, self._config = offline, {"offline": offline}
+            self.is_offline = offline
             for listener in self._listeners:
                 self._tell(listener, offline)
