@@ -20,6 +20,7 @@ from kukuri_client.launch import GRACE_S as GRACE_S
 from kukuri_client.names import tidy_name
 from kukuri_client.network import TestNetwork
 from kukuri_client.notifications import Notifications
+from kukuri_client.provide import Provider
 from kukuri_client.restarts import FIRST_PAUSE_S as FIRST_PAUSE_S
 from kukuri_client.rooms.account import (
     AccountDevice,
@@ -53,7 +54,6 @@ from kukuri_client.session import Json as Json
 from kukuri_client.state import State, Watch
 from kukuri_client.streams import Exposed, Forward
 from kukuri_client.subscription import NodeSubscription, Subscription
-from kukuri_client.provide import Provider
 
 __all__ = [
     "MAX_WAITING_EVENTS",

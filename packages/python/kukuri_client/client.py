@@ -135,8 +135,13 @@ class Sidecar:
         return code
 
     def _request(
-        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None,
-        *, patch: Patch | None = None,
+        self,
+        method: str,
+        params: Mapping[str, object],
+        timeout_s: float,
+        feed: Feed | None = None,
+        *,
+        patch: Patch | None = None,
     ) -> Any:
         answered = threading.Event()
         request = Request(method, params, answered.set, feed, patch=patch)

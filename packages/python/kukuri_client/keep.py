@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Any, Protocol
 
-from kukuri_client.provide import Provider, start_answer
 from kukuri_client.patches import Patch
+from kukuri_client.provide import Provider, start_answer
 from kukuri_client.providers import Providers, Registration
 from kukuri_client.restarts import OnDown, Restarts
 from kukuri_client.session import TIMEOUT_S, Request, Session, timeout_of
@@ -31,7 +31,9 @@ class _Process(Protocol):
     def pid(self) -> int: ...
     def wait(self) -> Exception: ...
     def close(self) -> int: ...
-    def _request(self, method: str, params: Mapping[str, object], timeout_s: float, *, patch: Patch | None) -> Any: ...
+    def _request(
+        self, method: str, params: Mapping[str, object], timeout_s: float, *, patch: Patch | None
+    ) -> Any: ...
 
 
 class KeptSidecar:

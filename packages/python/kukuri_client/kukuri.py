@@ -12,18 +12,17 @@ from kukuri_client.client import Sidecar
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
 from kukuri_client.notifications import Notifications
-from kukuri_client.room import Messages, Room
 from kukuri_client.provide import Provider
 from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
+from kukuri_client.room import Messages, Room
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
 from kukuri_client.rooms.queries import Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
-from kukuri_client.session import Json
-from kukuri_client.session import TIMEOUT_S
+from kukuri_client.session import TIMEOUT_S, Json
 from kukuri_client.storage_key import NOT_SEALED, sealing
 from kukuri_client.subscription import NodeSubscription, Subscription
 from kukuri_client.waiting import bounded
@@ -41,7 +40,15 @@ T = TypeVar("T")
 class Kukuri:
     """A running sidecar with its rooms. It is started again when it dies. ``Kukuri.open`` makes one."""
 
-    def __init__(self, params: Json, command: Command | None, env: dict[str, str] | None, log: Log, on_down: OnDown | None = None, first_pause_s: float = FIRST_PAUSE_S,) -> None:
+    def __init__(
+        self,
+        params: Json,
+        command: Command | None,
+        env: dict[str, str] | None,
+        log: Log,
+        on_down: OnDown | None = None,
+        first_pause_s: float = FIRST_PAUSE_S,
+    ) -> None:
         self._state = NodeState(has_profile=not params.get("ephemeral"))
         self._changed = threading.Condition()
         self._rooms: dict[str, Room] = {}

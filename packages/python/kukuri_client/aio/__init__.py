@@ -47,13 +47,13 @@ from kukuri_client.aio.kukuri import AsyncKukuri as Kukuri
 from kukuri_client.aio.kukuri import AsyncMessages as Messages
 from kukuri_client.aio.kukuri import AsyncRoom as Room
 from kukuri_client.aio.notifications import AsyncNotifications as Notifications
+from kukuri_client.aio.provide import AsyncProvider as Provider
 from kukuri_client.aio.state import AsyncState as State
 from kukuri_client.aio.state import AsyncWatch as Watch
 from kukuri_client.aio.streams import AsyncExposed as Exposed
 from kukuri_client.aio.streams import AsyncForward as Forward
-from kukuri_client.aio.subscription import AsyncSubscription as Subscription
 from kukuri_client.aio.subscription import AsyncNodeSubscription as NodeSubscription
-from kukuri_client.aio.provide import AsyncProvider as Provider
+from kukuri_client.aio.subscription import AsyncSubscription as Subscription
 from kukuri_client.rooms.account import (
     AccountDevice,
     AccountInfo,

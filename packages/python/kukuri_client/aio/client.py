@@ -149,8 +149,13 @@ class AsyncSidecar:
             tasks.start_soon(self._pump, serve, self._pumps[-1])
 
     async def _request(
-        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None,
-        *, patch: Patch | None = None,
+        self,
+        method: str,
+        params: Mapping[str, object],
+        timeout_s: float,
+        feed: Feed | None = None,
+        *,
+        patch: Patch | None = None,
     ) -> Any:
         self._process()  # raises before the start, when no task would send the request
         await checkpoint_if_cancelled()

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 import anyio
 from anyio.abc import TaskGroup
 
+from kukuri_client.aio.provide import AsyncProvider, answer
 from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
-from kukuri_client.aio.provide import AsyncProvider, answer
 from kukuri_client.patches import Patch
 from kukuri_client.providers import Providers, Registration
 from kukuri_client.restarts import OnDown, Restarts
@@ -33,7 +33,9 @@ class _Process(Protocol):
     async def wait(self) -> Exception: ...
     async def close(self) -> int: ...
     async def _start(self, tasks: TaskGroup) -> None: ...
-    async def _request(self, method: str, params: Mapping[str, object], timeout_s: float, *, patch: Patch | None) -> Any: ...
+    async def _request(
+        self, method: str, params: Mapping[str, object], timeout_s: float, *, patch: Patch | None
+    ) -> Any: ...
 
 
 class AsyncKeptSidecar:
@@ -50,7 +52,9 @@ class AsyncKeptSidecar:
         self._waiters = AsyncWaiters()
         self._tasks: TaskGroup
         self._restarts: Restarts[_Process] = Restarts(first_pause_s, self._waiters.wake)
-        self._providers = Providers(self._restarts, self._waiters.wake, lambda question: self._tasks.start_soon(answer, question))
+        self._providers = Providers(
+            self._restarts, self._waiters.wake, lambda question: self._tasks.start_soon(answer, question)
+        )
 
     @property
     def pid(self) -> int | None:

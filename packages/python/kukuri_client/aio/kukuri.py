@@ -13,12 +13,12 @@ from kukuri_client.aio.account import AsyncAccount
 from kukuri_client.aio.client import AsyncSidecar
 from kukuri_client.aio.keep import AsyncKeptSidecar
 from kukuri_client.aio.notifications import AsyncNotifications
+from kukuri_client.aio.provide import AsyncProvider
 from kukuri_client.aio.room import AsyncMessages, AsyncRoom
 from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.launch import Command
 from kukuri_client.logs import Log
-from kukuri_client.aio.provide import AsyncProvider
 from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
@@ -34,7 +34,13 @@ if TYPE_CHECKING:
     from anyio.abc import TaskGroup
     from typing_extensions import Unpack
 
-    from kukuri_client.schema import AnyEvent, AsyncCall, EventsSubscribeParams, ProfileBackupResult, ProfileRestoreResult
+    from kukuri_client.schema import (
+        AnyEvent,
+        AsyncCall,
+        EventsSubscribeParams,
+        ProfileBackupResult,
+        ProfileRestoreResult,
+    )
 
 __all__ = ["AsyncKukuri", "AsyncMessages", "AsyncRoom"]
 
