@@ -93,7 +93,7 @@ class Providers:
     ``restarts`` is the kept sidecar's ``Restarts``, and ``start`` runs a handler beside the caller.
     """
 
-    def __init__(self, restarts: Any, wake: Callable[[], None], start: Callable[[Question], None]) -> None:
+    def __init__(self, restarts: Any, wake: Callable[[], None], start: Callable[[Question], object]) -> None:
         self._restarts, self._wake, self._start = restarts, wake, start
         self._all: list[Registration] = []  # Of those with one name, the last counts.
         self._feed: Feed | None = None
