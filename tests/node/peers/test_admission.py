@@ -12,7 +12,7 @@ import pytest
 from kukuri_sidecar.errors import Refused
 from kukuri_sidecar.events import ProviderRequestEvent
 from kukuri_sidecar.node.peers.admission import ANSWER_S, MAX_KEPT, Visitor
-from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.providers.registry import MAX_QUESTIONS, ProviderRegistry
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import decode_ticket
 from sim.nodes import World, simulated_world, until
@@ -74,6 +74,26 @@ async def test_a_host_that_says_nothing_lets_everybody_in(world: World) -> None:
     await a.join()
     await b.join(a.hint)
     assert ANSWER_S <= await until(lambda: a.neighbors() == 1, 5) < ANSWER_S + 1
+
+
+@pytest.mark.parametrize("taken", [MAX_QUESTIONS - 1, MAX_QUESTIONS])
+async def test_a_stranger_about_whom_the_host_cannot_be_asked_is_refused(world: World, taken: int) -> None:
+    a, b = await world.node(), await world.node()
+    a.peers.admission.registry = registry = ProviderRegistry()
+    Host(registry, None, after_s=None)
+
+    async def ask() -> None:
+        async for _ in registry.ask("admission", a.id, patience_s=60):
+            pass
+
+    async with anyio.create_task_group() as tasks:
+        for _ in range(taken):
+            tasks.start_soon(ask)
+        await a.join()
+        await b.join(a.hint)
+        await anyio.sleep(5)
+        assert a.neighbors() == (taken < MAX_QUESTIONS)
+        tasks.cancel_scope.cancel()
 
 
 async def test_whom_the_host_has_asked_for_needs_no_permission(world: World) -> None:

@@ -12,7 +12,7 @@ from contextlib import aclosing
 
 from anyio.abc import TaskGroup
 
-from kukuri_sidecar.errors import Refused
+from kukuri_sidecar.errors import LimitReached, Refused
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
@@ -74,7 +74,8 @@ class PeerAdmission:
         request = registry.ask("admission", connection.peer, ticket=ticket, patience_s=ANSWER_S)
         async with aclosing(request) as answers:
             async for answer in answers:
-                if isinstance(answer.failure, Refused):
+                # At the limit nobody was asked, and a flood of strangers must not open the door.
+                if isinstance(answer.failure, Refused | LimitReached):
                     _log.info("%s may not come in: %s", connection.peer.short(), answer.failure.message)
                     connection.close(0, "not wanted")
                     return
