@@ -34,7 +34,7 @@ from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.proto.dht.secure_id import make_node_id
 from kukuri_sidecar.proto.dht.storage import Storage
 from kukuri_sidecar.wire import krpc
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import SocketAddr, is_public
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 
@@ -298,5 +298,5 @@ class DhtSim:
         while True:
             octets = self.rng.getrandbits(32).to_bytes(4, "big")
             addr = SocketAddr(".".join(map(str, octets)), 6881)
-            if 11 <= octets[0] <= 126 and addr not in self.by_addr:
+            if 11 <= octets[0] <= 126 and is_public(addr.host) and addr not in self.by_addr:
                 return addr

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import socket
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -14,7 +13,7 @@ import anyio
 from kukuri_sidecar.errors import DecodeError, RelayUnavailable
 from kukuri_sidecar.net.http import HttpClient
 from kukuri_sidecar.wire import upnp
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import SocketAddr, is_public
 
 # Timeout of the SSDP search, which asks devices to answer within 1 s.
 SEARCH_S = 1.5
@@ -85,7 +84,7 @@ class UpnpRouter:
                 refusal = exc
         # A line that is down may keep its last address, and one for television has a private address.
         doubts = {
-            service: (len(hosts) > 1 and await _is_down(service), not ipaddress.ip_address(host).is_global)
+            service: (len(hosts) > 1 and await _is_down(service), not is_public(host))
             for service, host in hosts.items()
         }
         for service in sorted(hosts, key=doubts.__getitem__):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from functools import lru_cache
 from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
@@ -16,6 +17,25 @@ MAX_HOST_NAME_CHARS = 253  # the longest name that fits DNS's 255-byte wire form
 # We allow a relay URL to be about twice as long as the longest host name. A typical URL has 40 characters.
 MAX_RELAY_URL_CHARS = 512
 
+# Carriers number their customers' routers from this range (RFC 6598), and so do VPNs such as Tailscale.
+SHARED_RANGE = ipaddress.IPv4Network("100.64.0.0/10")
+
+# From IANA's registries of special addresses. ``ipaddress.is_global`` differs between versions of Python, and
+# holds for multicast and unassigned IPv6 addresses.
+_NOT_PUBLIC = (
+    SHARED_RANGE,
+    *map(ipaddress.ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")),  # private
+    *map(ipaddress.ip_network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16")),  # this host or link
+    *map(ipaddress.ip_network, ("192.0.0.0/24", "198.18.0.0/15", "2001::/23")),  # protocols, benchmarks
+    *map(ipaddress.ip_network, ("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24")),  # documentation
+    *map(ipaddress.ip_network, ("2001:db8::/32", "3fff::/20")),  # documentation
+    ipaddress.IPv4Network("224.0.0.0/3"),  # multicast, reserved, broadcast
+)
+_PUBLIC_V6 = (ipaddress.IPv6Network("2000::/3"), ipaddress.IPv6Network("64:ff9b::/96"))  # unicast, NAT64
+# A DHT look-up judges hundreds of addresses, and for most the first number decides.
+_PUBLIC_OCTETS = frozenset(map(str, range(224))) - {
+    str(one.network_address.packed[0]) for one in _NOT_PUBLIC if one.version == 4
+}
 _IPV4_BYTES = 4
 _LABEL = re.compile(r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?", re.ASCII | re.IGNORECASE)
 _NUMBER = re.compile(r"[0-9]+|0x[0-9a-f]*", re.ASCII | re.IGNORECASE)
@@ -147,6 +167,17 @@ def is_ip_literal(host: HostPort) -> bool:
     except ValueError:
         return False
     return True
+
+
+@lru_cache(256)  # Parsing takes 10 us, and each connected peer's address is judged once a second.
+def is_public(host: str) -> bool:
+    """Return whether an IP address can be that of a machine on the internet. ``host`` must be a literal."""
+    if ":" not in host and host.partition(".")[0] in _PUBLIC_OCTETS:
+        return True
+    ip = parse_ip(host)
+    if ip.version == 6 and not any(ip in network for network in _PUBLIC_V6):
+        return False
+    return not any(ip in network for network in _NOT_PUBLIC)
 
 
 def is_mapped(host: str) -> bool:

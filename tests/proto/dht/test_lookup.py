@@ -233,8 +233,8 @@ def at(host: str, i: int = 1, port: int = 6881) -> NodeInfo:
 
 def test_the_public_network_cannot_send_us_into_our_own() -> None:
     bad = [at("127.0.0.1"), at("192.168.1.1", 2), at("0.0.0.0", 3), at("224.0.0.1", 4), at("2001:db8::1", 5)]
-    good = at("203.0.113.77", 6)
-    assert told(walk(), addr(1), *bad, at("198.51.100.1", 7, port=0), good) == {good.addr}
+    good = at("45.0.113.77", 6)
+    assert told(walk(), addr(1), *bad, at("100.64.0.1", 8), at("45.51.100.1", 7, port=0), good) == {good.addr}
 
 
 def test_a_private_network_may_speak_of_itself_and_of_others() -> None:

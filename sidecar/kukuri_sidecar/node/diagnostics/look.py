@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import os
 
 from kukuri_sidecar.net.interfaces import local_addresses
@@ -10,13 +9,14 @@ from kukuri_sidecar.net.proxies import unusable_settings
 from kukuri_sidecar.node.diagnostics.findings import Snapshot
 from kukuri_sidecar.node.diagnostics.probes import ProbeContext
 from kukuri_sidecar.node.insight.insight import Insight
+from kukuri_sidecar.wire.addr import is_public
 
 
 def look(node: ProbeContext, insight: Insight) -> Snapshot:
     """Return a snapshot of the node's configuration, health, topics and connectivity for diagnostics."""
     services, health, addresses = node.services, insight.health(), local_addresses()
     dht = services.dht.figures()
-    local = services.discovery.local_network
+    local, mapped = services.discovery.local_network, services.local.mapped
     last_ms = health.messages.last_received_ms
     duplicates = services.peers.hellos.duplicates()
     return Snapshot(
@@ -28,13 +28,13 @@ def look(node: ProbeContext, insight: Insight) -> Snapshot:
         dht_requests_served=dht.requests_served,
         dht_good_nodes=dht.nodes_good,
         public=services.dht.public_ports,
-        has_public_address=any(ipaddress.ip_address(host).is_global for host in addresses),
+        has_public_address=any(map(is_public, addresses)),
         interfaces=len(addresses),
         bound=tuple(services.endpoint.bound),
         limits=services.peers.fill() | services.topics.fill(),
         silence_s=None if last_ms is None else max(0.0, (node.wall_ms() - last_ms) / 1000),
         meets_at_pkarr=bool(services.rendezvous.pkarr and services.rendezvous.pkarr.is_on),
-        is_port_mapped=services.local.mapped is not None,
+        is_port_mapped=mapped is not None and is_public(mapped.host),
         is_multicast_port_taken=local is not None and local.is_port_taken,
         is_local_network_forbidden=local is not None and local.is_forbidden,
         ahead_of_peers_s=services.peers.hellos.ahead_s(),

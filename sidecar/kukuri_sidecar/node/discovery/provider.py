@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.common_types import Source
 from kukuri_sidecar.events import PeerFoundEvent
-from kukuri_sidecar.wire.addr import SocketAddr, parse_ip
+from kukuri_sidecar.wire.addr import SHARED_RANGE, SocketAddr, is_public, parse_ip
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -23,10 +23,6 @@ MAX_ADDRESSES = 8
 MAX_RELAYS = 2
 
 Policy = Literal["auto", "none", "relay", "direct", "all"]
-
-# The carrier-grade NAT range (RFC 6598) is treated as a single local network, because overlay VPNs assign
-# their members addresses from the whole range.
-_SHARED = ipaddress.IPv4Network("100.64.0.0/10")
 
 
 class Discovered(Struct, frozen=True):
@@ -156,7 +152,7 @@ def worth_a_dial(addresses: Iterable[SocketAddr], own: Iterable[SocketAddr]) -> 
     kept = (
         address
         for address in dict.fromkeys(addresses)
-        if address.port and (_is_public(address.host) or _network(address.host) in ours)
+        if address.port and (is_public(address.host) or _network(address.host) in ours)
     )
     return tuple(address for address, _ in zip(kept, range(MAX_ADDRESSES), strict=False))
 
@@ -174,7 +170,7 @@ def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> 
         except ValueError:
             return False
         try:
-            return _is_public(host) or _network(host) in ours
+            return _network(host) in ours or is_public(host)
         except ValueError:
             # Reject "localhost" and disguised IP addresses, such as "127.1" or "0x7f000001".
             last_label = host.rstrip(".").rpartition(".")[2]
@@ -183,15 +179,10 @@ def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> 
     return tuple(filter(is_good, relay_urls))
 
 
-def _is_public(host: str) -> bool:
-    ip = parse_ip(host)
-    return ip.is_global and not ip.is_multicast
-
-
 def _network(host: str) -> str:
     ip = parse_ip(host)
-    if ip in _SHARED:
-        return str(_SHARED)
+    if ip in SHARED_RANGE:  # Overlay VPNs assign their members addresses from the whole range.
+        return str(SHARED_RANGE)
     return str(ipaddress.ip_network((ip, 16 if ip.version == 4 else 64), strict=False))
 
 

@@ -11,7 +11,6 @@ sends nothing and discloses no address.
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Iterable
 
 import anyio
@@ -24,7 +23,7 @@ from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.service import Signal
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.quic.punching import Punching, PunchPing, SendAddresses, Step
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import SocketAddr, is_public
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -187,10 +186,10 @@ class HolePuncher:
         The request is our own protocol extension, so Rust iroh nodes ignore it.
         """
         self.on_punching()
-        if self._seen or any(map(_is_global, self.own_addresses())):
+        if self._seen or any(is_public(one.host) for one in self.own_addresses()):
             return
         others = (one for one in self.connections() if one not in self._queried)
-        there = [one for one in others if one.address and _is_global(one.address)]
+        there = [one for one in others if one.address and is_public(one.address.host)]
         for connection in there[:MAX_OBSERVERS]:
             self._queried[connection] = None
             connection.send_note(encode_whereabouts(HolePunchMessage(NUDGE, is_answer=False)))
@@ -199,12 +198,8 @@ class HolePuncher:
         if not message.is_answer:
             answer = HolePunchMessage(message.number, is_answer=True, seen=connection.address)
             connection.send_note(encode_whereabouts(answer))
-        elif message.seen and _is_global(message.seen) and len(self._seen) < MAX_OBSERVERS:
+        elif message.seen and is_public(message.seen.host) and len(self._seen) < MAX_OBSERVERS:
             is_news = message.seen not in self._seen.values()
             self._seen[connection.peer] = message.seen
             if is_news:
                 self._restart()
-
-
-def _is_global(address: SocketAddr) -> bool:
-    return ipaddress.ip_address(address.host).is_global

@@ -32,7 +32,6 @@ those whom it turns away, and they leave it alone for ten minutes unless they ha
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum
 from math import inf
@@ -42,6 +41,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.proto.gossip.limits import Places
 from kukuri_sidecar.proto.quic.admission import is_loopback, prefix_of
+from kukuri_sidecar.wire.addr import is_public
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # All of these are ours. A small pool keeps at most a tenth of its places free, and reserves at most a fifth.
@@ -352,5 +352,5 @@ def is_crowded(ip: str | None, callers: Sequence[str | None], *, per_ip: int, re
     if ip is None:
         return callers.count(None) >= relayed
     near = sum(prefix_of(other) == prefix_of(ip) for other in callers if other)
-    is_crowded_network = near >= 2 * per_ip and ipaddress.ip_address(ip).is_global
+    is_crowded_network = near >= 2 * per_ip and is_public(ip)
     return not is_loopback(ip) and (callers.count(ip) >= per_ip or is_crowded_network)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.discovery.provider import allowed_relay_urls, worth_a_dial
 from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS, AddressBook
-from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr, parse_ip
+from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr, is_public, parse_ip
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 from kukuri_sidecar.wire.ticket import parse_peer
 
@@ -60,10 +60,10 @@ def server_may_dial(
         ip = parse_ip(host)
     except ValueError:
         return True
-    if ip.is_global or ip.is_loopback:
+    if is_public(host) or ip.is_loopback:
         return True
     own = own_addresses()  # A server that uses only relays has none, so we cannot tell where it stands.
-    if not own or not all(parse_ip(one.host).is_global for one in own):
+    if not own or not all(is_public(one.host) for one in own):
         return True
     return any(
         is_among(place, hint.relay_urls) if isinstance(place, str) else place in hint.hosts

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import logging
 from math import inf
 from urllib.parse import urlsplit
@@ -19,7 +18,7 @@ from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.proto.quic.address_discovery import MAX_DATAGRAMS, PORT, AddressQuery
-from kukuri_sidecar.wire.addr import HostPort, SocketAddr
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_public
 
 QUERY_S = 3.0  # Timeout of a query, as in iroh.
 FRESH_S = 20.0  # Routers forget an unused port after 30 s or more, so an older answer may be wrong.
@@ -82,10 +81,10 @@ class AddressDiscovery(Service):
             return []
         others = (one for one in self._local.addresses() if one not in self._local.seen_by_relay)
         lacking = {one.is_ipv6 for one in self._local.addresses()}
-        lacking -= {one.is_ipv6 for one in others if _is_global(one)}
+        lacking -= {one.is_ipv6 for one in others if is_public(one.host)}
         host = (urlsplit(url).hostname or "").removesuffix(".")
         found = await resolve_host(HostPort(host, PORT)) if lacking else ()
-        chosen = {one.is_ipv6: one for one in found if one.is_ipv6 in lacking and _is_global(one)}
+        chosen = {one.is_ipv6: one for one in found if one.is_ipv6 in lacking and is_public(one.host)}
         return [(one, None if one.host == host else host) for one in chosen.values()]
 
     async def _ask(self, relay: SocketAddr, name: str | None, seen: list[SocketAddr]) -> None:
@@ -113,11 +112,7 @@ class AddressDiscovery(Service):
                         query.receive(await receiver.receive(), anyio.current_time())
                     if waiting.cancelled_caught:
                         query.on_deadline(anyio.current_time())
-                if query.observed and _is_global(query.observed):
+                if query.observed and is_public(query.observed.host):
                     seen.append(query.observed)
         except Exception:  # Bytes from outside must not end the node, whatever aioquic makes of them.
             _log.exception("asking the relay for our address failed")
-
-
-def _is_global(address: SocketAddr) -> bool:
-    return ipaddress.ip_address(address.host).is_global

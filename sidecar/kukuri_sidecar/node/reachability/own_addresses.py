@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from typing import Literal
 
 from kukuri_sidecar.common_types import AddressSource
 from kukuri_sidecar.node.discovery.provider import allowed_relay_urls
 from kukuri_sidecar.node.states import Online
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import SocketAddr, is_public
 
 # Maximum number of addresses that we advertise; more would only slow down peers that dial us.
 MAX_OWN_ADDRESSES = 8
@@ -24,7 +23,7 @@ def own_addresses(
     mapped: SocketAddr | None = None,
     seen_by_relay: Iterable[SocketAddr] = (),
 ) -> tuple[tuple[SocketAddr, AddressSource], ...]:
-    """Return the addresses at which we may be reachable, as (address, source) pairs.
+    """Return the addresses at which we may be reachable, as (address, source) pairs, the likeliest first.
 
     The source is ``advertised`` (configured), ``port_mapping`` (mapped by the router), ``dht_vote`` (observed
     by DHT nodes), ``relay`` (observed by the home relay) or ``interface``.
@@ -34,12 +33,14 @@ def own_addresses(
     keeping a balance of IPv4 and IPv6.
     """
     found: dict[SocketAddr, AddressSource] = {SocketAddr.parse(text): "advertised" for text in advertised}
-    if mapped:
-        found.setdefault(mapped, "port_mapping")
-    for address in seen_by_dht:
-        found.setdefault(address, "dht_vote")
+    outer: dict[SocketAddr, AddressSource] = {mapped: "port_mapping"} if mapped else {}
+    seen = tuple(seen_by_dht)
+    for address in seen:
+        outer.setdefault(address, "dht_vote")
     for address in seen_by_relay:
-        found.setdefault(address, "relay")
+        outer.setdefault(address, "relay")
+    for address in sorted(outer, key=lambda one: not is_public(one.host)):
+        found.setdefault(address, outer[address])
     own: dict[SocketAddr, None] = {}
     for address in bound:
         hosts: Sequence[str] = [address.host]
@@ -54,6 +55,10 @@ def own_addresses(
     kept += v6[: room - len(kept)]
     for address in kept:
         found[address] = "interface"
+    # A router behind a second NAT can be reached only from within that, unless our DHT is there too.
+    is_enclosed = mapped and not is_public(mapped.host) and all(one.host != mapped.host for one in seen)
+    if mapped and is_enclosed and found[mapped] == "port_mapping":
+        found[mapped] = found.pop(mapped)
     return tuple(found.items())[:MAX_OWN_ADDRESSES]
 
 
@@ -66,7 +71,7 @@ def forwarded_addresses(
     always store the source IP of an announcement, so we omit addresses with a different IP.
     """
     # If the router's external IP is private, the router is behind a second NAT and peers cannot reach it.
-    if mapped and not _is_global(mapped.host):
+    if mapped and not is_public(mapped.host):
         mapped = None
     seen = {address.is_ipv6: address.host for address in seen_by_dht}
     named = (*map(SocketAddr.parse, advertised), mapped)
@@ -81,7 +86,7 @@ def nat(
     ``ports[is_ipv6]`` is our external port as DHT nodes see it. It is None if the nodes see different ports.
     """
     v4 = [host for host in interfaces if ":" not in host]
-    if any(ipaddress.ip_address(host).is_global for host in v4 or interfaces):
+    if any(map(is_public, v4 or interfaces)):
         return "none"
     if False not in ports:
         return "unknown"
@@ -102,13 +107,7 @@ def online(
     """
     if relay_url and allowed_relay_urls([relay_url], ()):
         return Online.ONLINE
-    if any(_is_global(address.host) for address in connected if address):
+    if any(is_public(address.host) for address in connected if address):
         return Online.ONLINE
     on_loopback = (ipaddress.ip_address(one.host).is_loopback for one in (*bound, *connected) if one)
     return Online.LOCAL_ONLY if interfaces or any(on_loopback) else Online.OFFLINE
-
-
-# Cached because the check takes 10 us and runs once a second for every connected peer.
-@lru_cache(128)
-def _is_global(host: str) -> bool:
-    return ipaddress.ip_address(host).is_global

@@ -25,7 +25,7 @@ from kukuri_sidecar.net.udp import MAX_DATAGRAM_BYTES
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import SocketAddr, is_public
 
 # We request short port mapping leases (iroh uses 2 h), because a killed process cannot release its lease.
 LEASE_S = 600
@@ -110,7 +110,7 @@ class PortMapping(Service):
             return None
         gateway, own = find_gateway() or ("", "")
         port = ports.get(own) or ports.get("0.0.0.0")  # noqa: S104 - this is a lookup, not a bind
-        return (gateway, own, port) if port and own and not ipaddress.ip_address(own).is_global else None
+        return (gateway, own, port) if port and own and not is_public(own) else None
 
     async def _live(self, gateway: str, own: str, port: int) -> None:
         while True:

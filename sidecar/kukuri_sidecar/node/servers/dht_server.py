@@ -26,8 +26,7 @@ from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.proto.dht.secure_id import make_node_id
-from kukuri_sidecar.proto.dht.subnets import is_local
-from kukuri_sidecar.wire.addr import HostPort, SocketAddr
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_public
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.pasted import clean_address
 
@@ -187,9 +186,9 @@ class DhtServer:
 
     def _dht(self, udp: UdpSocket, saved: SavedNode) -> Dht:
         address = ipaddress.ip_address(udp.address.host)
-        is_public = address.is_unspecified or not is_local(udp.address.host)
+        is_exposed = address.is_unspecified or is_public(udp.address.host)
         return Dht(
-            config=PUBLIC if is_public else LOCAL,
+            config=PUBLIC if is_exposed else LOCAL,
             bootstrap=self._options.bootstrap,
             timer_queue=self._timer_queue,
             rng=self._rng,

@@ -17,7 +17,7 @@ from itertools import islice
 from math import inf
 
 from kukuri_sidecar.proto.dht.distance import ID_BITS, key_of
-from kukuri_sidecar.proto.dht.subnets import is_local, is_usable, network_of, region_of
+from kukuri_sidecar.proto.dht.subnets import is_local, is_usable, may_name, network_of, region_of
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId, Target
@@ -240,13 +240,11 @@ class Lookup:
             candidate.info, candidate.distance = info, key_of(info.node_id) ^ self._target_key
             self._insert(candidate)
         depth, teller = candidate.depth + 1, candidate.addr
-        teller_is_local = is_local(teller.host)
         for told in islice(nodes, MAX_NODES_PER_ANSWER):
             addr = told.addr
             if addr in self._addrs or addr.is_ipv6 is not teller.is_ipv6 or not is_usable(addr.host):
                 continue
-            # A node on the public internet must not direct our queries into a private network.
-            if teller_is_local or not is_local(addr.host):
+            if may_name(teller.host, addr.host):
                 self.add(told, depth)
 
     def slowed(self, candidate: Candidate) -> None:

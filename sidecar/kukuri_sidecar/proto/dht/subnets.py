@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import ipaddress
 
+from kukuri_sidecar.wire.addr import is_public
+
 # BEP 42 allows any node id in these local IPv4 ranges and in 172.16.0.0/12.
 _LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")
 _PRIVATE_172 = range(16, 32)
@@ -16,13 +18,21 @@ _REGION_SHIFT = 2
 
 
 def is_local(host: str) -> bool:
-    """Return whether ``host`` (a canonical IP literal) is private, link-local or loopback (BEP 42)."""
+    """Return whether ``host`` (a canonical IP literal) is private, link-local or loopback (BEP 42).
+
+    Such hosts are exempt from limits, so this is narrower than "not public": a carrier's range has strangers.
+    """
     if ":" in host:
         ip = ipaddress.IPv6Address(host)
         return ip.is_loopback or ip.is_link_local or ip.packed[0] & 0xFE == _UNIQUE_LOCAL
     return host.startswith(_LOCAL_PREFIXES) or (
         host.startswith("172.") and int(host.split(".", 2)[1]) in _PRIVATE_172
     )
+
+
+def may_name(teller: str, host: str) -> bool:
+    """Return whether a node may direct us to ``host``, which must be no more private than the node."""
+    return is_public(host) or is_local(teller) or not (is_public(teller) or is_local(host))
 
 
 def is_usable(host: str) -> bool:

@@ -19,7 +19,7 @@ from kukuri_sidecar.proto.dht.events import (
     ValueFound,
 )
 from kukuri_sidecar.proto.dht.lookup import Candidate
-from kukuri_sidecar.proto.dht.subnets import is_local, is_usable
+from kukuri_sidecar.proto.dht.subnets import is_local, is_usable, may_name
 from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.bencode import Encoded
@@ -260,14 +260,12 @@ class PeersTask:
     def read(self, candidate: Candidate, response: krpc.Response) -> PeersFound | None:
         """Return ``PeersFound`` with the response's peers that this look-up has not seen before, or None."""
         new: dict[SocketAddr, None] = {}
-        teller_is_local = is_local(candidate.addr.host)
         for peer in response.peers:
             if len(self._seen) + len(new) >= MAX_PEERS_PER_LOOKUP:
                 break
             if not peer.port or peer in self._seen or not is_usable(peer.host):
                 continue
-            # A node on the public internet must not direct us into a private network.
-            if teller_is_local or not is_local(peer.host):
+            if may_name(candidate.addr.host, peer.host):
                 new[peer] = None
         if not new:
             return None

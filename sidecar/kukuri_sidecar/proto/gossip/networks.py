@@ -9,6 +9,7 @@ import ipaddress
 from functools import lru_cache
 
 from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.addr import is_public
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 IPV4_PREFIX = 24  # A /24 counts as one network, because one customer can easily get several addresses in it.
@@ -28,8 +29,8 @@ def network_of(data: bytes) -> str | None:
     except DecodeError:
         return None
     for address in addresses:
-        ip = ipaddress.ip_address(address.host)
-        if ip.is_global:
+        if is_public(address.host):
+            ip = ipaddress.ip_address(address.host)
             prefix = IPV4_PREFIX if ip.version == 4 else IPV6_PREFIX
             return str(ipaddress.ip_network((ip, prefix), strict=False))
     return None
