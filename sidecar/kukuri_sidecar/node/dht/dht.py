@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.figures import DhtFigures
 from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.node.config.fields import PUBLIC_BOOTSTRAP_NODES
 from kukuri_sidecar.node.dht.findings import Finding, Findings
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
@@ -47,10 +48,12 @@ from kukuri_sidecar.proto.dht.flows import Flows
 from kukuri_sidecar.proto.dht.node import DhtCore
 from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.proto.dht.storage import Storage
-from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal, is_public
 
 RawDatagram = tuple[bytes, tuple[str, int]]
 _QUERY_END = b"1:y1:qe"  # Bencode sorts its keys, so the message type comes last.
+# A DHT that names a whole bucket (BEP 5) of nodes which do not answer is large, and mostly out of our reach.
+MANY_SILENT = 8
 
 
 class Dht:
@@ -81,6 +84,7 @@ class Dht:
         self._next_lookup = 1
         self._polls: set[LookupId] = set()  # The look-ups that ask only one node.
         self._flows = Flows()
+        self._unanswered: dict[bool, int] = {}  # The queries without an answer in the last full look-up.
         self._tasks: TaskGroup | None = None
         self._bound: Sequence[SocketAddr] = ()
         self._hosts: tuple[HostPort, ...] = ()
@@ -239,6 +243,17 @@ class Dht:
         """Whether we have a bootstrap host or a saved node through which to join the DHT."""
         return bool(self._hosts) or any(saved.nodes for saved in self._saved.values())
 
+    @property
+    def is_private(self) -> bool:
+        """Whether our DHT appears to be the host's own, which may consist of a single node.
+
+        Hosts with public addresses may belong to either kind, so there we go by the nodes that they name.
+        """
+        if any(str(host) in PUBLIC_BOOTSTRAP_NODES for host in self._hosts):
+            return False
+        is_nearby = all(is_ip_literal(host) and not is_public(host.host) for host in self._hosts)
+        return is_nearby or all(count < MANY_SILENT for count in self._unanswered.values())
+
     def saved(self) -> dict[bool, SavedNode]:
         """Return the DHT state to persist: our node id and known nodes. The dict is keyed by ``is_ipv6``."""
         if not self._cores:
@@ -301,6 +316,7 @@ class Dht:
                 ends = [one for one in core.handle(Cancel(lookup), now) if isinstance(one, LookupFinished)]
                 self._perform(is_v6, ends)
         self._public.clear()
+        self._unanswered.clear()
 
     def _feed(self, is_v6: bool, event: DhtInput) -> None:
         self._perform(is_v6, self._cores[is_v6].handle(event, anyio.current_time()))
@@ -328,7 +344,9 @@ class Dht:
                         self._flows.sent(to, anyio.current_time())
                 case ItemFound() | ValueFound() | PeersFound():
                     self._tell(effect.lookup, effect)
-                case LookupFinished():
+                case LookupFinished(lookup, report):
+                    if lookup in self._readers and lookup not in self._polls:
+                        self._unanswered[is_v6] = report.questions - report.answers
                     self._tell(effect.lookup, effect)
                     self._readers.pop(effect.lookup, None)
                 case PublicAddressVoted(host, port):

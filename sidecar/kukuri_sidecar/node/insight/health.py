@@ -24,7 +24,7 @@ SETTLE_S = 5.0
 # A component has this long to start working before we report it as unhealthy. A public DHT lookup takes 2 to
 # 8 s and a dial up to 10 s, and each may need a retry.
 GRACE_S = 30.0
-MIN_GOOD_NODES = 8  # The DHT is degraded if its routing table has fewer good nodes (BEP 5) than this.
+MIN_GOOD_NODES = 8  # The public DHT is degraded if we know fewer good nodes (BEP 5) than this.
 DHT_ANSWER_S = 900.0  # The DHT counts as failed if no node has responded for this long.
 # DNS, pkarr and UDP are ok for this long after an answer, which is two of pkarr's publishing intervals.
 RECENT_S = 600.0
@@ -54,7 +54,7 @@ class Facts(Struct, frozen=True):
     starved_topics: int = 0
     dht: DhtFigures | None = None
     has_dht_contacts: bool = True  # True if we know DHT nodes to bootstrap from.
-    is_on_loopback: bool = False  # True in a test network, whose DHT may be a single node.
+    is_dht_private: bool = False  # A private DHT may be a single node.
     dns: Tally | None = None
     pkarr: Tally | None = None
     relay: RelayFacts | None = None
@@ -235,7 +235,7 @@ def _dht(facts: Facts, times: _Times, now: float) -> HealthVerdict:
         return HealthVerdict("failed", "no UDP gets through", UdpBlocked.kind, is_certain=True)
     good = "1 good node" if dht.nodes_good == 1 else f"{dht.nodes_good} good nodes"
     if (
-        dht.nodes_good >= (1 if facts.is_on_loopback else MIN_GOOD_NODES)
+        dht.nodes_good >= (1 if facts.is_dht_private else MIN_GOOD_NODES)
         and now < times.dht_answered + DHT_ANSWER_S
     ):
         return HealthVerdict("ok", good)

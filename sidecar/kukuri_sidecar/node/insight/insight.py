@@ -202,7 +202,7 @@ class Insight(Service):
             starved_topics=services.topics.starved(),
             dht=services.dht.figures() if uses_dht(config) else None,
             has_dht_contacts=services.dht.has_contacts,
-            is_on_loopback=all(one.host in ("127.0.0.1", "::1") for one in services.endpoint.bound),
+            is_dht_private=services.dht.is_private,
             dns=tallies["dns"] if config.enable_dns else None,
             pkarr=tallies["pkarr"] if config.enable_pkarr else None,
             relay=services.home.facts() if config.relay.mode != "disabled" else None,
