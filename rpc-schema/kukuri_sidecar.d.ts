@@ -1556,7 +1556,7 @@ export interface MetricsGetResult {
   connection_attempts: number;
   /** Connection attempts that succeeded. */
   successful_connections: number;
-  /** Milliseconds that the last successful search for a peer took; null: none yet. */
+  /** Milliseconds that the last successful search for a peer took, by its id or by a topic's name; null: none yet. Of a search by name, only the look-up that first finds a member counts. */
   discovery_latency: number | null;
   /** Messages delivered to the application. */
   message_count: number;

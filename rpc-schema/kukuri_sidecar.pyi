@@ -1436,7 +1436,7 @@ class MetricsGetResult(TypedDict, total=False):
     successful_connections: Required[int]
     """Connection attempts that succeeded."""
     discovery_latency: Required[int | None]
-    """Milliseconds that the last successful search for a peer took; null: none yet."""
+    """Milliseconds that the last successful search for a peer took, by its id or by a topic's name; null: none yet. Of a search by name, only the look-up that first finds a member counts."""
     message_count: Required[int]
     """Messages delivered to the application."""
     discovery_latency_ms: Required[dict[str, Latency]]

@@ -224,7 +224,11 @@ class Figures(Struct):
     ]
     successful_connections: Annotated[int, counter("Connection attempts that succeeded.")]
     discovery_latency: Annotated[
-        int | None, alias("Milliseconds that the last successful search for a peer took; null: none yet.")
+        int | None,
+        alias(
+            "Milliseconds that the last successful search for a peer took, by its id or by a topic's name; "
+            "null: none yet. Of a search by name, only the look-up that first finds a member counts."
+        ),
     ]
     message_count: Annotated[int, counter("Messages delivered to the application.")]
     discovery_latency_ms: Annotated[

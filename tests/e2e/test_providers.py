@@ -41,6 +41,18 @@ async def test_one_answers_and_one_hangs() -> None:
         assert "provider" in row["origins"]
 
 
+async def test_a_search_by_name_is_timed() -> None:
+    async with nodes(2, config=CONFIG) as (one, other):
+        await one.call("provider.register", name="knows", kinds=["rendezvous"])
+        await one.join(topic := new_topic())
+        question = await asked(one, "knows", "rendezvous")
+        await one.call("provider.respond", request_id=question["request_id"], items=[other.address])
+        await one.wait("discovery.peer_found", topic_id=topic)
+        metrics = await one.call("metrics.get")
+        timed = metrics["discovery_latency_ms"]["provider"]
+        assert (timed["count"], timed["last"]) == (1, metrics["discovery_latency"])
+
+
 async def test_our_ticket_is_kept_and_taken_back() -> None:
     async with nodes(1, config=CONFIG) as (host,):
         await host.call("provider.register", name="keeps", kinds=["publish"])

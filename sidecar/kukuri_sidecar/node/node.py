@@ -115,6 +115,7 @@ class Node:
         )
         self.rendezvous = Rendezvous(context, local, dht, providers, nearby, peers, add(self._pkarr))
         self.rendezvous.has_record = self.discovery.shows_relay
+        self.rendezvous.on_found = self.discovery.note_latency
         self.topics = topics = Topics(context, peers, local.peer_data, self.rendezvous, state.traces)
         self.disk, sender = add(Disk(state.profile)), HistorySender(context, peers)
         self.history = add(History(context, peers, topics, self.disk, sender))

@@ -13,6 +13,7 @@ from kukuri_sidecar.node.rendezvous.local_network import (
     GUESS_AFTER_S,
     GUESS_AGAIN_S,
     GUESSES,
+    TIMED_S,
     LocalNetworkRendezvous,
 )
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
@@ -84,6 +85,19 @@ async def test_a_sidecar_with_our_topic_is_met_whoever_came_first(room: Room) ->
     room.nearby.found(here(peer(2)), (topic_tag(TOPIC, None, peer(2)),))
     assert room.topic.members == [peer(1), peer(2)]
     assert room.announcer.told == ["topics", "introduce"]
+
+
+@pytest.mark.parametrize(("after_s", "is_timed"), [(TIMED_S - 1, True), (TIMED_S + 1, False)])
+async def test_the_first_answer_to_a_join_is_timed(room: Room, after_s: float, is_timed: bool) -> None:
+    times: list[tuple[str, float]] = []
+    plan = Plan(("announce",))
+    room.nearby.start(
+        TopicSearch(TOPIC, plan, room.topic, tuple, tuple, on_found=lambda *one: times.append(one))
+    )
+    await anyio.sleep(after_s)
+    for number in (1, 2):
+        room.nearby.found(here(peer(number)), (topic_tag(TOPIC, None, peer(number)),))
+    assert times == [("local", pytest.approx(after_s))] * is_timed
 
 
 async def test_joining_again_tells_nothing_new(room: Room) -> None:

@@ -199,7 +199,7 @@ class Discovery:
 
         Returns {source name: error kind} for the failed sources. Cancelling the call stops the lookup.
         """
-        race = Race(endpoint_id, [one.provider for one in self._running], self._note_latency)
+        race = Race(endpoint_id, [one.provider for one in self._running], self.note_latency)
         await race.run(self._telling(found, None), timeout_s=timeout_s)
         return race.errors
 
@@ -218,7 +218,7 @@ class Discovery:
         """
         providers = [one.provider for one in self._running]
         chosen = [one for one in providers if sources is None or one.name in sources]
-        race = Race(endpoint_id, chosen, self._note_latency)
+        race = Race(endpoint_id, chosen, self.note_latency)
         latest: dict[str, Discovered] = {}
 
         def keep(discovered: Discovered) -> None:
@@ -254,7 +254,8 @@ class Discovery:
         absent = {name: Publication(name, False, 0, Offline.kind, None) for name in names}
         return [results.get(name, absent[name]) for name in names]
 
-    def _note_latency(self, source: str, seconds: float) -> None:
+    def note_latency(self, source: str, seconds: float) -> None:
+        """Count a look-up that has found a peer, by its id or by a topic's name."""
         latencies = self.latencies.setdefault(source, Latencies())
         latencies.add(seconds)
         self.last_latency_ms = latencies.last_ms

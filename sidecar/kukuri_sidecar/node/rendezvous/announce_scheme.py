@@ -22,6 +22,7 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.pace import Pace
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.events import (
@@ -98,6 +99,7 @@ class AnnounceScheme:
         counters: RendezvousCounters,
         pace: Pace | None = None,
         is_resting: Callable[[], bool] = lambda: False,
+        on_found: Callable[[float], None] = lambda _: None,
     ) -> None:
         self._is_resting = is_resting
         self._pace = pace or Pace()
@@ -111,6 +113,7 @@ class AnnounceScheme:
         self._rng = rng
         self._wall_ms = wall_ms
         self._counters = counters
+        self.stopwatch = Stopwatch(on_found)
         self._known: dict[Target, _Key] = {}
         self._last_neighbors, self._settled_at = 0, anyio.current_time() + SETTLE_S
         self._polled_at = -inf
@@ -183,6 +186,7 @@ class AnnounceScheme:
         nothing, we stop polling that node and ask another. While we rest, any answer will do.
         """
         found: list[SocketAddr] = []
+        self.stopwatch.restart()
         for is_v6, nodes in self._known[key].polled.items() if self._known[key].can_poll else ():
             while nodes:
                 node = nodes.popleft()
@@ -204,6 +208,7 @@ class AnnounceScheme:
 
         We remember the DHT nodes closest to each, so that we can poll them later.
         """
+        self.stopwatch.restart()
         async with AsyncExitStack() as stack:
             rounds = []
             for key in keys:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Protocol, TypeAlias
 
 import anyio
@@ -20,6 +21,7 @@ from kukuri_sidecar.errors import DialTimeout, SidecarError
 from kukuri_sidecar.events import Emit, PeerFoundEvent
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.dht.subnets import is_local
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -100,22 +102,34 @@ class CandidateDialer:
         # The addresses that ``unanswered`` has been told of.
         self._silent: BoundedMap[SocketAddr, None] = BoundedMap(MAX_REMEMBERED)
         self._redials = BucketPerKey(REDIALS_PER_HOST / ASK_AGAIN_S, REDIALS_PER_HOST, MAX_REMEMBERED)
+        # Key: an address that was found. Value: reports the time of that look-up.
+        self._unproven: BoundedMap[SocketAddr, Callable[[], None]] = BoundedMap(MAX_REMEMBERED)
         self._running: set[SocketAddr] = set()
         self._dialling = 0
         self._began_at = anyio.current_time()
 
+    @property
+    def silent(self) -> list[SocketAddr]:
+        """The addresses whose last dial was not answered."""
+        return list(self._silent)
+
     async def run(
-        self, candidates: AsyncIterator[Candidate], counters: RendezvousCounters | None = None
+        self,
+        candidates: AsyncIterator[Candidate],
+        counters: RendezvousCounters | None = None,
+        stopwatch: Stopwatch | None = None,
     ) -> None:
         """Report the endpoint ids of possible topic members, so that gossip can send them a Join.
 
         If a candidate is an address, we first dial it to learn the id. We skip neighbours and rate-limit
         retries. This method runs until cancelled, and several calls may run concurrently, each with
-        ``counters`` of its own for the candidates.
+        ``counters`` and a ``stopwatch`` of its own for the candidates.
         """
         absences = self._peers.absences
         async with anyio.create_task_group() as tasks:
             async for candidate in candidates:
+                if stopwatch and not stopwatch.is_stopped:
+                    self._time(candidate, stopwatch)
                 # Whom a full pool would not take is not dialled, but a lonely topic reports what it finds.
                 if not (self._is_isolated() or self._peers.shares.takes(self._topic_id, None)):
                     continue
@@ -137,6 +151,13 @@ class CandidateDialer:
                 if self._dialling < self._parallel_dials():
                     self._dialling += 1
                     tasks.start_soon(self._dial_waiting)
+
+    def _time(self, candidate: Candidate, stopwatch: Stopwatch) -> None:
+        """Count an address as found only once it answers, because it may be stale, forged or our own."""
+        if isinstance(candidate, EndpointId) or self._peers.peer_at(candidate):
+            stopwatch.stop()
+        elif candidate not in self._unproven:
+            self._unproven.add(candidate, partial(stopwatch.stop, stopwatch.elapsed_s()))
 
     def _parallel_dials(self) -> int:
         is_first = self._is_isolated() and anyio.current_time() < self._began_at + FIRST_S
@@ -225,6 +246,8 @@ class CandidateDialer:
             self._silent.pop(address, None)
         else:
             self._silent.pop(address, None)
+            if report_time := self._unproven.pop(address, None):
+                report_time()
             self._meet(peer)
         finally:
             self._running.discard(address)

@@ -17,6 +17,7 @@ from kukuri_sidecar.node.discovery.local_topics import Announcer
 from kukuri_sidecar.node.discovery.provider import Discovered
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -34,6 +35,8 @@ GUESS_EVERY_S = 10.0
 ANSWER_S = 7.0
 # A node is probed again after this time, because it may have joined the topic meanwhile.
 GUESS_AGAIN_S = 600.0
+# Ours: a member that is heard this long after our join has come later, so we do not time that search.
+TIMED_S = 5.0
 
 
 class LocalNetworkRendezvous:
@@ -46,6 +49,7 @@ class LocalNetworkRendezvous:
         self._peers = peers
         self._timer_queue = timer_queue
         self._searches: dict[TopicId, TopicSearch] = {}
+        self._stopwatches: dict[TopicId, Stopwatch] = {}
         self._here: dict[EndpointId, tuple[Discovered, tuple[bytes, ...] | None]] = {}
         # Key: an iroh node that we have probed with a gossip Join. Value: when we may probe it again.
         self._guessed: dict[EndpointId, float] = {}
@@ -63,6 +67,8 @@ class LocalNetworkRendezvous:
         if running and running.plan == search.plan:
             return
         self._searches[search.topic_id] = search
+        self._stopwatches[search.topic_id] = stopwatch = Stopwatch(partial(search.on_found, "local"))
+        stopwatch.restart()
         self._guessed.clear()
         for endpoint_id in list(self._here):
             self._match(endpoint_id, [search])
@@ -70,6 +76,7 @@ class LocalNetworkRendezvous:
 
     def stop(self, topic_id: TopicId) -> None:
         """Stop searching the local network for the topic's members, and stop advertising the topic."""
+        self._stopwatches.pop(topic_id, None)
         if self._searches.pop(topic_id, None):
             self._topics_changed()
 
@@ -125,6 +132,8 @@ class LocalNetworkRendezvous:
         if shared:
             self._learn(discovered)
         for search in shared:
+            if (stopwatch := self._stopwatches[search.topic_id]).elapsed_s() < TIMED_S:
+                stopwatch.stop()
             if not search.topics.knows(search.topic_id, endpoint_id):
                 search.topics.met(search.topic_id, endpoint_id)
         return bool(shared)

@@ -6,11 +6,13 @@ The aim is that the roster always lists one member who answers, so a newcomer ne
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from math import inf
 
 from msgspec import Struct
 
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId
@@ -54,6 +56,7 @@ class PkarrRoster:
         self.joined_at = self.read_at = now
         self.write_at = inf
         self.reads = 0
+        self.stopwatch = Stopwatch(partial(search.on_found, "pkarr"))
         self.quiet_reads = 0  # Those since the join, our last write or other news.
         self.entries: Sequence[Entry] = ()
         self.epoch_delay_s = JOINED_S * rng.random()  # Spreads the writes after a change of epochs.

@@ -192,6 +192,7 @@ class RelayRounds:
         epoch, own = int(unix_s // EPOCH_S), Entry.of(self._peers.own_id, self._home.url)
         keys = packet_keys(search.topic_id, search.plan.secret, epoch)
         nearby: list[Entry] = []
+        roster.stopwatch.restart()
         try:
             # A friend's clock may be hours off. Before a write, a third request would exceed a relay's burst.
             if not (roster.is_calm(own) or (may_write and anyio.current_time() >= roster.write_at)):
@@ -205,7 +206,9 @@ class RelayRounds:
         if self._rosters.get(search.topic_id) is not roster:
             return
         now, own = anyio.current_time(), Entry.of(self._peers.own_id, self._home.url)
-        for entry, call in roster.to_call(self._others(entries + nearby), now).items():
+        if others := self._others(entries + nearby):
+            roster.stopwatch.stop()
+        for entry, call in roster.to_call(others, now).items():
             calls.start_soon(self._call, roster, entry, call)
         if roster.has_vanished(epoch, entries):  # The relay has restarted, so the others are gone too.
             for one in self._rosters.values():

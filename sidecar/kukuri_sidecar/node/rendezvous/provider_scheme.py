@@ -11,6 +11,7 @@ import anyio
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -40,6 +41,7 @@ class ProviderScheme:
         neighbors: Callable[[], int],
         rng: Rng,
         counters: RendezvousCounters,
+        on_found: Callable[[float], None] = lambda _: None,
     ) -> None:
         self._registry = registry
         self._topic_id = topic_id
@@ -48,6 +50,7 @@ class ProviderScheme:
         self._neighbors = neighbors
         self._rng = rng
         self._counters = counters
+        self.stopwatch = Stopwatch(on_found)
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
         """Poll the discovery providers for topic members. Store each member's addresses and yield its id."""
@@ -57,6 +60,7 @@ class ProviderScheme:
             change = self._registry.next_change
             ticket = self._own_ticket()
             self._counters.lookups += bool(self._registry.names("rendezvous"))
+            self.stopwatch.restart()
             asked = self._registry.ask("rendezvous", own_id, topic_id=self._topic_id, ticket=ticket)
             async with aclosing(asked) as answers:
                 async for answer in answers:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import TypeAlias
+from functools import partial
+from typing import Protocol, TypeAlias
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 from anyio.lowlevel import checkpoint
+from msgspec.structs import replace
 
 from kukuri_sidecar.node.config.fields import Config, Scheme
 from kukuri_sidecar.node.dht.dht import Dht
@@ -26,6 +28,7 @@ from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
 from kukuri_sidecar.node.rendezvous.resting import Rest
 from kukuri_sidecar.node.rendezvous.roster import Roster
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -49,6 +52,12 @@ RESTING = (
 )
 
 
+class _Finder(Protocol):
+    stopwatch: Stopwatch
+
+    def meet(self) -> Candidates: ...
+
+
 class Rendezvous(Service):
     """Searches for topic members through the DHT (if enabled), custom discovery providers and mDNS."""
 
@@ -64,6 +73,7 @@ class Rendezvous(Service):
     ) -> None:
         self.pkarr = pkarr
         self.has_record: Callable[[], bool] = lambda: False
+        self.on_found: Callable[[str, float], None] = lambda *_: None
         self._context = context
         self._local = local
         self._dht = dht
@@ -77,6 +87,7 @@ class Rendezvous(Service):
         self._tasks: TaskGroup | None = None
         self._running: dict[TopicId, tuple[Plan, anyio.CancelScope, Roster]] = {}
         self._rests: dict[TopicId, Rest] = {}
+        self._dialers: dict[TopicId, CandidateDialer] = {}
         self._wanted: dict[TopicId, TopicSearch] = {}
         self._readdressings = TokenBucket(READDRESSINGS_PER_S, READDRESSINGS_BURST)
         self._turns = Turns(lambda: len(self._running), dht.load)
@@ -97,6 +108,7 @@ class Rendezvous(Service):
 
         Returns False if the plan relies entirely on the DHT and the DHT is off.
         """
+        search = replace(search, on_found=self.on_found)
         if self.pkarr:
             self.pkarr.start(search)
         if search.plan.schemes:
@@ -130,6 +142,7 @@ class Rendezvous(Service):
     def _end(self, topic_id: TopicId) -> None:
         self._wanted.pop(topic_id, None)
         self._rests.pop(topic_id, None)
+        self._dialers.pop(topic_id, None)
         for counters in self._tried.pop(topic_id, {}).values():
             self._shared.add(counters)
         if running := self._running.pop(topic_id, None):
@@ -146,6 +159,10 @@ class Rendezvous(Service):
     def tried(self, topic_id: TopicId) -> dict[str, RendezvousCounters]:
         """Return what each way of meeting that a topic uses now has done for it."""
         return {way: self._counters_of(topic_id, way) for way in self.disclosed().get(topic_id, ())}
+
+    def silent_addresses(self, topic_id: TopicId) -> list[SocketAddr]:
+        """Return the addresses that were announced for a topic, and have not answered."""
+        return self._dialers[topic_id].silent if topic_id in self._dialers else []
 
     def can_be_found(self, topic_id: TopicId) -> bool:
         """Return whether a member that knows nobody can find us in the DHT or at a pkarr relay."""
@@ -285,17 +302,17 @@ class Rendezvous(Service):
         )
         with scope:
             await checkpoint()  # Stop here if the search was cancelled before this task started.
+            self._dialers[search.topic_id] = meet
             async with anyio.create_task_group() as tasks:
                 for scheme in self._usable(search.plan):
                     counters = self._counters_of(search.topic_id, scheme)
-                    candidates = self._candidates(scheme, search, counters, pace, rest)
-                    tasks.start_soon(_run, meet, candidates, counters)
+                    tasks.start_soon(_run, meet, self._finder(scheme, search, counters, pace, rest), counters)
                     if scheme == "announce":
-                        tasks.start_soon(_run, meet, roster.meet(), counters)
+                        tasks.start_soon(_run, meet, roster, counters)
 
-    def _candidates(
+    def _finder(
         self, scheme: Scheme, search: TopicSearch, counters: RendezvousCounters, pace: Pace, rest: Rest
-    ) -> Candidates:
+    ) -> _Finder:
         if scheme == "provider":
             return ProviderScheme(
                 self._providers,
@@ -305,7 +322,8 @@ class Rendezvous(Service):
                 neighbors=lambda: len(search.neighbors()),
                 rng=self._context.rng,
                 counters=counters,
-            ).meet()
+                on_found=partial(search.on_found, "provider"),
+            )
         if scheme == "tracker":
             from kukuri_sidecar.node.rendezvous.tracker_scheme import TrackerScheme
 
@@ -320,7 +338,8 @@ class Rendezvous(Service):
                 wall_ms=self._context.wall_ms,
                 counters=counters,
                 pace=pace,
-            ).meet()
+                on_found=partial(search.on_found, "dht"),
+            )
         return AnnounceScheme(
             self._dht,
             search.topic_id,
@@ -334,10 +353,11 @@ class Rendezvous(Service):
             counters=counters,
             pace=pace,
             is_resting=rest.only_listens,
-        ).meet()
+            on_found=partial(search.on_found, "dht"),
+        )
 
 
-async def _run(meet: CandidateDialer, candidates: Candidates, counters: RendezvousCounters) -> None:
+async def _run(meet: CandidateDialer, finder: _Finder, counters: RendezvousCounters) -> None:
     # Close ``candidates`` on exit, to cancel any DHT lookup that it is still running.
-    async with aclosing(candidates):
-        await meet.run(candidates, counters)
+    async with aclosing(finder.meet()) as candidates:
+        await meet.run(candidates, counters, finder.stopwatch)

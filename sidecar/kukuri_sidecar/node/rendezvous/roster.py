@@ -22,6 +22,7 @@ from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.pace import Pace
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng
@@ -72,6 +73,7 @@ class Roster:
         self._rng = rng
         self._wall_ms = wall_ms
         self._counters = counters
+        self.stopwatch = Stopwatch(partial(search.on_found, "dht"))
         self._reads = TokenBucket(READS_PER_S, READS_BURST)
         self._pauses: Iterator[float] = iter(())
         self._is_read_wanted = False
@@ -128,6 +130,7 @@ class Roster:
             for epoch in dict.fromkeys([*epochs_at(self._wall_ms() / 1000), *due] if is_reading else due):
                 keys = roster_keys(self._search.topic_id, self._search.plan.secret, epoch)
                 is_routine = not is_reading and self._has_written
+                self.stopwatch.restart()
                 seq, members = await self._read(keys, is_routine)
                 others = [member for member in members if member != self._own_id]
                 for member in others if is_reading else ():

@@ -39,3 +39,5 @@ class TopicSearch(Struct, frozen=True):
     expected_ms: Callable[[], int] = lambda: 0
     # Returns the Unix time from which a group is quiet enough to rest.
     quiet_from_ms: Callable[[], float] = lambda: inf
+    # Takes a discovery source's name, and the seconds of the look-up in which it first found a member.
+    on_found: Callable[[str, float], None] = lambda *_: None

@@ -28,6 +28,7 @@ from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.pace import Pace
+from kukuri_sidecar.node.rendezvous.stopwatch import Stopwatch
 from kukuri_sidecar.proto.core import Rng, sample
 from kukuri_sidecar.proto.dht.events import (
     GetMutable,
@@ -95,6 +96,7 @@ class TrackerScheme:
         wall_ms: WallMs,
         counters: RendezvousCounters,
         pace: Pace | None = None,
+        on_found: Callable[[float], None] = lambda _: None,
     ) -> None:
         self._pace = pace or Pace()
         self._dht = dht
@@ -106,6 +108,7 @@ class TrackerScheme:
         self._rng = rng
         self._wall_ms = wall_ms
         self._counters = counters
+        self.stopwatch = Stopwatch(on_found)
         self._failures = 0  # Counts our consecutive DHT puts that no node stored.
         self._stored_at = inf  # When a DHT node stored our latest put, or inf if none did.
 
@@ -116,6 +119,7 @@ class TrackerScheme:
         while True:
             await self._pace.turn(lambda: not self._pace.rounds)
             present, past = self._slots()
+            self.stopwatch.restart()
             records = await self._read_all([present, past])
             own = [found.pop(self._identity.endpoint_id, None) for found in records.values()]
             for candidate in self._choose(records):
