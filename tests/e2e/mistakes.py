@@ -6,7 +6,7 @@ from contextlib import suppress
 from e2e import groups
 from e2e.hosts import are_neighbors, black_hole, meet, new_topic, until
 from kukuri_sidecar.wire.keys import SecretKey
-from peers.sidecar import RpcError
+from peers.sidecar import RpcError, node
 
 ROOM = {"mode": "signed", "history": {}, "state": {}, "presence": {}}
 NOWHERE = {"rendezvous": {"schemes": []}}
@@ -97,6 +97,15 @@ async def typo_in_the_password(ada, ben):
 async def typo_in_the_name_with_an_address(ada, ben):
     await join(ada, topic="Garden")
     return await first(ben, await join(ben, topic="garden", bootstrap=[ada.address]))
+
+
+@mistake("peer_not_in_room")
+async def bootstrap_peer_has_not_joined(ada, ben):
+    async with node(config={"bootstrap_peers": [ada.address]}) as cleo:
+        told = await diagnosis(cleo, await join(cleo, topic="orchard"))
+    assert "introduces nobody" in told["findings"][0]["message"]
+    assert "password" not in str(told["findings"])
+    return told["findings"][0]["code"]
 
 
 @mistake("password_left_out")

@@ -10,6 +10,7 @@ from lab.metered import STREAM_AFTER_S, STREAM_S
 from lab.nat import UNANSWERED_S
 
 HOP_S = 0.02  # as in the lab of `make day`
+LAN_S = 0.001
 UDP_HEADER_BYTES = 28
 
 
@@ -45,6 +46,7 @@ class Router:
 
     A ``cone`` keeps ports, a ``symmetric`` one takes a new port for each destination, an ``open`` one lets
     everybody in, and ``no UDP`` passes only TCP. With ``none``, the laptop itself has the public address.
+    ``no hairpin`` is a cone that drops what is sent to its own public address.
     """
 
     def __init__(self, internet, kind, line=UNLIMITED):
@@ -85,7 +87,11 @@ class Router:
             self._passes(port, to, is_out=True)
             if to[0].startswith("192.168."):
                 self.private_targets.add(to[0])
-            else:
+                if (other := self._sockets.get(to[1])) and other.laptop.ip == to[0] != socket.laptop.ip:
+                    self.internet.loop.later(
+                        LAN_S, other.arrive, data, (socket.laptop.ip, socket.address.port)
+                    )
+            elif not (self.kind == "no hairpin" and to[0] == self.ip):
                 self._cross(self.up, self.internet.carry, data, self, (self.ip, port), to)
 
     def receive(self, data, source, port, cause):

@@ -53,6 +53,7 @@ class Laptop:
     def __init__(self, town, program, config, router, ahead_s):
         self.town, self.program, self.config, self.ahead_s = town, program, config, ahead_s
         self.router = Router(town.internet, router)
+        self.number = 2  # in its router's network
         self.sidecar = None
         self.options = {}  # Further fields of ``NodeOptions``.
         self.events = []
@@ -66,7 +67,7 @@ class Laptop:
 
     @property
     def ip(self):
-        return self.router.ip if self.router.kind == "none" else f"{self.router.lan}.2"
+        return self.router.ip if self.router.kind == "none" else f"{self.router.lan}.{self.number}"
 
     @property
     def unix_s(self):
@@ -115,6 +116,10 @@ class Laptop:
     def move(self):
         """Go to another network of the same kind."""
         self.router = Router(self.town.internet, self.router.kind, self.router.line)
+
+    def move_in_with(self, other):
+        """Go behind the router of another laptop."""
+        self.router, self.number = other.router, other.number + 1
 
     def wipe(self):
         """Take an empty profile. The host still has the key."""

@@ -64,7 +64,18 @@ TEXTS = {  # code: (message, remedy)
         "A keeper of this room does not answer, so new messages may reach only the members who are online.",
         "Ask its operator whether it is running. If it is gone for good, remove it and add another.",
     ),
-    "peer_not_in_room": ("A device that should be a member answers, but is not in this room.", COMPARE),
+    "peer_not_in_room": (
+        "A device that should be a member answers, but is not in this room, so it introduces nobody.",
+        "Have it join the room, or name a member instead. If it has joined, compare the two fingerprints: if "
+        "they differ, the name or the password differs.",
+    ),
+    "shared_address": (
+        "An address announced for this room has the same public IP address as this device, and does not "
+        "answer: it is a member behind the same router, which has no hairpin, or this device before a "
+        "restart.",
+        "On both devices, turn on one of these: local discovery (`enable_local`), `rendezvous.pkarr`, "
+        "a relay (`relay.urls`), or the scheme `tracker`.",
+    ),
     "members_unreachable": (
         "Members are known or have been here lately, but none of them answers.",
         "Ask one to open the app. If it is open, a firewall is in the way: check `relay.urls` on both sides.",
@@ -136,6 +147,16 @@ def not_in_group(peers: Iterable[EndpointId]) -> Finding:
         "peer_not_in_room",
         "A device answers, but has left or paused this group, or one of you has not heard of the other.",
         "Ask its owner to open the group. If it is new, the person who invited it should come online.",
+        tuple(peers),
+    )
+
+
+def outside_room(peers: Iterable[EndpointId]) -> Finding:
+    """Return ``peer_not_in_room`` for peers of the configuration, which nobody has called members."""
+    return Finding(
+        "peer_not_in_room",
+        "A peer in `bootstrap_peers` answers, but is not in this room, and such a peer introduces nobody.",
+        "Have that peer join the room, name a member instead, or turn on a search by name, such as the DHT.",
         tuple(peers),
     )
 

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.errors import IdentityMismatch, LimitReached, PeerBlocked, Refused
 from kukuri_sidecar.events import DiagnosticsResultEvent
+from kukuri_sidecar.net.interfaces import local_addresses
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.node.diagnostics.findings import BootstrapPeer
 from kukuri_sidecar.node.diagnostics.probes import SETTLE_S
@@ -18,8 +19,10 @@ from kukuri_sidecar.node.diagnostics.topic_advice import (
     Finding,
     finding,
     not_in_group,
+    outside_room,
 )
 from kukuri_sidecar.node.insight.insight import NodeView
+from kukuri_sidecar.node.peers.bootstrap import bootstrap_peers
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -95,9 +98,12 @@ def meeting_findings(
         for one in searches
     )
     answered = {peer: code for peer, one in dials.items() if (code := _dial_code(one))}
-    # Anybody can announce an address in the DHT, and monitors do, so that is no sign of a member.
-    is_sought = bool(dials) or any(one.found for one in searches if one.way != "announce")
     leading = set() if answered else failed
+    outsiders = _outsiders(node, topic, answered)
+    answered = {peer: code for peer, code in answered.items() if peer not in outsiders}
+    sought = [peer for peer in dials if peer not in outsiders]
+    # Anybody can announce an address in the DHT, and monitors do, so that is no sign of a member.
+    is_sought = bool(sought) or any(one.found for one in searches if one.way != "announce")
     if is_findable:
         leading &= _BARS_CONNECTING if is_sought else _BARS_MEETING
 
@@ -118,15 +124,48 @@ def meeting_findings(
         yield not_in_group(others) if topic.access.has_persons else finding("peer_not_in_room", others)
     if not is_findable and any(one.is_delayed for one in searches):
         yield finding("listing_delayed")
+    is_shared = _is_address_shared(node, topic)
+    # Any other way would get past the router, so with one the address is more likely our own of earlier.
+    is_router_likely = is_shared and all(one.way == "announce" for one in searches)
+    if is_router_likely:
+        yield finding("shared_address")
     if is_sought and not answered:
-        yield finding("members_unreachable", dials)
+        yield finding("members_unreachable", sought)
+    if outsiders and not is_findable:
+        yield outside_room(outsiders)
     if topic.access.is_admitted and topic.access.has_persons:
         yield ALONE_IN_GROUP
-    elif topic.access.is_admitted:
+    elif topic.access.is_admitted and (searches or not outsiders):
         yield finding("alone", kind="private room" if topic.keys else "public room, which has no password")
-    if not is_sought and any(one.found for one in searches):
+    if outsiders and is_findable:
+        yield outside_room(outsiders)
+    if is_shared and not is_router_likely:
+        yield finding("shared_address")
+    if not (is_sought or is_shared) and any(one.found for one in searches):
         yield SILENT_ADDRESS
     yield from (of_advice(one.advice_id) for one in checks if one.advice_id and one.id not in leading)
+
+
+def _outsiders(node: NodeView, topic: Topic, answered: Mapping[EndpointId, str]) -> list[EndpointId]:
+    """Return the peers that answer, and were asked only because every topic asks the configured ones."""
+    return [
+        peer
+        for peer in (hint.endpoint_id for hint in bootstrap_peers(node.context.config))
+        if answered.get(peer) == "peer_not_in_room"
+        and peer not in topic.bootstrap
+        and peer not in topic.roles
+    ]
+
+
+def _is_address_shared(node: NodeView, topic: Topic) -> bool:
+    """Return whether a silent address of the topic is our router's, and we have no relay to get past it."""
+    silent = node.rendezvous.silent_addresses(topic.topic_id)
+    if node.dht.voted:  # This omits a router that changes ports, whose other ports are our own announcements.
+        seen = list(node.dht.public_addresses)
+    else:  # The DHT is too small for a vote, but most routers keep our port.
+        seen = [one for one in silent if one.port == node.local.port()]
+    outer, own = {one.host for one in seen} - set(local_addresses()), {*seen, *node.local.addresses()}
+    return not node.home.url and any(one.host in outer and one not in own for one in silent)
 
 
 def _dial_code(dial: BootstrapPeer) -> str | None:
