@@ -1,4 +1,4 @@
-import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
+import type { AccountFetchResult, AccountRemoveResult, AccountResult, BlobProgressEvent, ErrorKind, EventOf, EventsSubscribeParams, HistoryParams, StreamFailedEvent, TopicDiagnoseResult, TopicJoinParams, TopicPublishedEvent } from "./schema.d.cts";
 
 // As in `lib.esnext.disposable`, which a project without `await using` need not have.
 declare global {
@@ -695,6 +695,20 @@ export interface NotificationOptions extends Pick<MessageFilters, "where" | "not
   by?: string;
 }
 
+/** The params of `events.subscribe`. `types` narrows the type of the events. */
+export type EventFilter<Type extends string = string> = Omit<EventsSubscribeParams, "types"> & { types?: readonly Type[] | null };
+
+/** The sidecar has been started again. Events may be missing, and what lasted only for the earlier process is gone. */
+export interface RestartedEvent {
+  type: "restarted";
+  ts_ms: number;
+}
+
+/** Events in order. `break`, `return()` and the node's `close` end it. */
+export interface EventFeed<Event> extends AsyncIterableIterator<Event | RestartedEvent> {
+  return(): Promise<IteratorReturnResult<undefined>>;
+}
+
 /** What a `Kukuri` can do in Node and in a page of Tauri alike. */
 export interface Rooms {
   /** This node's endpoint id. */
@@ -719,6 +733,8 @@ export interface Rooms {
   remembered<Data = any, Value = any, DataIn = any, ValueIn = any>(options?: RememberedOptions<Data, Value, DataIn, ValueIn>): Promise<Room<Data, Value, DataIn, ValueIn>[]>;
   /** The new, unread messages of others in all open rooms, also private ones and those of rooms that are opened later. It ends with the node. */
   notifications<Data = any>(options?: NotificationOptions): AsyncIterableIterator<{ room: Room<Data>; message: RoomMessage<Data> }>;
+  /** Resolves when the sidecar has the subscription. Each call is a feed of its own, which goes on after a restart with `restarted`, whatever the filter. */
+  subscribe<Type extends string = string>(filter?: EventFilter<Type>): Promise<EventFeed<EventOf<Type>>>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
   backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; damaged: boolean; kept_as: string | null }>;
   /** Ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */

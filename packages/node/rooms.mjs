@@ -46,8 +46,8 @@ export class Rooms {
 
   /**
    * `host` has `call`, `close`, `events`, `types`, `tidyName`, `absolute`, `isDeath`, `closedError`, `errorOf`, `hasProfile`,
-   * `name`, `run` and `runOf`, each in the way of its platform. `run` waits for a process, and returns what tells it from the
-   * others; `runOf` returns that for an event. `name` tells this host's cursors from those of others at the same sidecar.
+   * `name`, `run`, `runOf` and `subscribe`, each in the way of its platform. `run` waits for a process, and returns what tells it
+   * from the others; `runOf` returns that for an event. `name` tells this host's cursors from those of others at the same sidecar.
    * Only a host that is no page has `Streams`, and its `runOf` without an event returns the latest process.
    */
   constructor(host, id) {
@@ -124,6 +124,11 @@ export class Rooms {
     for (const entry of this.#joined.values()) if ("hasHistory" in entry) loop.watch(entry);
     if (this.#ended) loop.end(this.#ended.error);
     return loop.iterator();
+  }
+
+  async subscribe(filter = {}) {
+    this.#requireOpen();
+    return await this.#host.subscribe(filter);
   }
 
   async setOffline(offline) {
