@@ -8,12 +8,11 @@ import type {
   ErrorDetails,
   ErrorKind,
   EventOf,
-  EventsSubscribeParams,
   Methods,
   MethodWithoutParams,
   ProviderRequestEvent,
 } from "./schema.d.cts";
-import type { Rooms } from "./rooms.d.cts";
+import type { EventFilter, Rooms } from "./rooms.d.cts";
 
 export type * from "./rooms.d.cts";
 export type * from "./schema.d.cts";
@@ -82,9 +81,6 @@ export declare class SidecarExit extends Error {
  */
 export declare class SidecarClosed extends SidecarExit {}
 
-/** `types` narrows the type of the events. */
-type Filter<Type extends string> = Omit<EventsSubscribeParams, "types"> & { types?: readonly Type[] | null };
-
 /**
  * Events in order. `break` or `return()` unsubscribes; it throws SidecarExit when the process dies unasked.
  * @group Without rooms
@@ -110,6 +106,8 @@ export interface ProviderHandlers {
   publish?(question: ProviderRequestEvent, timeout: AbortSignal): void | Promise<void>;
   /** Who is in `question.topic_id`? Let them know `question.ticket` too. Asked now and then while it is joined. */
   rendezvous?(question: ProviderRequestEvent, timeout: AbortSignal): Found | Promise<Found>;
+  /** May the stranger `question.endpoint_id` connect? `false` or an error refuses it. No answer within 1 s admits it. */
+  admission?(question: ProviderRequestEvent, timeout: AbortSignal): boolean | void | Promise<boolean | void>;
 }
 
 export interface ProvideOptions {
@@ -130,6 +128,7 @@ export interface KeepOptions extends SpawnOptions {
 
 /**
  * A sidecar that is started again when it dies. A call in flight at its death rejects with SidecarExit.
+ * What its `call` changes by `config.set` or `node.set_offline` goes into every later `initialize`.
  * @group Without rooms
  */
 export declare class KeptSidecar {
@@ -145,9 +144,11 @@ export declare class KeptSidecar {
    * which ends the old iterator. Of a dead process only unread events are replayed; `lagged` counts the others.
    */
   subscribe<Type extends string = string>(
-    params?: Filter<Type>,
+    params?: EventFilter<Type>,
     options?: Pick<SubscribeOptions, "highWaterMark">,
   ): AsyncIterableIterator<EventOf<Type>>;
+  /** Take part in discovery and admission. Every later process gets the provider before it meets any peer. */
+  provide(name: string, handlers: ProviderHandlers, options?: ProvideOptions): Promise<Provider>;
   close(): Promise<void>;
 }
 
@@ -169,10 +170,10 @@ export declare class Sidecar {
   call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;
   /** May be called before `initialize`, so that no event is missed. Continuing a subscription ends its old iterator. */
   subscribe<Type extends string = string>(
-    params?: Filter<Type>,
+    params?: EventFilter<Type>,
     options?: SubscribeOptions,
   ): Promise<Subscription<EventOf<Type>>>;
-  /** Take part in discovery, after `initialize`. Takes one of the 8 subscriptions. */
+  /** Take part in discovery and admission. All providers together take one of the 8 subscriptions. */
   provide(name: string, handlers: ProviderHandlers, options?: ProvideOptions): Promise<Provider>;
   /** `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the process group. Until then Node stays alive. */
   close(): Promise<Exit>;
@@ -196,7 +197,7 @@ export interface OpenOptions extends KeepOptions {
  * A running sidecar with its rooms. It is started again when it dies, and keeps Node alive until `close`.
  * @group Rooms
  */
-export interface Kukuri extends Rooms, Pick<KeptSidecar, "call"> {
+export interface Kukuri extends Rooms, Pick<KeptSidecar, "call" | "provide"> {
   readonly sidecar: KeptSidecar;
 }
 

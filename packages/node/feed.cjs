@@ -10,7 +10,7 @@ const { Subscription } = require("./subscription.cjs");
 class Feed {
   #feeds;
   #filter = null;
-  #reader = null; // { events, params, unread, caughtUpTo, sidecar }; a continuation replaces it
+  #reader = null; // { events, params, unread, caughtUpTo, sidecar, marksRestarts, held }; a continuation replaces it
   #source = null; // { events, sidecar, number } of the subscription at the latest process
   #lastSeqs = new Map(); // Key: subscription number with offset. Value: the highest `seq` received.
   #following = Promise.resolve();
@@ -29,13 +29,18 @@ class Feed {
     return this.#lastSeqs.has(number);
   }
 
+  /** What the latest process has said about the filter. */
+  get warnings() {
+    return this.#source?.events.warnings ?? [];
+  }
+
   /** Returns a new iterator of the events and ends the previous iterator. */
-  read(params, highWaterMark) {
+  read(params, highWaterMark, marksRestarts = false) {
     // What the previous iterator left unread is kept in case its process dies, or is dead, and cannot replay it.
     const unread = this.#reader ? [...this.#reader.unread, ...this.#reader.events.discard()] : [];
     if (params.subscription == null) this.#filter = params;
     const events = new Subscription(null, highWaterMark, () => this.#unsubscribe());
-    this.#reader = { events, params, unread, caughtUpTo: params.subscription, sidecar: null };
+    this.#reader = { events, params, unread, caughtUpTo: params.subscription, sidecar: null, marksRestarts, held: null };
     return events;
   }
 
@@ -62,7 +67,17 @@ class Feed {
     return this.#following;
   }
 
+  /** Tells of a restart, and lets the events of the new process follow. A process that never gets ready stays unseen. */
+  release() {
+    const reader = this.#reader;
+    if (!reader.held) return;
+    reader.events.push({ type: "restarted", ts_ms: Date.now() }, false);
+    this.#pass(reader.held, reader);
+    reader.held = null;
+  }
+
   async #subscribe(reader, sidecar, offset) {
+    const lastNumber = (reader.sidecar ? this.#source.number : reader.params.subscription) ?? Infinity;
     const params = this.#paramsAt(sidecar);
     if (!reader.sidecar && this.owns(reader.params.subscription)) this.#catchUp(reader, offset);
     const events = await sidecar.subscribe(params, { highWaterMark: Infinity, passedTo: reader.events });
@@ -72,7 +87,8 @@ class Feed {
     this.#filter = events.filter;
     this.#source = { events, sidecar, number };
     this.#lastSeqs.set(number, this.#lastSeqs.get(number) ?? 0);
-    this.#pass(this.#source, reader);
+    if (reader.marksRestarts && lastNumber <= offset) reader.held = this.#source;
+    else this.#pass(this.#source, reader);
   }
 
   #paramsAt(sidecar) {

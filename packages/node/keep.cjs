@@ -1,8 +1,10 @@
 /**
  * A sidecar that is started again when it dies: 1 s, 2 s, 4 s … 30 s after its death, 1 s again after a good minute.
- * Calls wait for the next process; subscriptions go on with its events.
+ * Calls wait for the next process; subscriptions go on with its events; settings and providers stay.
  */
 const { Feed } = require("./feed.cjs");
+const { KeptProviders } = require("./kept_providers.cjs");
+const { copyOf, KeptSettings } = require("./kept_settings.cjs");
 const { CALL_OPTIONS, knownOptions } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
 const { timeoutOf, timerMs } = require("./timeouts.cjs");
@@ -10,6 +12,7 @@ const { timeoutOf, timerMs } = require("./timeouts.cjs");
 const FIRST_PAUSE_MS = 1000;
 const LONGEST_PAUSE_MS = 30_000;
 const FORGOTTEN_MS = 1000;
+const EVENTS_AHEAD = 4096;
 const GOOD_LIFE_MS = 60_000;
 const NUMBERS_PER_PROCESS = 1e9; // exceeds the number of subscriptions that one process ever creates
 
@@ -22,6 +25,8 @@ class KeptSidecar {
   #ready = gate(); // the process that takes calls
   #offset = 0; // is added to the subscription numbers of the latest process
   #feeds = new Set();
+  #settings = new KeptSettings();
+  #providers = new KeptProviders();
   #subscribed = Promise.resolve(); // resolves when every subscription so far has been answered
   #failure = null; // why no process is started any more
   #end = new AbortController();
@@ -63,11 +68,15 @@ class KeptSidecar {
     const given = signal ? AbortSignal.any([signal, late]) : late;
     // Subscribing at an older sidecar takes two requests, and this call's events must not fall between them.
     const ready = unless(given, this.#subscribed).then(() => unless(given, this.#ready.promise));
-    const sidecar = await (this.#process ? ready : this.#unlessForgotten(method, ready, late));
+    const sender = (sidecar) => (...call) => this.#send(sidecar, ...call, { timeoutMs, signal: given });
+    return await this.#settings.call(method, params, (this.#process ? ready : this.#unlessForgotten(method, ready, late)).then(sender));
+  }
+
+  #send(sidecar, method, params, options) {
     if (method.startsWith("events.") && params?.subscription > this.#offset) {
       params = { ...params, subscription: params.subscription - this.#offset };
     }
-    return await sidecar.call(method, params, { timeoutMs, signal: given });
+    return sidecar.call(method, params, options);
   }
 
   /** A call before `start()` is allowed and waits for it, but `start()` may also have been forgotten. */
@@ -85,9 +94,8 @@ class KeptSidecar {
 
   /** Events of this process and every later one. Before `start()`, none is missed. */
   subscribe(params = {}, options = {}) {
-    const { highWaterMark = 4096 } = knownOptions("subscribe", options, ["highWaterMark"]);
-    const continued = [...this.#feeds].find((feed) => feed.owns(params.subscription));
-    const feed = continued ?? new Feed(this.#feeds);
+    const { highWaterMark = EVENTS_AHEAD } = knownOptions("subscribe", options, ["highWaterMark"]);
+    const feed = this.#feedFor(params);
     const events = feed.read(params, highWaterMark);
     const followed = this.#ready.promise.then(
       (sidecar) => feed.follow(sidecar, this.#offset),
@@ -96,6 +104,39 @@ class KeptSidecar {
     this.#subscribed = this.#subscribed.then(() => followed);
     if (this.#end.signal.aborted || this.#failure) feed.end(this.#failure);
     return events;
+  }
+
+  /** For `node.subscribe`: resolves when the sidecar has the subscription, and marks each restart with an event. */
+  async openFeed(filter) {
+    if (typeof filter !== "object" || !filter || Array.isArray(filter)) throw new TypeError('subscribe takes a filter such as { types: ["topic.*"] }');
+    const params = copyOf(filter);
+    const sidecar = await this.#whenReady("events.subscribe");
+    this.#end.signal.throwIfAborted();
+    const feed = this.#feedFor(params);
+    const events = feed.read(params, EVENTS_AHEAD, true);
+    const error = await feed.follow(sidecar, this.#offset);
+    if (error) {
+      await events.return();
+      throw error;
+    }
+    feed.release();
+    for (const text of feed.warnings) process.emitWarning(text, "KukuriWarning");
+    return events;
+  }
+
+  /** As Sidecar.provide, for this process and every later one. */
+  async provide(name, handlers, options = {}) {
+    if (typeof handlers !== "object" || !handlers) throw new TypeError("provide needs a name, and handlers such as { resolve }");
+    const known = knownOptions("provide", options, ["onError"]);
+    return await this.#providers.add([name, handlers, known], this.#whenReady("provider.register"));
+  }
+
+  #whenReady(method) {
+    return unless(AbortSignal.timeout(timerMs(timeoutOf(method))), this.#ready.promise);
+  }
+
+  #feedFor({ subscription }) {
+    return [...this.#feeds].find((feed) => feed.owns(subscription)) ?? new Feed(this.#feeds);
   }
 
   async close() {
@@ -110,11 +151,12 @@ class KeptSidecar {
   }
 
   async #launch() {
-    const sidecar = this.#spawn();
+    const sidecar = this.#spawn((...args) => this.#initialize(...args));
     if (this.#process) this.#offset += NUMBERS_PER_PROCESS;
     this.#process = sidecar;
     const follow = (feed) => feed.follow(sidecar, this.#offset);
     try {
+      await this.#providers.restore(sidecar);
       const errors = await Promise.all([...this.#feeds].filter((feed) => feed.knowsFilter).map(follow));
       if (errors.some(Boolean)) throw errors.find(Boolean);
       await this.#prepare(sidecar);
@@ -123,9 +165,16 @@ class KeptSidecar {
       await sidecar.close();
       throw error;
     }
-    this.#feeds.forEach(follow); // a feed may continue a subscription that `prepare` has just created
+    // A feed may continue a subscription that `prepare` has just created.
+    for (const feed of this.#feeds) follow(feed).then(() => feed.release());
     this.#ready.resolve(sidecar);
     this.#enter({ phase: "running", pid: this.pid, run: this.run() });
+  }
+
+  async #initialize(sidecar, params, send) {
+    const started = await this.#settings.initialize(params, send);
+    await this.#providers.restore(sidecar);
+    return started;
   }
 
   #enter(state) {

@@ -1,5 +1,6 @@
 /** Starts a sidecar for rooms. The rooms themselves are ES modules, because pages of Tauri load the same files. */
 const { RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
+const { copyOf } = require("./kept_settings.cjs");
 const { tidyName } = require("./names.cjs");
 const { KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
 const runtime = require("./runtime.cjs");
@@ -16,7 +17,7 @@ const Kukuri = {
     const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, storageKey: _, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
     const [{ eventFilter, Rooms }, { Streams }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs")]);
-    const params = { api_version: 1, client: { name: app }, config: merged(network?.config, config), ...sealing(given) };
+    const params = { api_version: 1, client: { name: app }, config: copyOf(merged(network?.config, config)), ...sealing(given) };
     if (dataDir) params.data_dir = runtime.path.resolve(dataDir);
     // The key stays in this process, so that a restarted sidecar is the same member.
     if (ephemeral) Object.assign(params, { ephemeral, secret_key_hex: randomKey() });
@@ -34,7 +35,7 @@ const Kukuri = {
     };
     const kept = Sidecar.keep(prepare, { ...options, onDown });
     await kept.start();
-    const call = (...args) => keepingSwitch(kept, params.config, ...args);
+    const call = (...args) => kept.call(...args);
     const [filter, info] = await Promise.all([eventFilter(call, NAME), call("node.info")]).catch((error) => kept.close().then(() => Promise.reject(error)));
     const host = {
       events: kept.subscribe(filter, { highWaterMark: EVENTS_AHEAD }),
@@ -42,6 +43,7 @@ const Kukuri = {
       tidyName,
       Streams,
       call,
+      subscribe: (filter) => kept.openFeed(filter),
       name: NAME,
       hasProfile: !ephemeral,
       close: () => kept.close(),
@@ -52,7 +54,8 @@ const Kukuri = {
       absolute: (path) => runtime.path.resolve(path),
       isDeath: (error) => error instanceof SidecarExit || error.name === "TimeoutError",
     };
-    rooms = Object.assign(new Rooms(host, id), { sidecar: kept, offline: info.working_offline ?? false });
+    const provide = (...args) => kept.provide(...args);
+    rooms = Object.assign(new Rooms(host, id), { sidecar: kept, provide, offline: info.working_offline ?? false });
     return rooms;
   },
 
@@ -67,20 +70,6 @@ const Kukuri = {
     }
   },
 };
-
-/** Makes a call. If it moves the offline switch, `config` follows first, so that a sidecar that starts meanwhile does too. */
-async function keepingSwitch(kept, config, method, params, options) {
-  const { offline } = (method === "node.set_offline" ? params : method === "config.set" && !params?.dry_run && params?.patch) ?? {};
-  if (typeof offline !== "boolean" && offline !== null) return await kept.call(method, params, options);
-  const before = config.offline;
-  config.offline = offline ?? undefined;
-  try {
-    return await kept.call(method, params, options);
-  } catch (error) {
-    if (error instanceof RpcError) config.offline = before;
-    throw error;
-  }
-}
 
 /** Even `undefined` is refused, as a keychain that has returned nothing must not lead to a plain profile. */
 function sealing(options) {
@@ -104,4 +93,4 @@ function merged(base = {}, changes = {}) {
   return { ...base, ...Object.fromEntries(entries) };
 }
 
-module.exports = { Kukuri };
+module.exports = { Kukuri, OPEN_OPTIONS: OPTIONS };

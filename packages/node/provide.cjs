@@ -1,15 +1,77 @@
 /** Answers the sidecar's discovery questions with functions of this program: see Sidecar.provide. */
 const MAX_ERROR_CHARS = 256; // what provider.respond takes
+const processes = new WeakMap(); // Sidecar → Providers
 
-async function provide(sidecar, name, handlers, onError) {
-  const events = await sidecar.subscribe({ types: ["provider.request"] });
-  const answer = async (question) => {
+/** The providers at one process. They share a subscription, as the sidecar has few. */
+class Providers {
+  #sidecar;
+  #named = new Map(); // name → { handlers, onError }
+  #events = null;
+  #turn = Promise.resolve();
+
+  constructor(sidecar) {
+    this.#sidecar = sidecar;
+  }
+
+  add(name, provider) {
+    return this.#inTurn(async () => {
+      const kinds = Object.keys(provider.handlers);
+      if (!this.#events) this.#listen((this.#events = await this.#sidecar.subscribe({ types: ["provider.request"] })));
+      const replaced = this.#named.get(name);
+      this.#named.set(name, provider); // The first question may be read together with the answer.
+      try {
+        await this.#sidecar.call("provider.register", { name, kinds });
+      } catch (error) {
+        if (replaced) this.#named.set(name, replaced);
+        else await this.#forget(name);
+        throw error;
+      }
+      return { stop: () => this.#remove(name, provider) };
+    });
+  }
+
+  #remove(name, provider) {
+    return this.#inTurn(async () => {
+      if (this.#named.get(name) !== provider) return;
+      await this.#sidecar.call("provider.unregister", { name });
+      await this.#forget(name);
+    });
+  }
+
+  async #forget(name) {
+    this.#named.delete(name);
+    if (this.#named.size > 0) return;
+    const events = this.#events;
+    this.#events = null;
+    await events.return();
+  }
+
+  #inTurn(work) {
+    const done = this.#turn.then(work);
+    this.#turn = done.catch(() => {});
+    return done;
+  }
+
+  async #listen(events) {
+    try {
+      for await (const event of events) {
+        const provider = this.#named.get(event.provider);
+        if (provider?.handlers[event.kind]) this.#answer(event, provider);
+      }
+    } catch {
+      // the sidecar is gone: its death is told elsewhere
+    }
+  }
+
+  async #answer(question, { handlers, onError }) {
     const { request_id, kind, timeout_ms } = question;
-    const respond = (params) => sidecar.call("provider.respond", { request_id, ...params });
-    const timeout = AbortSignal.timeout(timeout_ms);
+    const respond = (params) => this.#sidecar.call("provider.respond", { request_id, ...params });
+    const timeout = AbortSignal.timeout(Math.max(0, timeout_ms));
     try {
       const found = (await handlers[kind](question, timeout)) ?? [];
-      if (Symbol.asyncIterator in found) {
+      if (kind === "admission" && typeof found === "boolean") {
+        await respond(found ? {} : { error: "not admitted" });
+      } else if (Symbol.asyncIterator in found) {
         for await (const peer of found) {
           if (!(await respond({ items: [peer], done: false })).taken) return; // others were faster
         }
@@ -18,29 +80,17 @@ async function provide(sidecar, name, handlers, onError) {
         await respond({ items: [...found] });
       }
     } catch (error) {
-      onError?.(error, question);
       const text = [...`${error?.message ?? error}`].slice(0, MAX_ERROR_CHARS).join("");
-      await respond({ error: text || "failed" }).catch(() => {}); // the sidecar is gone: its death is told elsewhere
+      // This goes first, because silence would admit the peer if `onError` throws.
+      respond({ error: text || "failed" }).catch(() => {}); // the sidecar is gone: its death is told elsewhere
+      onError?.(error, question);
     }
-  };
-  const listening = (async () => {
-    for await (const event of events) {
-      if (event.type === "provider.request" && event.provider === name && handlers[event.kind]) answer(event);
-    }
-  })().catch(() => {});
-  try {
-    await sidecar.call("provider.register", { name, kinds: Object.keys(handlers) });
-  } catch (error) {
-    await events.return();
-    throw error;
   }
-  return {
-    async stop() {
-      await sidecar.call("provider.unregister", { name });
-      await events.return();
-      await listening;
-    },
-  };
+}
+
+function provide(sidecar, name, handlers, onError) {
+  if (!processes.has(sidecar)) processes.set(sidecar, new Providers(sidecar));
+  return processes.get(sidecar).add(name, { handlers, onError });
 }
 
 module.exports = { provide };

@@ -14,6 +14,7 @@ const STDERR_TAIL = 8192; // characters kept for error texts
 /** One running sidecar process. */
 class Sidecar {
   #child;
+  #initialize; // sends `initialize` in the way of a KeptSidecar
   #pending = new Map(); // request id → { method, params, resolve, reject, onResult }
   #subscriptions = new Map();
   #filters = new Map(); // subscription number → the params that created the subscription
@@ -35,10 +36,11 @@ class Sidecar {
    */
   static keep(prepare, given = {}) {
     const { onDown, firstPauseMs, ...options } = knownOptions("Sidecar.keep", given, KEEP_OPTIONS);
-    return new KeptSidecar(() => new Sidecar(options), prepare, { onDown, firstPauseMs });
+    return new KeptSidecar((initialize) => new Sidecar(options, initialize), prepare, { onDown, firstPauseMs });
   }
 
-  constructor(given = {}) {
+  constructor(given = {}, initialize = null) {
+    this.#initialize = initialize;
     const { command, binary, args = [], env, onLog, onProtocolError } = knownOptions("Sidecar.spawn", given, SPAWN_OPTIONS);
     const [program, ...rest] = command ?? [findSidecar(binary, env ?? process.env), ...args];
     // Its own process group, so that the last step of close() reaches whatever it started.
@@ -78,6 +80,9 @@ class Sidecar {
   /** Call a method. Rejects with RpcError, SidecarExit, a TimeoutError, or the signal's reason. */
   async call(method, params = {}, options = {}) {
     const { timeoutMs = timeoutOf(method), signal } = knownOptions("call", options, CALL_OPTIONS);
+    if (method === "initialize" && this.#initialize) {
+      return await this.#initialize(this, params, (...call) => this.#request(...call, timeoutMs, signal));
+    }
     return await this.#request(method, params, timeoutMs, signal);
   }
 
@@ -89,8 +94,8 @@ class Sidecar {
     const reader = passedTo ?? subscription; // a Feed passes the events on, and only its reader frees credit
     // Registered while the answer is read: the first events may stand in the same chunk.
     const ask = (credit) =>
-      this.#request("events.subscribe", { ...params, credit }, timeoutMs, signal, ({ subscription: id }) => {
-        Object.assign(subscription, { id, filter: this.#filters.get(id) });
+      this.#request("events.subscribe", { ...params, credit }, timeoutMs, signal, ({ subscription: id, warnings }) => {
+        Object.assign(subscription, { id, warnings, filter: this.#filters.get(id) });
         this.#subscriptions.get(id)?.discard();
         this.#subscriptions.set(id, subscription);
         if (credit === undefined) return;
@@ -125,8 +130,8 @@ class Sidecar {
   }
 
   /**
-   * Let this program take part in discovery: `handlers` answer `resolve`, `publish` and `rendezvous`, those that are
-   * there. Takes one subscription. After `initialize`; `stop()` of the result ends it.
+   * Let this program take part in discovery: `handlers` answer `resolve`, `publish`, `rendezvous` and `admission`,
+   * those that are there. All providers share one subscription. `stop()` of the result ends it.
    */
   provide(name, handlers, options = {}) {
     const { onError } = knownOptions("provide", options, ["onError"]);

@@ -1,0 +1,65 @@
+/** The providers of a KeptSidecar. Each new process gets them before `initialize`, so that no stranger slips in unasked. */
+const { RpcError, SidecarExit } = require("./errors.cjs");
+
+/**
+ * @typedef {import("./client.d.cts").Sidecar} Sidecar
+ * @typedef {import("./client.d.cts").Provider} Provider
+ * @typedef {object} Entry
+ * @property {Parameters<Sidecar["provide"]>} args
+ * @property {{ sidecar: Sidecar, provider: Promise<Provider> }} [at] Its latest registration.
+ * @property {boolean} [isAccepted]
+ */
+
+const OLDER = "the sidecar is older than this client, so after a restart it may admit a peer before your provider is back: update it";
+
+class KeptProviders {
+  /** @type {Set<Entry>} */
+  #entries = new Set();
+
+  /** @param {Entry["args"]} args @param {Promise<Sidecar>} ready @returns {Promise<Provider>} */
+  async add(args, ready) {
+    /** @type {Entry} */
+    const entry = { args };
+    const stop = async () => {
+      if (!this.#entries.delete(entry)) return;
+      const provider = await entry.at?.provider.catch(() => null);
+      await provider?.stop().catch((error) => {
+        if (!(error instanceof SidecarExit)) throw error;
+      });
+    };
+    this.#entries.add(entry);
+    try {
+      await this.#register(entry, await ready);
+    } catch (error) {
+      await stop();
+      throw error;
+    }
+    return { stop };
+  }
+
+  /** Registers those that this process lacks. An older sidecar takes them only after `initialize`. @param {Sidecar} sidecar */
+  async restore(sidecar) {
+    for (const entry of this.#entries) {
+      try {
+        await this.#register(entry, sidecar);
+      } catch (error) {
+        if (error instanceof RpcError && error.kind === "not_initialized") {
+          entry.at = undefined;
+          if (entry.args[1].admission) process.emitWarning(OLDER, "KukuriWarning");
+        } else if (entry.isAccepted) throw error; // `add` reports the refusal of a new one.
+      }
+    }
+  }
+
+  /** @param {Entry} entry @param {Sidecar} sidecar */
+  async #register(entry, sidecar) {
+    if (!this.#entries.has(entry)) return;
+    if (entry.at?.sidecar !== sidecar) entry.at = { sidecar, provider: sidecar.provide(...entry.args) };
+    await entry.at.provider;
+    if (entry.isAccepted) return;
+    for (const other of this.#entries) if (other.isAccepted && other.args[0] === entry.args[0]) this.#entries.delete(other);
+    entry.isAccepted = true;
+  }
+}
+
+module.exports = { KeptProviders };
