@@ -106,7 +106,7 @@ export interface ProviderHandlers {
   publish?(question: ProviderRequestEvent, timeout: AbortSignal): void | Promise<void>;
   /** Who is in `question.topic_id`? Let them know `question.ticket` too. Asked now and then while it is joined. */
   rendezvous?(question: ProviderRequestEvent, timeout: AbortSignal): Found | Promise<Found>;
-  /** May the stranger `question.endpoint_id` connect? `false` or an error refuses it. No answer within 1 s admits it. */
+  /** May the stranger `question.endpoint_id` connect? Only `true` within 0.8 s admits it. A bare `Sidecar` also admits on `undefined`, and after 1 s without an answer. */
   admission?(question: ProviderRequestEvent, timeout: AbortSignal): boolean | void | Promise<boolean | void>;
 }
 

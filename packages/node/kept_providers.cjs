@@ -4,12 +4,14 @@ const { RpcError, SidecarExit } = require("./errors.cjs");
 /**
  * @typedef {import("./client.d.cts").Sidecar} Sidecar
  * @typedef {import("./client.d.cts").Provider} Provider
+ * @typedef {NonNullable<import("./client.d.cts").ProviderHandlers["admission"]>} Admission
  * @typedef {object} Entry
  * @property {Parameters<Sidecar["provide"]>} args
  * @property {{ sidecar: Sidecar, provider: Promise<Provider> }} [at] Its latest registration.
  * @property {boolean} [isAccepted]
  */
 
+const DECIDE_SHARE = 0.8; // of a question's time; the rest is for the refusal to arrive
 const OLDER = "the sidecar is older than this client, so after a restart it may admit a peer before your provider is back: update it";
 
 class KeptProviders {
@@ -17,9 +19,10 @@ class KeptProviders {
   #entries = new Set();
 
   /** @param {Entry["args"]} args @param {Promise<Sidecar>} ready @returns {Promise<Provider>} */
-  async add(args, ready) {
+  async add([name, handlers, options], ready) {
+    const { admission } = handlers;
     /** @type {Entry} */
-    const entry = { args };
+    const entry = { args: [name, admission ? { ...handlers, admission: strict(admission.bind(handlers)) } : { ...handlers }, options] };
     const stop = async () => {
       if (!this.#entries.delete(entry)) return;
       const provider = await entry.at?.provider.catch(() => null);
@@ -60,6 +63,22 @@ class KeptProviders {
     for (const other of this.#entries) if (other.isAccepted && other.args[0] === entry.args[0]) this.#entries.delete(other);
     entry.isAccepted = true;
   }
+}
+
+/**
+ * Only `true` admits. The sidecar admits a peer about whom it hears nothing, so a slow handler has to refuse.
+ * @param {Admission} admission @returns {Admission}
+ */
+function strict(admission) {
+  return async (question) => {
+    const waitMs = Math.max(0, Math.floor(DECIDE_SHARE * question.timeout_ms));
+    const timeout = AbortSignal.timeout(waitMs);
+    const late = new Promise((_, reject) => {
+      timeout.addEventListener("abort", () => reject(new DOMException(`admission: no decision within ${waitMs} ms`, "TimeoutError")));
+    });
+    late.catch(() => {}); // A handler that throws at once leaves nobody to wait for it.
+    return (await Promise.race([admission(question, timeout), late])) === true;
+  };
 }
 
 module.exports = { KeptProviders };

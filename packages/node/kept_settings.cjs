@@ -119,8 +119,9 @@ class KeptSettings {
 
 /** @param {Patch} patch @param {unknown} error */
 function mayCause({ outcome, changes }, error) {
-  if (outcome === "accepted" || !(error instanceof RpcError)) return false;
-  return INVALID.includes(error.kind) || (error.kind === "bind_failed" && changes.some(({ field }) => field?.startsWith("bind_")));
+  if (outcome === "accepted" || !(error instanceof RpcError) || !INVALID.includes(error.kind)) return false;
+  // A port may come free between two attempts, which would put the blame on any patch.
+  return !`${error.details.field}`.startsWith("net.bind_") || changes.some(({ name }) => name.startsWith("net"));
 }
 
 /** @param {unknown} value @returns {value is Json} */

@@ -30,6 +30,7 @@ FORKED = {
     "page_guards",
     "provide",
     "requests",
+    "restart",
     "rooms",
     "state",
     "streams",
