@@ -79,7 +79,7 @@ class KeptSettings {
           }
         }
         // Several are wrong, so the error has to name the first.
-        const [name, field] = `${/** @type {RpcError} */ (error).details.field}`.split(".");
+        const [name, field] = `${/** @type {InstanceType<typeof RpcError>} */ (error).details.field}`.split(".");
         const named = suspects.find(({ changes }) => changes.some((change) => change.value !== null && covers(change, { name, field, value: null })));
         patches = patches.filter((patch) => patch !== (named ?? suspects[0]));
       }

@@ -256,13 +256,12 @@ test("a node admits only on true, and a bare sidecar also on no value", async (t
     const visits = await stranger.subscribe({ types: ["peer.state"] });
     await host.provide("door", { admission });
     const { ticket } = await host.call("node.ticket");
-    const reaches = async (events, isWanted) => {
-      for await (const { state } of events) if (isWanted(state)) return true;
+    const reaches = async (events, wanted) => {
+      for await (const { state } of events) if (state === wanted) return true;
     };
-    let wasConnected = false;
-    const turnedAway = reaches(visits, (state) => (wasConnected ||= state === "connected") && state !== "connected");
+    const turnedAway = reaches(visits, "disconnected");
     const refused = stranger.call("peer.connect", { peer: ticket }).then(() => turnedAway, (error) => assert.equal(error.kind, "refused"));
-    const isAdmitted = await Promise.race([reaches(states, (state) => state === "connected"), refused.then(() => false)]);
+    const isAdmitted = await Promise.race([reaches(states, "connected"), refused.then(() => false)]);
     await Promise.all([stranger.close(), states.return()]);
     return isAdmitted;
   };
