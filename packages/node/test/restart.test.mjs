@@ -97,6 +97,7 @@ for (const [patch, expected] of [
 test("of the patches that a kill has left unanswered, only the wrong ones are dropped", async (t) => {
   const node = await open(t);
   const taken = await listener(t);
+  await node.call("ping"); // Until the rooms have their subscription, calls are held back.
   const conflicting = [{ connect: { backoff_max_ms: 3000 } }, { connect: { backoff_min_ms: 9000 } }];
   await cutOff(node, [...conflicting, { enable_dht: false }]);
   const before = await configOf(node);
