@@ -24,8 +24,7 @@ const Kukuri = {
     let id, rooms;
     const prepare = async (sidecar) => {
       const started = await sidecar.call("initialize", params);
-      // These name the files that stay plain.
-      if (params.storage_key_hex && !id) for (const text of started.warnings) process.emitWarning(text, "KukuriWarning");
+      if (!id) for (const text of started.warnings) process.emitWarning(text, "KukuriWarning");
       id = started.endpoint_id;
       void rooms?.restarted(id); // Its calls wait until this function has returned.
     };

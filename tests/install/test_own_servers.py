@@ -17,6 +17,11 @@ SHOWN, OURS = "192.168.1.10", "127.168.1.10"
 SOURCES = ["dht", "dns", "pkarr"]
 
 
+@pytest.fixture
+def anyio_backend() -> str:
+    return "asyncio"
+
+
 @pytest.mark.long
 @pytest.mark.anyio
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have only one loopback address")

@@ -229,3 +229,11 @@ def test_an_older_sidecar_gets_the_provider_after_its_start_and_a_warning(client
         host.kill()
         assert resolve(host, other.node.id) == 1
     assert OLDER in caplog.messages
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_the_warnings_of_the_start_are_logged_once(client, tmp_path, caplog):
+    with opened(client, data_dir=tmp_path) as host:
+        host.kill()
+        host.call("ping")
+    assert sum("`data_dir` is ignored" in line for line in caplog.messages) == 1

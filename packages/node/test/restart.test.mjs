@@ -270,3 +270,14 @@ test("a node admits only on true, and a bare sidecar also on no value", async (t
   assert.equal(await admits(node, async () => true), true);
   assert.deepEqual([await admits(bare, () => false), await admits(bare, () => {})], [false, true]);
 });
+
+test("the warnings of the start are emitted once", async (t) => {
+  const warnings = [];
+  const note = ({ message }) => warnings.push(message);
+  process.on("warning", note);
+  t.after(() => process.off("warning", note));
+  const node = await open(t, { dataDir: "unused" });
+  await kill(node.sidecar);
+  await node.call("ping");
+  assert.equal(warnings.filter((text) => text.includes("`data_dir` is ignored")).length, 1);
+});

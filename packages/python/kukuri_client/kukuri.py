@@ -57,7 +57,7 @@ class Kukuri:
 
         def prepare(sidecar: Sidecar) -> None:
             started = sidecar.call("initialize", **params)
-            mark = self._now(lambda: self._state.started(started["endpoint_id"]))
+            mark = self._now(lambda: self._state.started(started["endpoint_id"], started["warnings"]))
             if hasattr(self, "_events"):
                 self._events._feed.inherit([cast("schema.AnyEvent", mark)])
 

@@ -83,7 +83,7 @@ class AsyncKukuri:
 
         async def prepare(sidecar: AsyncSidecar) -> None:
             started = await sidecar.call("initialize", **params)
-            mark = node._now(lambda: node._state.started(started["endpoint_id"]))
+            mark = node._now(lambda: node._state.started(started["endpoint_id"], started["warnings"]))
             if hasattr(node, "_events"):
                 node._events._feed.inherit([cast("AnyEvent", mark)])
 

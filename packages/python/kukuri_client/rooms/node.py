@@ -107,8 +107,10 @@ class NodeState:
         """Return the work that goes on until ``close``."""
         return [self._pump(), self._tell(), self._catch_up()]
 
-    def started(self, endpoint_id: str) -> Json:
+    def started(self, endpoint_id: str, warnings: list[str]) -> Json:
         """Note that a process has been initialised. Return the event that must precede those of its rooms."""
+        for warning in () if self.id else warnings:
+            LOG.warning("%s", warning)
         self._has_restarted, self.id = bool(self.id), endpoint_id
         self._starts += 1
         return {"type": "started", "run": self._starts}
