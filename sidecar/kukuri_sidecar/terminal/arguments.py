@@ -29,6 +29,7 @@ The commands are for use in a terminal. Most of them start a temporary node of t
 EXAMPLES = """\
 examples:
   kukuri-sidecar doctor                      why are no peers found?
+  kukuri-sidecar doctor --meet               do two nodes find each other, and how fast?
   kukuri-sidecar chat holiday                talk with whoever is in this topic
   kukuri-sidecar chat holiday --history      also read what was said before you came
   kukuri-sidecar chat family --group --data-dir me
@@ -82,6 +83,12 @@ def make_parser() -> argparse.ArgumentParser:
     doctor.add_argument("--topic", metavar="NAME", action="append", default=[], help="join this topic first")
     doctor.add_argument(
         "--report", action="store_true", help="print a report without secrets, to attach to a bug report"
+    )
+    doctor.add_argument(
+        "--meet", action="store_true", help="time how two temporary nodes find and dial each other, by source"
+    )
+    doctor.add_argument(
+        "--wait", metavar="SECONDS", type=int, help="how long --meet waits for each step; default: 20"
     )
     _add_secrets(doctor, doctor.add_mutually_exclusive_group())
 

@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from kukuri_sidecar.errors import InvalidConfig, StorageError
-from kukuri_sidecar.node.config.fields import OFF
+from kukuri_sidecar.node.config.fields import OFF, NetConfig
 from kukuri_sidecar.node.config.file import read_bundle
 from kukuri_sidecar.node.config.layers import Layer, with_changes
 from kukuri_sidecar.node.config.sources import ConfigSource, load, merge
@@ -38,6 +38,10 @@ def temporary_config(arguments: argparse.Namespace) -> Layer:
         net = merge(sources).config.net
     except InvalidConfig as exc:
         raise UnusableInput(exc.message) from None
-    binds = {"net.bind_v4": net.bind_v4, "net.bind_v6": net.bind_v6}
-    free = {field: bind.rpartition(":")[0] + ":0" for field, bind in binds.items() if bind and bind != OFF}
-    return with_changes(sources["user"].values, free)
+    return with_changes(sources["user"].values, free_ports(net))
+
+
+def free_ports(net: NetConfig) -> dict[str, str]:
+    """Return both bind fields with the port 0, so that a temporary node can run beside the user's own."""
+    binds = {"net.bind_v4": net.bind_v4 or OFF, "net.bind_v6": net.bind_v6 or OFF}
+    return {field: OFF if bind == OFF else bind.rpartition(":")[0] + ":0" for field, bind in binds.items()}

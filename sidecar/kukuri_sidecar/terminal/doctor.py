@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from kukuri_sidecar.net.bind_error import IN_USE
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.terminal.config_check import temporary_config
+from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.doctor_topics import Visit, visits_of
 from kukuri_sidecar.terminal.host import Host, Json, OnEvent, RpcError
 from kukuri_sidecar.terminal.screen import console, grid, mark, plain, print_json
@@ -70,6 +71,12 @@ NOTES = {
 
 def run(arguments: argparse.Namespace) -> int:
     """Run every check; return 0 when nothing is wrong."""
+    if arguments.meet:
+        from kukuri_sidecar.terminal.meet.command import meet
+
+        return 0 if meet(arguments) else EXIT_SOMETHING_WRONG
+    if arguments.wait is not None:
+        raise UnusableInput("--wait needs --meet")
     results: dict[str, Json] = {}
     visits, screen = visits_of(arguments), console()
     is_live = sys.stdout.isatty() and not arguments.json

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 from types import TracebackType
@@ -42,13 +42,19 @@ class SidecarGone(Exception):
 class Host:
     """One sidecar process. ``on_event`` is called with each event, in order, on a separate thread."""
 
-    def __init__(self, arguments: Sequence[str] = (), on_event: OnEvent | None = None) -> None:
+    def __init__(
+        self,
+        arguments: Sequence[str] = (),
+        on_event: OnEvent | None = None,
+        environment: Mapping[str, str] | None = None,
+    ) -> None:
         program = [sys.executable, *(() if getattr(sys, "frozen", False) else ("-m", "kukuri_sidecar"))]
         self._process = subprocess.Popen(  # noqa: S603 - starts this same program
             [*program, "--log-level", "error", *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
+            env=environment,
         )
         self._on_event = on_event
         self._answers: dict[int, SimpleQueue[Json | None]] = {}
@@ -69,14 +75,21 @@ class Host:
     def __exit__(
         self, kind: type[BaseException] | None, exc: BaseException | None, trace: TracebackType | None
     ) -> None:
+        """End the sidecar, and wait until it has exited."""
+        self.hang_up()
+        try:
+            self._process.wait(EXIT_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            self._process.wait()
+
+    def hang_up(self) -> None:
         """Close stdin: the sidecar then leaves its topics and exits."""
         assert self._process.stdin is not None  # noqa: S101 - Popen was given PIPE
         try:
             self._process.stdin.close()
-            self._process.wait(EXIT_TIMEOUT_S)
-        except (OSError, subprocess.TimeoutExpired):
+        except OSError:
             self._process.kill()
-            self._process.wait()
 
     def call(self, method: str, /, **params: object) -> Json:
         """Send a request and return its result. Raises RpcError and SidecarGone."""
