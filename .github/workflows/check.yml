@@ -44,6 +44,11 @@ jobs:
         run: make docs
       - if: ${{ !cancelled() }}
         run: make quick
+      - name: Meet on the real internet
+        if: ${{ !cancelled() && matrix.versions.python == '3.11' }} # once per system, as the servers are public
+        continue-on-error: true
+        timeout-minutes: 5
+        run: PYTHONPATH=sidecar .venv/${{ runner.os == 'Windows' && 'Scripts' || 'bin' }}/python -m kukuri_sidecar doctor --meet --report
 
   frozen:
     strategy:

@@ -57,6 +57,10 @@ jobs:
           python build/packages.py dist/packages dist/kukuri-sidecar --archive
           python -m pip install --no-index dist/packages/*.whl
           kukuri-sidecar --selftest
+      - name: Meet on the real internet
+        continue-on-error: true
+        timeout-minutes: 5
+        run: kukuri-sidecar doctor --meet --report
       - uses: actions/upload-artifact@v6
         with: { name: "${{ matrix.name }}", path: dist/packages/ }
 
@@ -72,6 +76,12 @@ jobs:
       - run: |
           npm=$(node -p 'path.resolve(process.execPath, "../node_modules/npm/bin/npm-cli.js")')
           python tests/packages/install_on_windows.py packages "$(node -p process.execPath)" "$npm"
+      - name: Meet on the real internet
+        continue-on-error: true
+        timeout-minutes: 5
+        run: |
+          python -m pip install --no-index packages/*-win_amd64.whl
+          kukuri-sidecar doctor --meet --report
 
   arm-tries:
     needs: linux-and-windows
@@ -83,6 +93,10 @@ jobs:
       - run: |
           tar -xf packages/*-aarch64-unknown-linux-gnu.tar.xz --strip-components=1
           python3 build/smoke.py ./kukuri-sidecar
+      - name: Meet on the real internet
+        continue-on-error: true
+        timeout-minutes: 5
+        run: ./kukuri-sidecar doctor --meet --report
 
   attest:
     if: github.event_name == 'push'

@@ -2,6 +2,7 @@
 
 import socket
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import anyio
 import pytest
@@ -107,6 +108,16 @@ async def test_the_dht_finds_a_name_although_no_dial_can_succeed(tmp_path):
     assert (met.code, met.worked) == (0, ["dht.id", "dht.name", "dial.direct"]), met
 
 
+@pytest.mark.long
+async def test_a_dead_relay_leaves_relay_only_nothing_to_publish(tmp_path):
+    async with world(has_dht=False) as (host, config):
+        config["relay"] = {"mode": "only", "urls": [f"http://{CLOSED}/"]}
+        met = await meet(tmp_path, config, "--json", "--wait", "3", prefix=host.prefix)
+    assert met.having("fail", "advice_id") == dict.fromkeys(
+        ("dns.id", "pkarr.id", "dial.relay"), "relay_dead"
+    )
+
+
 BROKEN = {  # Value: (the change of a section of the configuration, the cause of each row that must fail).
     "DHT": ({"dht": {"bootstrap_nodes": [CLOSED]}}, dict.fromkeys(("dht.id", "dht.name"), "dht_hosts_dead")),
     "DNS": ({"dns": {"servers": [CLOSED]}}, {"dns.id": "dns_dead"}),
@@ -128,7 +139,8 @@ async def test_exactly_the_rows_of_a_broken_server_fail(tmp_path, broken):
         config |= {section: config[section] | values for section, values in changes.items()}
         if broken == "multicast":
             config["net"]["bind_v6"] = "off"
-            host.ip("rule add pref 10 to 224.0.0.0/4 prohibit", "link set eth0 multicast off")
+            with inside(host.name):  # The two hear each other within the machine, so it must break there.
+                Path("/proc/sys/net/ipv4/igmp_max_memberships").write_text("0")
         met = await meet(tmp_path, config, "--json", "--wait", "15", prefix=host.prefix)
     assert (met.code, met.having("fail", "advice_id")) == (1, causes), met
     assert met.worked == [id_ for id_ in TITLES if id_ not in causes]

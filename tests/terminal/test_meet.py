@@ -1,4 +1,4 @@
-"""`doctor --meet` on loopback, also as the Windows program. tests/lab has the broken servers and the leaks."""
+"""`doctor --meet` on loopback, also as the Windows program. tests/lab breaks the servers."""
 
 import json
 import signal

@@ -66,7 +66,7 @@ SYMPTOMS: dict[str, tuple[tuple[str, ...], str]] = {
     ),
     "direct_not_connected": (
         (),
-        "Two programs on this machine cannot exchange UDP packets. Allow this program in its firewall or VPN.",
+        "Two programs on this machine cannot exchange UDP packets. Allow them in its firewall or VPN.",
     ),
     "relay_not_connected": (
         ("relay.each",),

@@ -22,8 +22,9 @@ def by_id(pair: Pair, source: str) -> Row:
     is_stored, publish_ms = pair.until(lambda: pair.sought.seen("discovery.published", sink=sink, ok=True))
     if not is_stored:
         refusals = [event["error"] for event in pair.sought.seen("discovery.published", sink=sink)]
-        if not refusals and not pair.sought.host.call("node.ticket")["ticket"]:
-            return failed(id_, "the node has no address and no relay to publish", "nothing_to_publish")
+        records = pair.sought.host.call("privacy.describe")["published"]
+        if any(one["sink"] == sink and one["effective"] == "none" for one in records):
+            return failed(id_, "the node has no address or relay that it may publish", "nothing_to_publish")
         error = f" ({refusals[-1]})" if refusals else ""
         cause = "pkarr_limited" if "rate_limited" in refusals[-1:] else f"{sink}_not_stored"
         through = " through pkarr" if source == "dns" else ""

@@ -91,7 +91,7 @@ def as_json(rows: Sequence[Row], configured: Sequence[str]) -> Json:
 
 
 def as_report(rows: Sequence[Row], configured: Sequence[str]) -> str:
-    """Return a text for a bug report. Of the configuration it has only the names of the fields that are set."""
+    """Return a text for a bug report. It names the fields that are configured, but not their values."""
     lines = [f"kukuri-sidecar {__version__} on {sys.platform}", _verdict(rows), ""]
     for row in rows:
         time = "" if row.time_ms is None else f"{duration(row.time_ms)}, "

@@ -56,4 +56,4 @@ def failed(id_: str, evidence: str, advice_id: str) -> Row:
 
 def duration(time_ms: int) -> str:
     """Return a time as people read it."""
-    return f"{time_ms} ms" if time_ms < 1000 else f"{round(time_ms / 1000, 1):g} s"  # noqa: PLR2004
+    return f"{time_ms} ms" if time_ms < 1000 else f"{round(time_ms / 1000, 1):g} s"
