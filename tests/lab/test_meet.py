@@ -118,6 +118,13 @@ async def test_a_dead_relay_leaves_relay_only_nothing_to_publish(tmp_path):
     )
 
 
+def forbid_multicast(host):
+    """Break it on the host, as the two would hear each other there even if the network dropped it."""
+    with inside(host.name):
+        Path("/proc/sys/net/ipv4/igmp_max_memberships").write_text("0")
+        Path("/proc/sys/net/ipv6/conf/eth0/disable_ipv6").write_text("1")
+
+
 BROKEN = {  # Value: (the change of a section of the configuration, the cause of each row that must fail).
     "DHT": ({"dht": {"bootstrap_nodes": [CLOSED]}}, dict.fromkeys(("dht.id", "dht.name"), "dht_hosts_dead")),
     "DNS": ({"dns": {"servers": [CLOSED]}}, {"dns.id": "dns_dead"}),
@@ -138,9 +145,7 @@ async def test_exactly_the_rows_of_a_broken_server_fail(tmp_path, broken):
     async with world() as (host, config):
         config |= {section: config[section] | values for section, values in changes.items()}
         if broken == "multicast":
-            config["net"]["bind_v6"] = "off"
-            with inside(host.name):  # The two hear each other within the machine, so it must break there.
-                Path("/proc/sys/net/ipv4/igmp_max_memberships").write_text("0")
+            forbid_multicast(host)
         met = await meet(tmp_path, config, "--json", "--wait", "15", prefix=host.prefix)
     assert (met.code, met.having("fail", "advice_id")) == (1, causes), met
     assert met.worked == [id_ for id_ in TITLES if id_ not in causes]
