@@ -20,7 +20,7 @@ type Arguments<M extends keyof Methods> = M extends MethodWithoutParams
   : [params: Methods[M]["params"], options?: CallOptions];
 
 export interface CallOptions {
-  /** Default 30000, and none for `blob.add` and `blob.get`. */
+  /** Default 30000, and none for `account.fetch`, `blob.add`, `blob.get` and `profile.backup`. */
   timeoutMs?: number;
   /** Rejects with its reason. */
   signal?: AbortSignal;

@@ -19,8 +19,10 @@ type Arguments<M extends keyof Methods> = M extends MethodWithoutParams
   : [params: Methods[M]["params"], options?: CallOptions];
 
 export interface CallOptions {
-  /** Default 30000, and none for `blob.add` and `blob.get`; waiting for a sidecar that is being started counts. */
+  /** Default 30000, and none for `account.fetch`, `blob.add`, `blob.get` and `profile.backup`; waiting for a sidecar that is being started counts. */
   timeoutMs?: number;
+  /** Rejects with its reason, and cancels the call. */
+  signal?: AbortSignal;
 }
 
 export type PluginErrorKind = "closed" | "keychain_error" | "not_allowed" | "sidecar_ended" | "sidecar_missing" | "timeout";
@@ -88,7 +90,7 @@ export declare function call<M extends keyof Methods>(
  * Events that the page does not read wait in the sidecar, and direct messages hold their senders back.
  */
 export declare function subscribe<Type extends string = string>(
-  filter?: Pick<EventsSubscribeParams, "topic_ids"> & { types?: readonly Type[] | null },
+  filter?: Pick<EventsSubscribeParams, "topic_ids" | "cursor_prefix" | "passive"> & { types?: readonly Type[] | null },
   options?: { name?: string; after?: Position },
 ): Promise<AsyncIterableIterator<EventOf<Type> & Position>>;
 

@@ -9,7 +9,17 @@ const BATCH_CHARS = 256 << 10;
 const WAITING = ["account.fetch", "blob.get", "blob.kept", "group.wait", "topic.request", "topic.sync"];
 /** These are never given up, as only their answers tell what has to be freed. */
 const OPENING = ["topic.join", "topic.follow", "topic.handle", "provider.register", "blob.begin"];
+const WHEN_FULL = ": each window takes one, and so does each call of subscribe, so end a feed or close another window";
 let lastNumber = 0;
+
+/**
+ * @typedef {object} Feed
+ * @property {string} [name] a feed of `node.subscribe` has none
+ * @property {AsyncGenerator<any>} events
+ * @property {Promise<IteratorResult<any>>} next
+ * @property {number} run the latest process that the page has been told of; Infinity if it is told of none
+ * @property {() => void} [wake] ends the wait for an event
+ */
 
 export class Session {
   #node;
@@ -17,7 +27,7 @@ export class Session {
   #permissions;
   #prefix = `${++lastNumber}/`; // keeps a page from replacing the cursors of the host and of other pages
   #isClosed = false;
-  /** @type {Map<number, { name: string, events: AsyncGenerator<any>, next: Promise<IteratorResult<any>> }>} */
+  /** @type {Map<number, Feed>} */
   #feeds = new Map();
   /** The call that frees each thing that the page holds in the present process. @type {Map<string, [string, any]>} */
   #held = new Map();
@@ -71,6 +81,7 @@ export class Session {
   #onState = () => {
     this.#held.clear(); // In the next process the same numbers are those of other cursors.
     for (const wake of this.#wantState.splice(0)) wake();
+    for (const feed of this.#feeds.values()) feed.wake?.();
   };
 
   /** @param {unknown} known */
@@ -117,40 +128,61 @@ export class Session {
     return Promise.allSettled(calls);
   }
 
-  /** @param {{ name: string, filter?: { types?: string[], topic_ids?: string[], cursor_prefix?: string } }} args */
+  /** @param {{ name?: string, filter?: Record<string, unknown> }} args */
   async #subscribe({ name, filter }) {
-    for (const [feed, one] of this.#feeds) if (one.name === name) await this.#unsubscribe(feed);
+    const isNamed = name !== undefined;
+    for (const [feed, one] of this.#feeds) if (isNamed && one.name === name) await this.#unsubscribe(feed);
     this.#requireOpen();
-    const cursors = typeof filter?.cursor_prefix === "string" && { cursor_prefix: this.#prefix + filter.cursor_prefix };
-    const events = this.#sidecar.subscribe({ types: filter?.types, topic_ids: filter?.topic_ids, ...cursors }, { highWaterMark: EVENTS_AHEAD });
-    const [feed, next] = [++lastNumber, events.next()];
-    this.#feeds.set(feed, { name, events, next });
+    const { types, topic_ids, passive, cursor_prefix, subscription, ...others } = filter ?? {};
+    // By its number, a page could take over a subscription of the host or of another page.
+    if (!isNamed && (subscription ?? null) !== null) throw failure("invalid_params", "each feed is new: leave out `subscription`");
+    const cursors = typeof cursor_prefix === "string" && { cursor_prefix: this.#prefix + cursor_prefix };
+    const params = { ...(!isNamed && { ...others, cursor_prefix }), types, topic_ids, passive, ...cursors };
+    const events = this.#sidecar.subscribe(params, { highWaterMark: EVENTS_AHEAD });
+    const [number, feed] = [++lastNumber, { name, events, next: events.next(), run: Infinity }];
+    this.#feeds.set(number, feed);
     try {
       // A call waits for earlier subscriptions, so a refusal comes before its answer.
-      await Promise.race([next, this.#sidecar.call("ping").catch(() => {})]);
+      const answered = this.#sidecar.call("ping");
+      await Promise.race([feed.next, isNamed ? answered.catch(() => {}) : answered]);
     } catch (error) {
-      this.#feeds.delete(feed);
-      if (Object(error).kind === "limit_reached") Object(error).message += ": each window takes one, so close another window";
+      await this.#unsubscribe(number);
+      if (Object(error).details?.limit === "subscriptions") Object(error).message += WHEN_FULL;
       throw error;
     }
-    return feed;
+    if (!isNamed) feed.run = this.#sidecar.run();
+    return number;
   }
 
   /** Pages pull their events, so that a slow one costs the host a bounded queue. @param {number} number */
   async #next(number) {
     const feed = this.#feeds.get(number);
     if (!feed) return [];
-    const batch = [];
     /** @type {IteratorResult<any> | void} */
-    let step = await feed.next;
+    let step;
+    while (!(step = await this.#stepOrState(feed))) {
+      const { phase, run } = this.#sidecar.state;
+      if (phase === "running" && run > feed.run) return [restarted(feed, run)];
+    }
+    const batch = [];
     const drained = nextTurn();
     for (let chars = 0; step && !step.done && chars < BATCH_CHARS; step = await Promise.race([feed.next, drained])) {
-      batch.push({ run: this.#sidecar.run(step.value), event: step.value });
+      const run = this.#sidecar.run(step.value);
+      if (run > feed.run) batch.push(restarted(feed, run));
+      batch.push({ run, event: step.value });
       chars += JSON.stringify(step.value).length;
       feed.next = feed.events.next();
     }
     if (batch.length === 0) this.#requireOpen();
     return batch;
+  }
+
+  /** Resolves to nothing if the process may have changed, but events that wait come first. @param {Feed} feed */
+  #stepOrState(feed) {
+    const { phase, run } = this.#sidecar.state;
+    /** @type {Promise<void>} */
+    const changed = phase === "running" && run > feed.run ? nextTurn() : new Promise((wake) => (feed.wake = wake));
+    return Promise.race([feed.next, changed]);
   }
 
   /** @param {number} number */
@@ -159,4 +191,10 @@ export class Session {
     this.#feeds.delete(number);
     await feed?.events.return(undefined);
   }
+}
+
+/** @param {Feed} feed @param {number} run */
+function restarted(feed, run) {
+  feed.run = run;
+  return { run, event: { type: "restarted", ts_ms: Date.now() } };
 }

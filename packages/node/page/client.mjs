@@ -2,6 +2,7 @@
 import { tidyName } from "../names.mjs";
 import { eventFilter, Rooms } from "../rooms.mjs";
 import { checkOptions } from "../warnings.mjs";
+import { pageFeeds } from "./feeds.mjs";
 
 /** The call failed. Switch on `kind`; `message` is for humans. */
 export class KukuriError extends Error {
@@ -119,6 +120,8 @@ export function pageClient(link) {
     const since = Date.now();
     const feed = await ask("subscribe", { name: "kukuri-rooms", filter });
     const mine = opened;
+    const closedError = () => new KukuriError("rooms", { kind: "closed", message: "this node was closed: call Kukuri.open or connect again" });
+    const feeds = pageFeeds(ask, closedError);
     const rooms = new Rooms(
       {
         call,
@@ -128,14 +131,15 @@ export function pageClient(link) {
         hasProfile: false, // Only the host knows.
         runOf: (/** @type {{ run: number }} */ event) => event.run,
         events: withoutReplay(read(feed), since),
-        closedError: () => new KukuriError("rooms", { kind: "closed", message: "this node was closed: call Kukuri.open or connect again" }),
+        subscribe: (/** @type {unknown} */ given) => feeds.subscribe(given),
+        closedError,
         errorOf: (/** @type {string} */ method, /** @type {unknown} */ error) => new KukuriError(method, error),
         run: () => ownId().then(async () => (await ask("state", { known: null })).run),
         absolute: (/** @type {string} */ path) => path,
         isDeath: (/** @type {KukuriError} */ error) => error.kind === "sidecar_ended" || error.kind === "timeout",
         close: async () => {
           if (opened === mine) opened = null;
-          await ask("unsubscribe", { feed }).catch(unlessClosed);
+          await Promise.all([feeds.close(), ask("unsubscribe", { feed }).catch(unlessClosed)]);
         },
       },
       info.endpoint_id,

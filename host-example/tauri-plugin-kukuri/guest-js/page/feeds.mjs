@@ -1,0 +1,1 @@
+../../../../packages/node/page/feeds.mjs
