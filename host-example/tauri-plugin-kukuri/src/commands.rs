@@ -9,6 +9,7 @@ use crate::cancel::Cancelled;
 use crate::error::{Error, Result};
 use crate::feed::{Event, Position};
 use crate::keep::{Kukuri, Reader, State, timeout_of};
+use crate::loads::Loads;
 use crate::restore::Places;
 use crate::scope::Scope;
 
@@ -150,14 +151,18 @@ fn needed_methods<'a>(method: &'a str, params: &Value) -> Vec<&'a str> {
 }
 
 /// Begin a feed, or take over the one that an earlier load of the page had by this name; returns its id.
+/// Without a name it is a feed of `node.subscribe`, which ends with this load.
 #[command]
 pub(crate) async fn subscribe<R: Runtime>(
     kukuri: Managed<'_, Kukuri>,
     webview: Webview<R>,
-    name: String,
+    name: Option<String>,
     filter: Value,
     after: Option<Position>,
 ) -> Result<u64> {
+    let Some(name) = name else {
+        return webview.state::<Loads>().subscribe(&kukuri, webview.label(), filter).await;
+    };
     Ok(kukuri.subscribe(Reader { page: webview.label().into(), name }, filter, after).await.id)
 }
 

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::sync::Notify;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Events that wait at most. Further ones wait in the sidecar, which gets no credit for them.
 const QUEUED: usize = 4096;
@@ -92,12 +93,31 @@ struct Queue {
     batch: Vec<Event>,
     /// What an earlier reader left unread. It waits for `begin`, which knows whether it will be replayed.
     inherited: Vec<Event>,
+    tells_restarts: bool,
+    /// The next process is announced with `restarted`.
+    owes_restarted: bool,
 }
 
 impl Feed {
     pub(crate) fn new() -> Arc<Self> {
         let id = LAST_ID.fetch_add(1, Ordering::Relaxed) + 1;
         Arc::new(Self { id, queue: Mutex::default(), news: Notify::new() })
+    }
+
+    pub(crate) fn with_restarts() -> Arc<Self> {
+        let feed = Self::new();
+        feed.queue.lock().unwrap().tells_restarts = true;
+        feed
+    }
+
+    pub(crate) fn process_died(&self) {
+        let mut queue = self.queue.lock().unwrap();
+        queue.owes_restarted = queue.tells_restarts;
+    }
+
+    pub(crate) fn process_runs(&self, run: u64) {
+        self.queue.lock().unwrap().announce(run);
+        self.news.notify_one();
     }
 
     /// The next events, at least one; none when the feed has ended. One reader at a time.
@@ -122,6 +142,7 @@ impl Feed {
         if queue.end.is_some() {
             return;
         }
+        queue.announce(run);
         queue.bytes += event.get().len();
         queue.events.push_back(Event { run, event: event.to_owned() });
         while queue.grant.is_none() && (queue.events.len() > QUEUED || queue.bytes > QUEUED_BYTES) {
@@ -167,6 +188,10 @@ impl Feed {
         self.queue.lock().unwrap().end.is_some()
     }
 
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        self.queue.lock().unwrap().end.clone()?.err()
+    }
+
     pub(crate) fn end(&self, end: Result<()>) {
         self.queue.lock().unwrap().end.get_or_insert(end);
         self.news.notify_one();
@@ -174,6 +199,18 @@ impl Feed {
 }
 
 impl Queue {
+    fn announce(&mut self, run: u64) {
+        if !take(&mut self.owes_restarted) {
+            return;
+        }
+        let ts_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        // The numbers give it the header of every event, and the page's client leaves them out.
+        let event = serde_json::json!({ "subscription": 0, "seq": 0, "ts_ms": ts_ms, "type": "restarted" });
+        let event = to_raw_value(&event).expect("plain numbers");
+        self.bytes += event.get().len();
+        self.events.push_back(Event { run, event });
+    }
+
     fn take(&mut self) -> Vec<Event> {
         let mut taken = Vec::new();
         if let Some((run, lagged)) = self.lost.take() {

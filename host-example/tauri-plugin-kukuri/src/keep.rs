@@ -2,7 +2,7 @@
 //! Calls wait for the next process, subscriptions go on with its events.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::{Error, Result};
 use crate::feed::{Feed, Position};
 use crate::process::Process;
+use crate::settings::{Change, Settings};
 use crate::storage_key::StorageKey;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -26,17 +27,6 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) fn timeout_of(method: &str) -> Duration {
     let is_long = matches!(method, "account.fetch" | "blob.add" | "blob.get" | "profile.backup");
     if is_long { Duration::MAX } else { CALL_TIMEOUT }
-}
-
-/// Where a call moves the offline switch to, if it does.
-fn offline_switch(method: &str, params: &impl Serialize) -> Option<Value> {
-    let place = match method {
-        "node.set_offline" => "/offline",
-        "config.set" => "/patch/offline",
-        _ => return None,
-    };
-    let params = serde_json::to_value(params).ok().filter(|params| params["dry_run"] != true)?;
-    params.pointer(place).filter(|wanted| wanted.is_boolean() || wanted.is_null()).cloned()
 }
 
 /// What the process is at.
@@ -66,7 +56,8 @@ pub enum State {
 pub struct Kukuri(Arc<Keeper>);
 
 struct Keeper {
-    initialize: Mutex<Value>,
+    initialize: Value,
+    settings: Settings,
     state: watch::Sender<State>,
     process: watch::Sender<Option<Arc<Process>>>, // the one that takes calls
     /// The process that feeds follow, also while it initializes. Held while subscriptions change, so that a
@@ -97,10 +88,11 @@ struct SubscribeResult {
 }
 
 impl Kukuri {
-    /// `initialize` are its params. Nothing runs before `run`.
-    pub(crate) fn new(initialize: Value) -> Self {
+    /// `initialize` are its params other than `config`. Nothing runs before `run`.
+    pub(crate) fn new(initialize: Value, config: Value) -> Self {
         Self(Arc::new(Keeper {
-            initialize: Mutex::new(initialize),
+            initialize,
+            settings: Settings::new(config),
             state: watch::Sender::new(State::Starting),
             process: watch::Sender::new(None),
             followed: tokio::sync::Mutex::default(),
@@ -122,16 +114,15 @@ impl Kukuri {
         method: &str,
         params: impl Serialize,
     ) -> Result<Box<RawValue>> {
-        // The switch is noted first, so that a process that starts meanwhile sends nothing either.
-        let before = offline_switch(method, &params).map(|wanted| self.start_offline(wanted));
         let call = async {
-            let answer = self.process().await?.call(method, params, None).await;
-            if let Some(before) = before
-                && answer.as_ref().is_err_and(|error| error.kind != "sidecar_ended")
-            {
-                self.start_offline(before);
+            let Some(change) = Change::of(method, &params) else {
+                return self.process().await?.call(method, params, None).await;
+            };
+            tokio::select! {
+                biased;
+                Ok(answer) = self.0.settings.ask(change) => answer,
+                reason = self.given_up() => Err(reason),
             }
-            answer
         };
         timeout(limit, call).await.unwrap_or_else(|_| {
             Err(Error::new("timeout", format!("{method}: no answer within {} ms", limit.as_millis())))
@@ -159,15 +150,6 @@ impl Kukuri {
         Ok(answers)
     }
 
-    /// Set `offline` for later processes, or leave it out if null. Returns what it was.
-    fn start_offline(&self, wanted: Value) -> Value {
-        let mut initialize = self.0.initialize.lock().unwrap();
-        let Some(config) = initialize["config"].as_object_mut() else { return Value::Null };
-        let before =
-            if wanted.is_null() { config.remove("offline") } else { config.insert("offline".into(), wanted) };
-        before.unwrap_or_default()
-    }
-
     /// Hear events; `filter` are the params of `events.subscribe`.
     ///
     /// A reader that comes again with the same filter, a page that was loaded anew for instance, takes its feed over:
@@ -175,8 +157,24 @@ impl Kukuri {
     ///
     /// Events that the reader does not take wait in the sidecar, and direct messages hold their senders back.
     pub async fn subscribe(&self, reader: Reader, filter: Value, after: Option<Position>) -> Arc<Feed> {
+        self.begin_feed(Feed::new(), reader, filter, after).await
+    }
+
+    /// As `subscribe`, but it waits for a process, and the feed tells of each later one with `restarted`.
+    pub(crate) async fn subscribe_anew(&self, reader: Reader, filter: Value) -> Result<Arc<Feed>> {
+        let late = |_| Error::new("timeout", format!("no sidecar within {} ms", CALL_TIMEOUT.as_millis()));
+        timeout(CALL_TIMEOUT, self.process()).await.map_err(late)??;
+        Ok(self.begin_feed(Feed::with_restarts(), reader, filter, None).await)
+    }
+
+    async fn begin_feed(
+        &self,
+        feed: Arc<Feed>,
+        reader: Reader,
+        filter: Value,
+        after: Option<Position>,
+    ) -> Arc<Feed> {
         let followed = self.0.followed.lock().await;
-        let feed = Feed::new();
         let new = Subscribed { filter, feed: feed.clone(), at: Arc::default() };
         let before = self.0.feeds.lock().unwrap().insert(reader.clone(), new.clone());
         if let Some(before) = &before {
@@ -257,8 +255,9 @@ impl Kukuri {
             let reason = match self.launch(find(), &key).await {
                 Ok(process) => {
                     ever = true;
-                    let reason = process.ended().await;
+                    let reason = self.0.settings.serve(&process).await;
                     self.0.process.send_replace(None);
+                    self.each_feed(Feed::process_died);
                     reason
                 }
                 Err(reason) => reason,
@@ -288,21 +287,39 @@ impl Kukuri {
 
     async fn launch(&self, program: Result<PathBuf>, key: &StorageKey) -> Result<Arc<Process>> {
         let (program, key) = (program?, key.get().await?);
-        let process = Process::spawn(&program)?;
-        self.follow_all(&process).await; // before `initialize`, so that no event is missed
-        let mut initialize = self.0.initialize.lock().unwrap().clone();
-        if let Some(key) = key {
-            initialize["storage_key_hex"] = key;
-        }
-        if let Err(error) = process.call("initialize", initialize, None).await {
-            process.close().await;
-            return Err(error);
-        }
+        let process = loop {
+            match self.initialized(&program, key.as_ref()).await {
+                Ok(process) => break process,
+                Err(error) if self.0.settings.blame(&error) => {}
+                Err(error) => return Err(error),
+            }
+        };
+        self.0.settings.send_all(&process).await; // Calls that wait must not overtake these.
+        self.each_feed(|feed| feed.process_runs(process.run));
         self.0.process.send_replace(Some(process.clone()));
         if !self.tell(State::Running { pid: process.pid, run: process.run }) {
             process.close().await;
         }
         Ok(process)
+    }
+
+    async fn initialized(&self, program: &Path, key: Option<&Value>) -> Result<Arc<Process>> {
+        let process = Process::spawn(program)?;
+        self.follow_all(&process).await; // before `initialize`, so that no event is missed
+        let mut initialize = self.0.initialize.clone();
+        initialize["config"] = self.0.settings.for_start();
+        if let Some(key) = key {
+            initialize["storage_key_hex"] = key.clone();
+        }
+        if let Err(error) = process.call("initialize", initialize, None).await {
+            process.close().await;
+            return Err(error);
+        }
+        Ok(process)
+    }
+
+    fn each_feed(&self, tell: impl Fn(&Feed)) {
+        self.0.feeds.lock().unwrap().values().for_each(|one| tell(&one.feed));
     }
 
     /// Every feed hears `process`, and so will those that come later.
@@ -328,17 +345,20 @@ impl Kukuri {
 
     /// The process that takes calls, as soon as there is one.
     async fn process(&self) -> Result<Arc<Process>> {
-        let (mut process, mut state) = (self.0.process.subscribe(), self.0.state.subscribe());
-        loop {
-            if let Some(process) = process.borrow_and_update().clone() {
-                return Ok(process);
-            }
-            match &*state.borrow_and_update() {
-                State::Failed { reason } => return Err(reason.clone()),
-                State::Ended => return Err(Error::new("sidecar_ended", "the app is ending")),
-                _ => {}
-            }
-            tokio::select! { _ = process.changed() => {}, _ = state.changed() => {} }
+        let mut process = self.0.process.subscribe();
+        tokio::select! {
+            biased;
+            Ok(process) = process.wait_for(Option::is_some) => Ok(process.clone().expect("waited for")),
+            reason = self.given_up() => Err(reason),
+        }
+    }
+
+    /// Why no process will come, as soon as that is so.
+    async fn given_up(&self) -> Error {
+        let mut state = self.state();
+        match state.wait_for(|state| matches!(state, State::Failed { .. } | State::Ended)).await.as_deref() {
+            Ok(State::Failed { reason }) => reason.clone(),
+            _ => Error::new("sidecar_ended", "the app is ending"),
         }
     }
 }

@@ -13,10 +13,12 @@ mod error;
 mod feed;
 mod find;
 mod keep;
+mod loads;
 mod paths;
 mod process;
 mod restore;
 mod scope;
+mod settings;
 mod storage_key;
 
 use std::path::PathBuf;
@@ -24,6 +26,7 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tauri::plugin::{Builder, TauriPlugin};
+use tauri::webview::PageLoadEvent;
 use tauri::{AppHandle, Manager, RunEvent, Runtime, WindowEvent};
 
 pub use error::{Error, Result};
@@ -91,14 +94,15 @@ fn build<R: Runtime>(
             app.manage(paths::Grants { paths: Default::default(), profile: data_dir.clone() });
             let profile = (!ephemeral).then_some(data_dir);
             app.manage(cancel::Cancelled::default());
+            app.manage(loads::Loads::default());
             let package = app.package_info();
-            let kukuri = Kukuri::new(json!({
+            let initialize = json!({
                 "api_version": 1,
                 "client": { "name": package.name, "version": package.version.to_string() },
                 "data_dir": profile,
                 "ephemeral": ephemeral,
-                "config": config.unwrap_or_else(|| json!({})),
-            }));
+            });
+            let kukuri = Kukuri::new(initialize, config.unwrap_or_else(|| json!({})));
             app.manage(kukuri.clone());
             let resources = app.path().resource_dir().ok();
             let key = if ephemeral { StorageKey::default() } else { key_of(app.clone()) };
@@ -114,10 +118,16 @@ fn build<R: Runtime>(
             }));
             Ok(())
         })
+        .on_page_load(|webview, load| {
+            if load.event() == PageLoadEvent::Started {
+                end_load(webview, webview.label());
+            }
+        })
         .on_event(|app, event| match event {
             // A killed app ends it too: the sidecar sees that its stdin is closed.
             RunEvent::Exit => tauri::async_runtime::block_on(app.kukuri().close()),
             RunEvent::WindowEvent { label, event: WindowEvent::Destroyed, .. } => {
+                end_load(app, label);
                 let (kukuri, page) = (app.kukuri().clone(), label.clone());
                 tauri::async_runtime::spawn(async move {
                     kukuri.unsubscribe(|reader, _| reader.page == page).await
@@ -126,6 +136,10 @@ fn build<R: Runtime>(
             _ => {}
         })
         .build()
+}
+
+fn end_load<R: Runtime>(app: &impl Manager<R>, page: &str) {
+    tauri::async_runtime::spawn(app.state::<loads::Loads>().end(&app.state::<Kukuri>(), page));
 }
 
 /// `app.kukuri()`, for apps, handles and windows.

@@ -4,6 +4,8 @@
 mod calls;
 #[path = "sidecar/deny.rs"]
 mod deny;
+#[path = "sidecar/feeds.rs"]
+mod feeds;
 #[path = "sidecar/page.rs"]
 mod page;
 #[path = "sidecar/permissions.rs"]
@@ -12,6 +14,9 @@ mod permissions;
 mod restore;
 #[path = "sidecar/sealed.rs"]
 mod sealed;
+#[cfg(unix)]
+#[path = "sidecar/settings.rs"]
+mod settings;
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -34,7 +34,9 @@ impl Page {
         let command = ResolvedCommand { windows, scope_id: Some(1), ..Default::default() };
         let allowed = |name| (format!("plugin:kukuri|{name}"), vec![command.clone()]);
         let resolved = Resolved {
-            allowed_commands: ["call", "cancel", "restore"].map(allowed).into(),
+            allowed_commands: ["call", "cancel", "next", "restore", "subscribe", "unsubscribe"]
+                .map(allowed)
+                .into(),
             command_scope: [(1, scope(rules.allow, rules.deny))].into(),
             global_scope: [("kukuri".into(), scope(vec![], rules.global_deny))].into(),
             ..Default::default()
@@ -52,6 +54,11 @@ impl Page {
 
     /// Returns "ok", or the kind of the error.
     pub fn invoke(&self, command: &str, arguments: Value) -> String {
+        self.ask(command, arguments).map_or_else(|kind| kind, |_| "ok".into())
+    }
+
+    /// Returns the result, or the kind of the error.
+    pub fn ask(&self, command: &str, arguments: Value) -> Result<Value, String> {
         let request = InvokeRequest {
             cmd: format!("plugin:kukuri|{command}"),
             callback: CallbackFn(0),
@@ -62,8 +69,8 @@ impl Page {
             invoke_key: INVOKE_KEY.into(),
         };
         match get_ipc_response(&self.window, request) {
-            Ok(_) => "ok".into(),
-            Err(error) => error["kind"].as_str().unwrap_or_else(|| panic!("{error}")).into(),
+            Ok(body) => Ok(body.deserialize().unwrap_or_default()),
+            Err(error) => Err(error["kind"].as_str().unwrap_or_else(|| panic!("{error}")).into()),
         }
     }
 }

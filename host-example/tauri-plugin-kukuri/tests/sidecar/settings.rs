@@ -1,0 +1,214 @@
+//! Settings outlast the process.
+
+use std::io::{BufRead, BufReader};
+use std::net::UdpSocket;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+use tauri::async_runtime::block_on;
+use tauri::test::MockRuntime;
+use tauri_plugin_kukuri::{KukuriExt, Result, State};
+
+use super::{PATIENCE, ephemeral, kill, pid, reaches};
+
+type App = tauri::App<MockRuntime>;
+
+async fn call(app: &App, method: &str, params: Value) -> Result<Value> {
+    app.kukuri().call(method, params).await
+}
+
+async fn set(app: &App, patch: Value) -> Result<Value> {
+    call(app, "config.set", json!({ "patch": patch })).await
+}
+
+async fn config(app: &App) -> Value {
+    call(app, "config.get", json!({})).await.unwrap()
+}
+
+async fn crash(app: &App, pid: u32) {
+    kill(pid);
+    reaches(app, |state| matches!(state, State::Waiting { .. })).await;
+}
+
+async fn restart(app: &App) {
+    crash(app, pid(app).await).await;
+    app.kukuri().start();
+    pid(app).await;
+}
+
+/// Begins a call, and gives it up before its answer.
+async fn give_up(call: impl Future<Output = Result<Value>>) {
+    tokio::select! { biased; _ = call => panic!("it was answered"), () = async {} => {} }
+}
+
+#[test]
+fn random_patches_survive_a_kill() {
+    let patches = [
+        json!({ "max_peers": 7 }),
+        json!({ "max_peers": null }),
+        json!({ "max_peers": 0, "persist_peers": false }),
+        json!({ "connect": { "backoff_min_ms": 5000 } }),
+        json!({ "connect": { "backoff_max_ms": 1000, "timeout_ms": 200 } }),
+        json!({ "connect": null }),
+        json!({ "connect": 5 }),
+        json!({ "relay": { "mode": "only", "token": "a" } }),
+        json!({ "relay": { "mode": null }, "offline": null }),
+        json!({ "relay": { "nonsense": null, "mode": "prefer" } }),
+        json!({ "rendezvous": { "schemes": ["tracker", "provider"] } }),
+        json!({ "rendezvous": { "schemes": [] }, "log": {} }),
+        json!({ "net": { "bind_v6": "off", "port_hours": 3 } }),
+    ];
+    let app = ephemeral();
+    let mut seed = 112_358_u64;
+    let mut random = |below: usize| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 33) as usize % below
+    };
+    let mut any = || match random(6) {
+        0 => call(&app, "node.set_offline", json!({ "offline": random(2) == 0 })),
+        kind => {
+            call(&app, "config.set", json!({ "patch": patches[random(patches.len())], "dry_run": kind == 1 }))
+        }
+    };
+    block_on(async {
+        let (first, mut refusals) = (config(&app).await, 0);
+        for round in 0..6 {
+            if round % 2 == 1 {
+                crash(&app, pid(&app).await).await; // The first calls find no process.
+            }
+            for _ in 0..3 {
+                let start = async { app.kukuri().start() };
+                let (a, b, c, d, ()) = tokio::join!(biased; any(), any(), any(), any(), start);
+                for error in [a, b, c, d].into_iter().filter_map(Result::err) {
+                    assert_eq!(error.kind, "invalid_config");
+                    refusals += 1;
+                }
+            }
+            let before = config(&app).await;
+            assert_ne!(before, first);
+            restart(&app).await;
+            assert_eq!(config(&app).await, before, "round {round}");
+        }
+        assert!(refusals > 0);
+        app.kukuri().close().await;
+    });
+}
+
+#[test]
+fn wrong_patches_without_an_answer_cost_no_start_and_no_other_patch() {
+    let app = ephemeral();
+    block_on(async {
+        set(&app, json!({ "relay": { "mode": "only" } })).await.unwrap();
+        let stopped = pid(&app).await;
+        // SAFETY: this only signals the sidecar of this test, which then answers nothing.
+        assert_eq!(unsafe { libc::kill(stopped as i32, libc::SIGSTOP) }, 0);
+        let (cut_off, good, section, pair, unknown, last, ()) = tokio::join!(
+            biased;
+            set(&app, json!({ "max_peers": 0, "persist_peers": false })),
+            set(&app, json!({ "connect": { "backoff_min_ms": 5000 } })),
+            set(&app, json!({ "relay": "prefer" })),
+            set(&app, json!({ "connect": { "backoff_max_ms": 1000 } })),
+            set(&app, json!({ "nonsense": null, "net": { "bind_v6": "[::1]:0" }, "limits": { "topics": 3 } })),
+            set(&app, json!({ "relay": { "token": "a" } })),
+            crash(&app, stopped),
+        );
+        assert_eq!([cut_off, section, pair, unknown].map(|one| one.unwrap_err().kind), ["invalid_config"; 4]);
+        assert!(good.is_ok() && last.is_ok());
+        for _ in 0..2 {
+            let config = config(&app).await["config"].take();
+            let fields = [
+                "/persist_peers",
+                "/connect/backoff_min_ms",
+                "/relay/mode",
+                "/relay/token",
+                "/limits/topics",
+            ];
+            assert_eq!(
+                json!(fields.map(|field| config.pointer(field))),
+                json!([true, 5000, "only", "a", 64])
+            );
+            assert_ne!(config["net"]["bind_v6"], "[::1]:0");
+            restart(&app).await;
+        }
+        app.kukuri().close().await;
+    });
+}
+
+#[test]
+fn a_patch_without_a_process_is_part_of_the_start_unless_it_is_given_up() {
+    let app = ephemeral();
+    block_on(async {
+        crash(&app, pid(&app).await).await;
+        give_up(set(&app, json!({ "max_peers": 7 }))).await;
+        let answer = set(&app, json!({ "persist_peers": false })).await.unwrap();
+        assert_eq!(answer["changed"], json!([]), "the process has started with it");
+        assert_eq!(config(&app).await["config"]["max_peers"], 50);
+
+        crash(&app, pid(&app).await).await;
+        reaches(&app, |state| !matches!(state, State::Waiting { .. })).await;
+        set(&app, json!({ "max_peers": 9 })).await.unwrap();
+        restart(&app).await;
+        let config = config(&app).await["config"].take();
+        assert_eq!([&config["max_peers"], &config["persist_peers"]], [&json!(9), &json!(false)]);
+        app.kukuri().close().await;
+    });
+}
+
+fn listener() -> (UdpSocket, String) {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    (socket, address)
+}
+
+/// Empties the socket, and returns whether a packet was in it.
+fn drain(socket: &UdpSocket) -> bool {
+    socket.set_nonblocking(true).unwrap();
+    let count = std::iter::from_fn(|| socket.recv(&mut [0; 2048]).ok()).count();
+    socket.set_nonblocking(false).unwrap();
+    count > 0
+}
+
+/// Returns whether the DHT's node and the peer get a packet from a restarted sidecar that has had `patch`.
+async fn reached_after(patch: Value, relay: &Value) -> [bool; 2] {
+    let (app, other) = (ephemeral(), ephemeral());
+    let ((dht, dht_address), (peer, peer_address)) = (listener(), listener());
+    let id = call(&other, "node.info", json!({})).await.unwrap()["endpoint_id"].take();
+    other.kukuri().close().await;
+    let peers = [format!("{}@{peer_address}", id.as_str().unwrap())];
+    let open = json!({
+        "enable_dht": true, "dht": { "bootstrap_nodes": [dht_address] }, "bootstrap_peers": peers,
+        "relay": { "urls": [relay] }, "connect": { "timeout_ms": 1000 },
+    });
+    set(&app, open).await.unwrap();
+    for socket in [&dht, &peer] {
+        socket.recv(&mut [0; 2048]).expect("it is reached before the patch");
+    }
+    set(&app, patch).await.unwrap();
+    crash(&app, pid(&app).await).await;
+    let _ = [&dht, &peer].map(drain);
+    app.kukuri().start();
+    // Nobody answers, so the sidecar has tried all that it may when this call fails.
+    call(&app, "peer.connect", json!({ "peer": peers[0] })).await.unwrap_err();
+    app.kukuri().close().await;
+    [&dht, &peer].map(drain)
+}
+
+#[test]
+fn no_packet_leaves_under_earlier_settings() {
+    let mut relay = Command::new(std::env::var_os("KUKURI_SIDECAR_BIN").expect("it names the sidecar"))
+        .args(["serve", "relay"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let line = BufReader::new(relay.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
+    let served: Value = serde_json::from_str(&line).unwrap();
+    let url = json!(format!("http://{}", served["addresses"][0].as_str().unwrap()));
+    block_on(async {
+        assert_eq!(reached_after(json!({}), &url).await, [true, true]);
+        assert_eq!(reached_after(json!({ "enable_dht": false }), &url).await, [false, true]);
+        assert_eq!(reached_after(json!({ "relay": { "mode": "only" } }), &url).await, [false, false]);
+    });
+    relay.wait().unwrap(); // It closes stdin, which ends the relay.
+}
