@@ -622,7 +622,7 @@ export interface ConfigSetResult {
   changed: Array<string>;
   /** true: the change was written to the profile. Always false with `dry_run` and for an `ephemeral` node, which has no profile. */
   persisted: boolean;
-  /** Why `persist` may not have its effect at the next start, in English: the node has no profile, or `initialize` was given another value, which overrides a saved one. */
+  /** Warnings in English: `null` has removed a value that `initialize` was given, or `persist` may have no effect at the next start, because the node has no profile or `initialize` was given another value. */
   warnings: Array<string>;
 }
 

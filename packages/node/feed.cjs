@@ -29,6 +29,15 @@ class Feed {
     return this.#lastSeqs.has(number);
   }
 
+  /** Refuses a wrong continuation before it ends the working iterator, which the sidecar's refusal would come too late for. */
+  checkPosition({ subscription, after_seq, types, topic_ids, cursor_prefix }) {
+    const last = this.#lastSeqs.get(subscription);
+    if (last === undefined) return;
+    if (types ?? topic_ids ?? cursor_prefix) throw new TypeError("the filter of a subscription cannot change: leave it out, or subscribe anew");
+    const seq = after_seq ?? 0;
+    if (!Number.isInteger(seq) || seq < 0 || seq > last) throw new RangeError(`after_seq: the last event has seq ${last}`);
+  }
+
   /** What the latest process has said about the filter. */
   get warnings() {
     return this.#source?.events.warnings ?? [];

@@ -135,7 +135,9 @@ async def test_a_provider_is_registered_before_the_node_has_a_socket() -> None:
         await host.call("provider.register", name="gone", kinds=["admission"])
         assert await host.call("provider.unregister", name="gone") == {"was_registered": True}
         await host.initialize()
-        sending = await stranger.send("peer.send", endpoint_id=host.address, message_id="a", payload_b64="aGk=")
+        sending = await stranger.send(
+            "peer.send", endpoint_id=host.address, message_id="a", payload_b64="aGk="
+        )
         question = await asked(host, "door", "admission")
         await host.call("provider.respond", request_id=question["request_id"], error="not a member")
         await refusal(stranger, "refused", sending)

@@ -237,3 +237,14 @@ def test_the_warnings_of_the_start_are_logged_once(client, tmp_path, caplog):
         host.kill()
         host.call("ping")
     assert sum("`data_dir` is ignored" in line for line in caplog.messages) == 1
+
+
+def test_a_refused_continuation_leaves_the_feed_working(host):
+    events = host.do(host.node.subscribe, types=["topic.state"])
+    host.call("topic.join", topic="first")
+    last = host.do(events.get, DEADLINE_S)
+    with pytest.raises(RpcError, match="the last event has seq"):
+        host.do(host.node.subscribe, subscription=last["subscription"], after_seq=last["seq"] + 1000)
+    second = host.call("topic.join", topic="second")["topic_id"]
+    while host.do(events.get, DEADLINE_S)["topic_id"] != second:
+        pass

@@ -204,10 +204,12 @@ def test_persist_warns_of_exactly_the_fields_that_the_next_start_overrides(tmp_p
     }
     with Host(env=env) as host:
         host.result("initialize", **start)
-        assert host.result("config.set", patch=patch)["warnings"] == []
+        (removal,) = host.result("config.set", patch=patch)["warnings"]
+        assert removal.startswith("log.level: null also removes the value that `initialize` was given")
         dry = host.result("config.set", patch=patch, persist=True, dry_run=True)["warnings"]
         assert host.result("config.set", patch=patch, persist=True)["warnings"] == dry
-        assert [text.partition(":")[0] for text in dry] == ["max_peers", "log.level"]
+        assert dry[0] == removal
+        assert [text.partition(":")[0] for text in dry[1:]] == ["max_peers", "log.level"]
         before = host.result("config.get")["config"]
         host.result("shutdown")
     with Host(env=env) as host:

@@ -162,6 +162,9 @@ test("each feed goes on after a kill, and says so once before the new events", a
   assert.ok(last.subscription < 1e9);
   assert.deepEqual([await upToNew(topics), await upToNew(released)], [1, 0]);
 
+  await assert.rejects(node.subscribe({ subscription: last.subscription, after_seq: last.seq + 1000 }), RangeError);
+  await assert.rejects(node.subscribe({ subscription: last.subscription, types: [] }), TypeError);
+  await assert.rejects(node.subscribe({ subscription: undefined, after_seq: undefined }), TypeError);
   const resumed = await node.subscribe({ subscription: last.subscription, after_seq: last.seq });
   assert.equal(await upToNew(resumed), 1);
   const end = quiet.next();

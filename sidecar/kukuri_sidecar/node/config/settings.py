@@ -100,6 +100,19 @@ class Settings:
         changed = [f for f in changes if value_of(effective.config, f) != value_of(self.effective.config, f)]
         return ConfigChange(effective, tuple(changed), host, user, changes)
 
+    def removal_warnings(self, change: ConfigChange) -> tuple[str, ...]:
+        """Name the fields for which null does not bring back the value of the start, as hosts may expect."""
+        given, config = flattened(self._host_at_start), change.effective.config
+        return tuple(
+            f"{field}: null also removes the value that `initialize` was given, so the default applies: "
+            "to go back to that value, set it"
+            for field, value in change.patch.items()
+            if value is None
+            and field in given
+            and field not in change.effective.origins
+            and not _is_same(given[field], value, value_of(config, field))
+        )
+
     def saving_warnings(self, change: ConfigChange) -> tuple[str, ...]:
         """Say why saving ``change`` may not have its effect at the next start."""
         if self._profile is None:

@@ -228,7 +228,8 @@ class Discovery:
         absent = [name for name in sources or () if name not in {one.name for one in chosen}]
         errors = race.errors | dict.fromkeys(absent, Offline.kind)
         if not latest:
-            raise NoAddresses("no address was found for this endpoint", source_errors=errors)
+            why = f"; switched off or without a provider: {', '.join(absent)}" if absent else ""
+            raise NoAddresses(f"no address was found for this endpoint{why}", source_errors=errors)
         resolved = Resolved(latency_s=race.latency_s, source_errors=errors)
         for source, discovered in latest.items():
             for address in discovered.addresses:

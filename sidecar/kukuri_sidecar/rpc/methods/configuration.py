@@ -80,8 +80,9 @@ class ConfigSetResult(Result):
     warnings: Annotated[
         list[str],
         Meta(
-            description="Why `persist` may not have its effect at the next start, in English: the node has "
-            "no profile, or `initialize` was given another value, which overrides a saved one."
+            description="Warnings in English: `null` has removed a value that `initialize` was given, or "
+            "`persist` may have no effect at the next start, because the node has no profile or `initialize` "
+            "was given another value."
         ),
     ]
 

@@ -50,8 +50,8 @@ from kukuri_sidecar.rpc.methods.values import (
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.persistence.persistence import Autosave
     from kukuri_sidecar.node.peers import info as peer_info
+    from kukuri_sidecar.node.persistence.persistence import Autosave
 
 CONNECT_S = 10.0
 

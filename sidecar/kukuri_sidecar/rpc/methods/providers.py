@@ -109,8 +109,9 @@ def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderReg
 
     A provider can also decide whether to accept an unknown peer that has connected. Such a request has the
     kind `admission` and a shorter timeout of 1 s. Respond with `error` to refuse the peer; any other response
-    or a timeout admits it. The peer cannot take part in any topic until it is admitted. Register such a
-    provider before `initialize`, so that no peer connects unasked.
+    or a timeout admits it. That connection is not used until the peer is admitted. Register such a provider
+    before `initialize`, so that no peer connects unasked. It is not asked about peers that this node dials,
+    such as the members that it finds, so it does not lock a topic: `password` does.
     """
     providers = call.server.providers
     owed = providers.register(params.name, params.kinds, call.server.ask)
