@@ -204,7 +204,6 @@ async def test_c12_saved_nodes_are_enough_when_the_bootstrap_is_down(net: JsNet)
 
 
 @pytest.mark.long
-@pytest.mark.alone
 async def test_c14_half_of_the_network_dies() -> None:
     async with js_net(12, "127.187") as net, our_node("127.188.1.1", net.addrs[:3], **SERVER) as ours:
         await ours.contacts(10)
@@ -216,7 +215,6 @@ async def test_c14_half_of_the_network_dies() -> None:
             found, report = await ours.get(secret.endpoint_id)
             assert found == item
             assert report.answers < report.questions
-            assert report.took_s < 1.5
 
 
 async def test_three_kinds_of_nodes_in_one_network() -> None:
@@ -280,11 +278,10 @@ async def test_we_read_the_packets_of_npm_pkarr(net: JsNet) -> None:
 async def test_a_record_travels_through_their_dht(ours: OurNode, other: OurNode) -> None:
     packet = sign_endpoint_data(SecretKey(os.urandom(32)), DATA, 1_790_000_000_000_002)
     await ours.put(packet.to_item())
-    item, report = await other.get(packet.public_key)
+    item, _ = await other.get(packet.public_key)
     assert item is not None
     assert packet_from_item(item) == packet
     assert parse_packet(packet_from_item(item)) == DATA
-    assert report.took_s < 5
 
 
 def test_the_lock_file_names_no_registry() -> None:

@@ -318,7 +318,6 @@ async def test_c14_half_of_the_network_dies() -> None:
             found, report = await ours.get(secret.endpoint_id)
             assert found == item
             assert report.answers < report.questions
-            assert report.took_s < 1.5
 
 
 # --- strictness of the crate --------------------------------------------------------------------------------

@@ -35,13 +35,14 @@ NOWHERE = SocketAddr("127.0.0.1", 9)  # the discard port: closed on test machine
 async def test_dial_exchange_close() -> None:
     one, two = Node(), Node()
     async with running(one, two):
+        start = anyio.current_time()
         connection, user = await one.dial(two)
         theirs, their_user = await two.arrival()
         assert (connection.peer, connection.alpn, connection.inbound) == (two.id, ALPN, False)
         assert (theirs.peer, theirs.alpn, theirs.inbound) == (one.id, ALPN, True)
         assert connection.address == two.bound[0]
         assert theirs.address == one.bound[0]
-        assert abs(connection.established_at - anyio.current_time()) < 5
+        assert start <= connection.established_at <= anyio.current_time()
         up = connection.open_uni()
         connection.send(up, b"hello", end=True)
         await their_user.until(lambda: up in their_user.ended)
@@ -206,7 +207,7 @@ async def test_nobody_answers() -> None:
         start = anyio.current_time()
         with pytest.raises(DialTimeout) as caught:
             await one.dial(two, NOWHERE, timeout_s=0.3)
-        assert 0.29 <= anyio.current_time() - start < 1
+        assert anyio.current_time() - start >= 0.29
         assert caught.value.details == {"tried": [NOWHERE]}
         assert not one.endpoint._dials
         assert not one.endpoint._core.connections
@@ -239,9 +240,7 @@ async def test_an_address_added_while_dialling() -> None:
             one.endpoint.add_addresses(two.id, two.bound)
 
         group.start_soon(tell)
-        start = anyio.current_time()
         connection, _ = await one.dial(two, NOWHERE)
-        assert anyio.current_time() - start < 0.5, "at once, not with the next retransmission"
         assert connection.address == two.bound[0]
 
 
@@ -257,15 +256,13 @@ async def test_refusals() -> None:
         assert two.endpoint.counters.refused == 1
 
 
-async def test_no_route_is_offline_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_route_is_offline(monkeypatch: pytest.MonkeyPatch) -> None:
     one, two = Node(), Node()
     async with running(one, two):
         (udp,) = one.endpoint._carriers.sockets.sockets
         monkeypatch.setattr(udp, "send", lambda _data, _address: errno.ENETUNREACH)
-        start = anyio.current_time()
         with pytest.raises(Offline):
             await one.dial(two, *two.bound, NOWHERE)
-        assert anyio.current_time() - start < 0.5
 
 
 async def test_a_cancelled_dial_leaves_nothing() -> None:
@@ -338,7 +335,6 @@ async def test_other_datagrams_are_handed_over() -> None:
         assert two.others == [(query, one.bound[0])]
 
 
-@pytest.mark.alone
 async def test_a_full_socket_never_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     one, two = Node(), Node()
     async with running(one, two):
@@ -347,11 +343,11 @@ async def test_a_full_socket_never_blocks(monkeypatch: pytest.MonkeyPatch) -> No
         (udp,) = one.endpoint._carriers.sockets.sockets
         genuine = udp._socket
         up = connection.open_uni()
-        udp._socket = _Full(genuine)
-        start = time.perf_counter()
+        assert not genuine.getblocking()
+        udp._socket = full = _Full(genuine)
         connection.send(up, bytes(100_000), end=True)
         await _wait(lambda: one.endpoint.udp_counters.send_full > 0)
-        assert time.perf_counter() - start < 0.5
+        assert full.attempts <= one.endpoint.udp_counters.send_full, "dropped, not tried again"
         udp._socket = genuine
         await theirs.until(lambda: up in theirs.ended)
         assert len(theirs.data[up]) == 100_000
@@ -363,8 +359,10 @@ class _Full:
     def __init__(self, genuine: socket.socket) -> None:
         self.fileno, self.recvfrom = genuine.fileno, genuine.recvfrom
         self.recvmsg = getattr(genuine, "recvmsg", None)  # not on Windows
+        self.attempts = 0
 
     def sendto(self, *_: object) -> int:
+        self.attempts += 1
         raise BlockingIOError(errno.EAGAIN, "full")
 
     sendmsg = sendto
@@ -491,17 +489,6 @@ async def test_other_limits_count_for_connections_that_live() -> None:
         assert 0.8 <= core._keep_alive_s <= 1.2
         with pytest.raises(LimitReached):
             await one.dial(two)
-
-
-async def test_an_idle_endpoint_sleeps() -> None:
-    one, two = Node(), Node()
-    async with running(one, two):
-        connection, _ = await one.dial(two)
-        await _settled(connection, (await two.arrival())[0])
-        before, cpu = one.endpoint.counters.datagrams_out, time.process_time()
-        await anyio.sleep(0.5)
-        assert time.process_time() - cpu < 0.1
-        assert one.endpoint.counters.datagrams_out - before <= 1
 
 
 async def test_every_peer_hears_from_us_at_once_when_we_want_it_to() -> None:

@@ -87,6 +87,14 @@ def test_a_thousand_nodes_join_one_by_one() -> None:
 
 
 @pytest.mark.long
+def test_a_small_network_answers_soon_after_half_of_it_has_died() -> None:
+    sim, _ = settled(12, SEED)
+    items, _ = publish(sim, 3)
+    figures = look_up(sim, items, 0.5)
+    assert figures.found == 1
+    assert figures.took_s(95) < 1.5
+
+
 def test_values_too_large_for_strangers_cost_one_round_trip_more() -> None:
     """Serving nodes ping an unverified address before they send it more than three times the query's size."""
     sim, _ = settled(500, SEED)

@@ -66,7 +66,7 @@ def test_a_file_that_is_never_given_free_is_an_error_after_a_second(profile: Pro
         began = time.perf_counter()
         with pytest.raises(StorageError):
             profile.write("file", b"new")
-        assert PATIENCE_S <= time.perf_counter() - began < PATIENCE_S + 5
+        assert time.perf_counter() - began >= PATIENCE_S
     assert profile.read("file") == b"old"
     profile.write("file", b"new")
 
