@@ -27,6 +27,8 @@ NOT_QUICK += node/insight node/servers node/peers/test_reputation.py node/topics
 # These tests assume the pipes, signals, sockets or locks of POSIX.
 NOT_QUICK += $(if $(filter Windows_NT,$(OS)),fuzz net rpc guards/test_guards.py guards/test_produced.py)
 export PYTHONPATH := sidecar
+# Sets of strings have the same order in every run.
+export PYTHONHASHSEED := 0
 ifneq ($(EXE),)
 export PYTHONUTF8 := 1
 endif
@@ -134,6 +136,11 @@ else
 	$(STAGE) -m "$(CHOSEN) and alone" $$(grep -rl --include='test_*.py' mark.alone tests | sort) || code=1; \
 	$(PY) tests/guards/summary.py .cache/produced && exit $$code
 endif
+
+explore: $(CAN_TEST) ## [SEED=7] [ARGS=tests/wire]: make test with a fresh seed and all examples; prints how to repeat it
+	@seed=$(or $(SEED),$$($(PY) -c 'import random; print(random.randrange(2**32))')); \
+	say() { echo "to repeat this run: make explore SEED=$$seed"; }; say; trap say EXIT; \
+	$(MAKE) --no-print-directory test EXAMPLES="--all-examples --seed=$$seed" PYTHONHASHSEED=$$seed
 
 # In a new clone, each worker would otherwise compile every test file. The workers report what cannot be collected.
 .cache/compiled: $(CAN_TEST)

@@ -10,27 +10,23 @@ from random import Random
 
 import pytest
 import pytest_timeout
-from hypothesis import settings
 from trio._core import _run as trio_run
 from trio.testing import MockClock
 
 from guards import layout, produced, summary
 from guards.loopback_guard import LoopbackGuard, guard_sidecars
-from kits import few_examples, trio_runner
+from kits import few_examples, seeds, trio_runner
 from kits.needs import require
 from peers import forking
 
-# The machine is shared: hypothesis' limit of 200 ms per example could fail because of other processes.
-settings.register_profile("sidecar", deadline=None, print_blob=True)
-settings.load_profile("sidecar")
 trio_runner.install()
 
 
 # --- randomness and time ------------------------------------------------------------------------------------
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--seed", type=int, default=None, help="seed of every test; a failure prints its own")
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    pluginmanager.register(seeds)
     parser.addoption("--produced", type=Path, help="folder in which workers leave data for the guards")
     parser.addoption("--all-examples", action="store_true", help="run every property test at its full size")
 
@@ -114,10 +110,7 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector, call: pytest
 @pytest.fixture
 def seed(request: pytest.FixtureRequest) -> int:
     """Return the seed of a test's randomness: fixed per test, or ``--seed``; printed when the test fails."""
-    given: int | None = request.config.getoption("--seed")
-    value = zlib.crc32(request.node.nodeid.encode()) if given is None else given
-    request.node.add_report_section("setup", "seed", f"--seed {value}")
-    return value
+    return seeds.seed_of(request.node)
 
 
 @pytest.fixture

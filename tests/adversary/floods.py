@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import struct
 import time
 from collections.abc import Iterator
+from random import Random
 
 from aioquic.buffer import Buffer
 from aioquic.quic.packet import QuicPacketType, pull_quic_header
@@ -81,16 +83,17 @@ def initials(target: Target, seconds: float) -> dict[str, float | str]:
 
 def garbage(target: Target, seconds: float) -> dict[str, float | str]:
     """10,000 meaningless datagrams a second: noise, stray headers, truncated and nested bencode."""
+    rng = Random(int(os.environ.get("SEED", "0")))
     noise = [
-        *(RNG.randbytes(RNG.randrange(1, 1_400)) for _ in range(500)),
-        *(bytes([0x40 | RNG.randrange(64)]) + RNG.randbytes(60) for _ in range(500)),
-        *(bytes([0xC0 | RNG.randrange(64)]) + b"\0\0\0\1\x08" + RNG.randbytes(1_200) for _ in range(200)),
-        *(b"d1:a" + b"l" * RNG.randrange(1_300) for _ in range(100)),
-        *(b"d1:ad2:id20:" + RNG.randbytes(RNG.randrange(200)) for _ in range(100)),
+        *(rng.randbytes(rng.randrange(1, 1_400)) for _ in range(500)),
+        *(bytes([0x40 | rng.randrange(64)]) + rng.randbytes(60) for _ in range(500)),
+        *(bytes([0xC0 | rng.randrange(64)]) + b"\0\0\0\1\x08" + rng.randbytes(1_200) for _ in range(200)),
+        *(b"d1:a" + b"l" * rng.randrange(1_300) for _ in range(100)),
+        *(b"d1:ad2:id20:" + rng.randbytes(rng.randrange(200)) for _ in range(100)),
     ]
     forger = Forger(target)
     for _ in paced(10_000, seconds):
-        forger.send(RNG.choice(noise))
+        forger.send(rng.choice(noise))
     return shown(packets_per_s=round(forger.sent / seconds))
 
 

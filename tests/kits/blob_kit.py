@@ -53,7 +53,7 @@ def response(data, edges):
 async def bare_endpoint(accept=lambda _: None):
     config = QuicConfig(SocketAddr("127.0.0.1", 0), None, QuicLimits(max_stream_backlog_bytes=1 << 26))
     key = SecretKey(os.urandom(32))
-    endpoint = QuicEndpoint(key, config, alpns=[ALPN], accept=accept, rng=random.Random())
+    endpoint = QuicEndpoint(key, config, alpns=[ALPN], accept=accept, rng=random.SystemRandom())
     async with anyio.create_task_group() as tasks:
         await tasks.start(endpoint.run)
         yield endpoint, f"{key.endpoint_id.hex()}@{endpoint.bound[0]}"

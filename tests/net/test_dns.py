@@ -8,7 +8,7 @@ import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from random import Random
+from random import Random, getrandbits
 
 import anyio
 import dns.flags
@@ -116,7 +116,9 @@ def refusing(question: dns.message.Message, rcode: dns.rcode.Rcode) -> bytes:
 
 async def ask(*servers: Server, timeout_s: float = TIMEOUT_S, rng: Random | None = None) -> str | None:
     addresses = [server.address for server in servers]
-    message = await look_up_txt(NAME, addresses, timeout_s=timeout_s, rng=rng or Random(), tally=Tally())
+    message = await look_up_txt(
+        NAME, addresses, timeout_s=timeout_s, rng=rng or Random(getrandbits(64)), tally=Tally()
+    )
     return message.records[0].strings[0].decode() if message else None
 
 
@@ -337,7 +339,12 @@ async def test_the_fallback_is_asked_only_if_every_server_fails(
         message, servers = None, [first.address, second.address]
         with suppress(DnsFailure):
             message = await look_up_txt(
-                NAME, servers, timeout_s=TIMEOUT_S, rng=Random(), tally=Tally(), fallback=[public.address]
+                NAME,
+                servers,
+                timeout_s=TIMEOUT_S,
+                rng=Random(getrandbits(64)),
+                tally=Tally(),
+                fallback=[public.address],
             )
         assert (bool(message), bool(public.asked)) == (is_asked, is_asked)
 

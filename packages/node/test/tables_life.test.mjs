@@ -1,13 +1,13 @@
 /** Three members with two versions of a schema edit, delete, undo and go offline. SEED repeats the choices. */
 import assert from "node:assert/strict";
-import { createHash, randomInt } from "node:crypto";
+import { createHash } from "node:crypto";
 import { after, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 
 import { until } from "../testing/ports.mjs";
 import { bind, eventually, groupOf, range, startNodes } from "../testing/tables.mjs";
 
-const FIRST = Number(process.env.SEED ?? randomInt(1e9));
+const FIRST = Number(process.env.SEED ?? 1);
 const OWN = ["ada", "ben", "cy"]; // Each member edits one cell alone, and all edit "shared".
 const NEW = ["shared", ...OWN];
 const KNOWN = [NEW.slice(0, 3), NEW, NEW];

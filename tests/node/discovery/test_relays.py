@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from random import Random
+from random import Random, getrandbits
 from typing import cast
 
 import anyio
@@ -91,7 +91,7 @@ async def found_often(one: DiscoveryProvider) -> None:
 
 
 def dns(*servers: SocketAddr, origins: tuple[str, ...] = ("A.example.",)) -> DnsRecords:
-    return DnsRecords(origins, servers, lambda: (), Random(), Tally(), timeout_s=20.0)
+    return DnsRecords(origins, servers, lambda: (), Random(getrandbits(64)), Tally(), timeout_s=20.0)
 
 
 async def test_what_one_publishes_another_finds_at_the_relay_and_by_dns() -> None:

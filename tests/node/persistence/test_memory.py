@@ -167,7 +167,7 @@ peers_ = st.builds(
 
 
 # Each example calls fsync.
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=30)
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], max_examples=30)
 @given(
     topics=st.lists(topics_, max_size=5, unique_by=lambda one: one.topic_id),
     peers=st.lists(peers_, max_size=5, unique_by=lambda one: one.endpoint_id),
@@ -313,7 +313,7 @@ def test_a_damaged_member_does_not_cost_its_topic(profile: Profile) -> None:
     assert len(warnings) == 1
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(name=st.sampled_from(FILES), data=st.data())
 def test_no_bytes_stop_the_start(profile: Profile, name: str, data: st.DataObject) -> None:
     """The readable part of a damaged file is used, or the file is moved aside."""

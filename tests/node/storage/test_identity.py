@@ -194,7 +194,7 @@ def test_another_version_is_refused_as_such(profile: Profile, version: int, more
 
 
 @given(st.binary(max_size=100) | st.integers(0, len(GOOD)).map(lambda cut: GOOD[:cut]))
-@settings(max_examples=40, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=40, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 def test_any_bytes_are_the_key_or_refused(profile: Profile, data: bytes) -> None:
     profile.write(IDENTITY_FILE, data)
     if data.rstrip() == GOOD.rstrip():
