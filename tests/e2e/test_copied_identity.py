@@ -11,8 +11,8 @@ import anyio
 import pytest
 
 from e2e.hosts import ended, meet, new_topic, until
+from kits.terminal_kit import ALONE
 from peers.sidecar import ROOT, Json, Sidecar, command, node
-from terminal.test_commands import ALONE
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
 

@@ -10,8 +10,8 @@ import pytest
 
 from kits.blob_kit import hash_of, random_file
 from kits.folder_kit import read_folder, small_files, write_folder
+from kits.terminal_kit import ENV, Terminal
 from peers.sidecar import DEADLINE_S, command
-from terminal.test_commands import ENV, Terminal
 
 NAME = "写真 (1).jpg"
 

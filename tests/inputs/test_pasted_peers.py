@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from e2e.hosts import black_hole, new_topic, nodes, refused
+from kits.terminal_kit import NOBODY, run
 from kukuri_sidecar.common_types import MAX_PEER_TEXT_CHARS
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.node.config.layers import resolve
@@ -19,7 +20,6 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pasted import clean_address, clean_peer
 from kukuri_sidecar.wire.ticket import encode_ticket, parse_peer
 from peers.sidecar import RpcError, Sidecar
-from terminal.test_commands import NOBODY, run
 
 Paste = Callable[[str], str]
 

@@ -13,12 +13,12 @@ import pytest
 
 from e2e.hosts import refused
 from kits.needs import do_without, require
+from kits.terminal_kit import ENV, PATIENCE_S
 from kukuri_sidecar.errors import ProfileInUse
 from kukuri_sidecar.node.storage.identity import from_profile
 from kukuri_sidecar.node.storage.location import folder_name, open_default, why_no_profile
 from kukuri_sidecar.node.storage.profile import Profile
 from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, command, sidecar
-from terminal.test_commands import ENV, PATIENCE_S
 
 pytestmark = pytest.mark.anyio
 

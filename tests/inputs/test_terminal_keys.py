@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
+from kits.terminal_kit import terminal
 from peers.sidecar import command
 from terminal.test_chat import CHAT, TICKET
-from terminal.test_commands import terminal
 
 termios = pytest.importorskip("termios")
 

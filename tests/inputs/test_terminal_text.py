@@ -14,12 +14,12 @@ import pytest
 from blake3 import blake3
 
 from kits.needs import require
+from kits.terminal_kit import ENV, PATIENCE_S
 from kukuri_sidecar.terminal.decoding import MAX_LINE_CHARS, UnusableInput, decode_text, split_lines
 from kukuri_sidecar.terminal.outbox import CAUSES, NOBODY, ChatOutbox
 from kukuri_sidecar.terminal.screen import plain
 from peers.launcher import from_source
 from peers.sidecar import command
-from terminal.test_commands import ENV, PATIENCE_S
 
 HELLO = "\u3053\u3093\u306b\u3061\u306f\u8868\u2460"
 HELLO_CP932 = bytes.fromhex("82b1 82f1 82c9 82bf 82cd 955c 8740")

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from e2e import groups
+from kits.terminal_kit import terminal
 from peers.serve import serving
 from peers.sidecar import LOOPBACK, node
-from terminal.test_commands import terminal
 
 
 @pytest.fixture

@@ -10,11 +10,11 @@ from pathlib import Path
 import anyio
 import pytest
 
+from kits.terminal_kit import run, terminal
 from kukuri_sidecar.node.topics.invitation import decode_invitation
 from kukuri_sidecar.terminal.chat_history import PAGE_MESSAGES, in_authors_order
 from peers import released
 from peers.sidecar import node
-from terminal.test_commands import run, terminal
 
 CHAT = ("chat", "holiday")
 WITH_HISTORY = (*CHAT, "--history")

@@ -7,11 +7,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from kits.terminal_kit import ENV, run, terminal
 from kukuri_sidecar.terminal import chat_group
 from kukuri_sidecar.terminal.host import Host
 from kukuri_sidecar.terminal.session import initialize
 from terminal.test_chat import messages_in
-from terminal.test_commands import ENV, run, terminal
 from terminal.test_private_chat import refusal
 
 INVITATION = r".*?(kukuritopic\w+)\W"

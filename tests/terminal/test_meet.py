@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from kits.meet_kit import PATIENT, meet, servers
+from kits.terminal_kit import run, terminal
 from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.terminal.meet.output import has_passed
 from kukuri_sidecar.terminal.meet.plan import PAIRS, Plan
 from kukuri_sidecar.terminal.meet.rows import TITLES, passed
-from terminal.test_commands import run, terminal
 
 OF_PKARR = {"dns.id", "pkarr.id", "pkarr.name"}
 BY_NAME = {"dht.name", "pkarr.name", "local.name"}

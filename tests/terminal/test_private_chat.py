@@ -8,6 +8,7 @@ import unicodedata
 
 import pytest
 
+from kits.terminal_kit import ENV, PATIENCE_S, run, terminal
 from kukuri_sidecar.node.config.file import MAX_CONFIG_BYTES
 from kukuri_sidecar.terminal.arguments import make_parser
 from kukuri_sidecar.terminal.decoding import UnusableInput
@@ -15,7 +16,6 @@ from kukuri_sidecar.terminal.secret_files import read_lines
 from kukuri_sidecar.wire.account_secret import encode_secret
 from peers.sidecar import command
 from terminal.test_chat import TICKET, messages_in
-from terminal.test_commands import ENV, PATIENCE_S, run, terminal
 
 PASSWORD = "grün がっこう 7"
 # In a session of its own, the prompt cannot reach the terminal of whoever runs the tests.

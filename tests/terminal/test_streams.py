@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from terminal.test_commands import ENV, run
+from kits.terminal_kit import ENV, run
 
 SAY = "from kukuri_sidecar.terminal.streams import prepare; prepare(); print('庭 ─ ✔ \\ud800')"
 
