@@ -27,6 +27,7 @@ from kukuri_sidecar.events import (
 )
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.reputation import Standing
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.states import PeerState, TopicState
 from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
 from kukuri_sidecar.wire.hashes import message_id
@@ -191,6 +192,7 @@ class Node:
         self.accounts, self.topics.hidden = SimpleNamespace(current=None), None
         self.autosave = None
         self.peers = Peers()
+        self.providers = ProviderRegistry()
         self.direct = SimpleNamespace()
         self.discovery = Discovery(emit)
         self.insight = SimpleNamespace()

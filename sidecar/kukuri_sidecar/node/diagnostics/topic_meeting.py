@@ -160,12 +160,14 @@ def _outsiders(node: NodeView, topic: Topic, answered: Mapping[EndpointId, str])
 def _is_address_shared(node: NodeView, topic: Topic) -> bool:
     """Return whether a silent address of the topic is our router's, and we have no relay to get past it."""
     silent = node.rendezvous.silent_addresses(topic.topic_id)
+    if not silent or node.home.url:
+        return False
     if node.dht.voted:  # This omits a router that changes ports, whose other ports are our own announcements.
         seen = list(node.dht.public_addresses)
     else:  # The DHT is too small for a vote, but most routers keep our port.
         seen = [one for one in silent if one.port == node.local.port()]
     outer, own = {one.host for one in seen} - set(local_addresses()), {*seen, *node.local.addresses()}
-    return not node.home.url and any(one.host in outer and one not in own for one in silent)
+    return any(one.host in outer and one not in own for one in silent)
 
 
 def _dial_code(dial: BootstrapPeer) -> str | None:

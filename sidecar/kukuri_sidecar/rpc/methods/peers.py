@@ -300,7 +300,7 @@ async def peer_disconnect(call: Call, params: PeerDisconnectParams) -> PeerDisco
     """
     endpoint_id = read_endpoint_id(params.endpoint_id)
     node = call.server.node
-    must_save = params.forget or endpoint_id in node.peers.kept
+    must_save = node.autosave and (params.forget or endpoint_id in node.peers.kept)
     was_connected = await node.peers.disconnect(endpoint_id, forget=params.forget)
     if must_save and node.autosave:
         await node.autosave.keeper.save()
