@@ -317,8 +317,6 @@ async def _keep(
         logs.follow("warning", "text")
     try:
         node = await nodes.open(options, lambda event: None)
-        if node.mark:
-            node.mark.tick_by(node.context.timer_queue)
         log = node.context.config.log
         is_watched &= log == LogConfig()
         if not is_watched:

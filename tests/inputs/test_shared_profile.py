@@ -32,12 +32,8 @@ def beside(first):
 
 
 async def alarms(*laptops):
-    """Return whose health has the alarm 10 s later. The town has no RPC server, which ticks each second."""
-    for _ in range(10):
-        for laptop in laptops:
-            with laptop._running():
-                laptop.sidecar.node.tick()
-        await sleep(1)
+    """Return whose health has the alarm 10 s later."""
+    await sleep(10)
     found = [(await laptop.call("health.get"))["components"]["storage"] for laptop in laptops]
     return [one["state"] == "failed" and ALARM in one["detail"] for one in found]
 

@@ -78,7 +78,8 @@ class Node:
         )
         add = context.add
 
-        self.mark = add(ProfileMark(state.profile)) if state.profile else None
+        if state.profile:
+            add(ProfileMark(state.profile, context.timer_queue))
         if HAS_SYSTEM_PROXY:
             from kukuri_sidecar.node.system_proxy_watch import SystemProxyWatch
 
@@ -140,12 +141,6 @@ class Node:
         )
         self.enrolment = add(Enrolment(self.groups))
         self.accounts = add(Accounts(self.room_files, self.enrolment, events, state.topics, self.own_ticket))
-
-    def tick(self) -> None:
-        """Call this every second. It drives the checks that have no timer of their own, to save wake-ups."""
-        self.insight.tick()
-        if self.mark:
-            self.mark.tick()
 
     def own_ticket(self) -> str:
         """Return this node's ticket, even before it knows an address."""

@@ -23,7 +23,7 @@ from kukuri_sidecar.node.timer_queue import TimerQueue
 
 # Released versions delete a file of such a name when they open the profile, so we notice them too.
 MARK_FILE = f".in-use{TEMPORARY_SUFFIX}"
-TICKS_PER_LOOK = 3  # Ours: each look wakes a thread, and on a share it asks the server.
+LOOK_S = 3  # Ours: each look wakes a thread, and on a share it asks the server.
 _ALARM = b"shared\n"  # It is the same for all, so that sidecars do not answer each other for ever.
 
 _log = logging.getLogger(__name__)
@@ -32,19 +32,20 @@ _log = logging.getLogger(__name__)
 class ProfileMark(Service):
     """Reports ``Trouble.SHARED`` until the process ends, as what the node has in memory stays out of date."""
 
-    def __init__(self, profile: Profile) -> None:
+    def __init__(self, profile: Profile, timers: TimerQueue) -> None:
         self._profile = profile
+        self._timers = timers
         self._path = profile.path / MARK_FILE
         self._mark = b"%032x\n" % SystemRandom().getrandbits(128)
         self._is_written = False
         self._is_stopped = False
-        self._ticks = 0
         self._due = anyio.Event()
         self._turn = anyio.Lock(fast_acquire=True)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Write the mark, and look at it whenever ``tick`` says so."""
+        """Write the mark, and look at it every ``LOOK_S``."""
         await anyio.to_thread.run_sync(self._write)
+        self._timers.every(LOOK_S, lambda _: self._due.set())
         task_status.started()
         while True:
             await self._due.wait()
@@ -53,17 +54,6 @@ class ProfileMark(Service):
                 if self._is_stopped:  # After a change of identity, the mark is that of the next node.
                     return
                 await anyio.to_thread.run_sync(self._look)
-
-    def tick(self) -> None:
-        """Count a second."""
-        self._ticks += 1
-        if self._ticks % TICKS_PER_LOOK == 0:
-            self._due.set()
-
-    def tick_by(self, timers: TimerQueue) -> None:
-        """Count the seconds from now on, in a process that does not call ``Node.tick``."""
-        self.tick()
-        timers.set(self, anyio.current_time() + 1, lambda _: self.tick_by(timers))
 
     async def stop(self, deadline: float) -> None:
         """Look once more, for the result of ``shutdown``, and delete the mark."""

@@ -32,6 +32,21 @@ class TimerQueue:
         self._actions[key] = action
         self._alarm.move(self._timers.deadline())
 
+    def every(self, period_s: int, action: Callable[[float], None]) -> None:
+        """Call ``action(now)`` whenever the clock reaches a multiple of ``period_s``; once after a sleep.
+
+        All such timers fall on whole seconds, so an idle process wakes once for them all.
+        """
+
+        def book(now: float) -> None:
+            self.set(ring, (now // period_s + 1) * period_s, ring)
+
+        def ring(now: float) -> None:
+            book(now)
+            action(now)
+
+        book(anyio.current_time())
+
     def cancel(self, key: Hashable) -> None:
         """Cancel the timer of ``key``, if any."""
         self._timers.cancel(key)

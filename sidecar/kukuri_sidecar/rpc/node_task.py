@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.errors import ShuttingDown
+from kukuri_sidecar.net.memory_trimmer import MemoryTrimmer
 
 if TYPE_CHECKING:
     from kukuri_sidecar.events import Emit
@@ -56,6 +57,7 @@ class NodeTask:
         self._providers: ProviderRegistry | None = None
         self._on_crash = on_crash
         self._on_loaded = on_loaded
+        self._memory_trimmer = MemoryTrimmer()  # Memory belongs to the process, so this is no service.
         self._loop = asyncio.get_running_loop()
         self._loading: asyncio.Future[None] | None = None
         self._running: asyncio.Task[None] | None = None
@@ -155,6 +157,7 @@ class NodeTask:
 
         async with anyio.create_task_group() as tasks:
             await tasks.start(node.run)
+            node.context.timer_queue.every(1, self._memory_trimmer.look)
             is_bound.set_result(None)
 
     def _on_end(self, running: asyncio.Task[None]) -> None:

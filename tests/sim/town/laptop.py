@@ -12,6 +12,7 @@ import anyio
 
 from sim.town.internet import Router
 from sim.town.loop import RUNNING, Process
+from sim.town.system import OURS
 
 SHUTDOWN_S = 1.0
 ROOM = {"mode": "signed", "presence": {}, "remember": True}
@@ -38,15 +39,16 @@ class Sidecar(Process):
                 async with anyio.create_task_group() as self.tasks:
                     await self.tasks.start(self.node.run)
                     task_status.started()
-                    self._tick()
+                    if self.laptop.program is not OURS:
+                        self._tick_release()
         finally:
             self.ended.set()
 
-    def _tick(self):
-        """Do what the RPC server does each second."""
+    def _tick_release(self):
+        """Do what the RPC server of a release does each second."""
         if not self.is_killed:
             self.node.udp.look()
-            self.laptop.town.loop.call_later(1, self._tick)
+            self.laptop.town.loop.call_later(1, self._tick_release)
 
 
 class Laptop:

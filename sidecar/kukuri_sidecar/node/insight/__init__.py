@@ -1,5 +1,5 @@
 """The node's metrics, health and privacy report.
 
 Each service keeps counters and reports its resource usage through ``Service.fill``. The ``insight`` module
-samples both. The ``health`` module derives the node's health from one sample per second, without I/O.
+samples both. The ``health`` module derives the node's health from these samples, without I/O.
 """

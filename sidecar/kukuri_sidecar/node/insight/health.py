@@ -171,6 +171,14 @@ class HealthWatch:
         is_other = before != (self.overall, self.online)
         return Changes() if is_first else Changes(changed, is_other)
 
+    def is_unsettled(self) -> bool:
+        """Return whether time alone, or a first success, may soon change what is reported."""
+        return (
+            (self._before is not None and self._before.is_host_deaf)
+            or self.is_bad("messages")
+            or any(one.worse or one.verdict.state == "starting" for one in self.components.values())
+        )
+
     def is_bad(self, name: str) -> bool:
         """Return whether the component is reported as degraded or failed."""
         return self.components[name].verdict.state in _BADNESS

@@ -1,7 +1,4 @@
-"""Reads the state of all services to compute the node's metrics and health.
-
-This module has no timer of its own: the code that runs the node calls ``tick`` about once a second.
-"""
+"""Reads the state of all services to compute the node's metrics and health."""
 
 from __future__ import annotations
 
@@ -31,7 +28,6 @@ from kukuri_sidecar.figures import (
     ProcessFigures,
     RendezvousFigures,
     RpcFigures,
-    TopicHealth,
 )
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
@@ -46,6 +42,7 @@ from kukuri_sidecar.node.discovery.rechecks import Rechecks
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.health import Facts, HealthWatch
 from kukuri_sidecar.node.insight.rates import MINUTE_S, Rates
+from kukuri_sidecar.node.insight.survey import Survey
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
@@ -53,7 +50,6 @@ from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.shared_state.service import SharedStates
-from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.latencies import Latencies
@@ -62,6 +58,8 @@ from kukuri_sidecar.wire.ticket import parse_peer
 
 # Bandwidth is averaged over this window: short enough to show a burst, long enough for a steady reading.
 BANDWIDTH_S = 5.0
+# Health is updated at this interval while nothing hints at a change, and otherwise every second.
+CALM_S = 3
 SOURCES: Final = ("dht", "dns", "pkarr", "local")
 
 
@@ -112,32 +110,55 @@ class Insight(Service):
         self._instants = Instants(services.context.wall_ms)
         self._since_ms = services.context.wall_ms()
         self._health = HealthWatch()
-        self._rates = Rates()
+        self._byte_rates = Rates()
+        self._survey = Survey(services)
         self._told_max_peers = 0
-        self._due = anyio.Event()
+        self._facts: Facts | None = None
+        self._look_at = 0.0
+        self._troubles = 0
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Update health and rates at start-up and after every ``tick`` call, until cancelled."""
+        """Update health and rates now, and from then on by a timer."""
+        self.observe()
+        self._services.context.timer_queue.every(1, self._look_if_due)
         task_status.started()
-        while True:
-            self._due = anyio.Event()
-            self._services.udp.look()
-            self.observe()
-            await self._due.wait()
 
-    def tick(self) -> None:
-        """Wake ``run`` to update the node's health and traffic rates. This method does not block."""
-        self._due.set()
+    def _look_if_due(self, now: float) -> None:
+        if now >= self._look_at or self._has_news():
+            self.observe(may_be_old=True)
 
-    def observe(self) -> Facts:
-        """Return a new sample of the services' counters, and emit events if the node's health changed."""
-        now, facts = anyio.current_time(), self.facts()
-        self._rates.note(now, self._traffic_totals())
+    def _has_news(self) -> bool:
+        """Return whether something has happened whose report cannot wait for ``CALM_S``."""
+        services, facts = self._services, self._facts
+        udp, profile = services.endpoint.udp_counters, services.profile
+        return (
+            facts is None
+            or services.udp.udp is not facts.udp
+            or services.topics.counters.limited != facts.limited
+            or (profile is not None and len(profile.troubles) != self._troubles)
+            or (
+                udp.sent != facts.datagrams_sent
+                and udp.received == facts.datagrams_received
+                and not self._health.is_bad("udp")
+            )
+        )
+
+    def observe(self, *, may_be_old: bool = False) -> Facts:
+        """Return a new sample of the services' counters, and emit events if the node's health changed.
+
+        With ``may_be_old``, the facts about a large number of topics may be some seconds old.
+        """
+        now, profile = anyio.current_time(), self._services.profile
+        self._troubles = len(profile.troubles) if profile else 0
+        self._survey.update(now, may_be_old=may_be_old)
+        facts = self._facts = self._collect()
+        self._byte_rates.note(now, self._services.endpoint.carried())
         if facts.starved_topics and facts.max_peers != self._told_max_peers:
             self._told_max_peers = facts.max_peers
             self._emit(PeerLimitEvent(facts.max_peers, facts.starved_topics))
         changes = self._health.observe(facts, now)
         judged = self._health
+        self._look_at = now if judged.is_unsettled() else (now // CALM_S + 1) * CALM_S
         self._services.rechecks.failing(name for name in SOURCES if name != "dht" and judged.is_bad(name))
         if not changes:
             return facts
@@ -152,7 +173,9 @@ class Insight(Service):
         """Recompute and return the node's health. Emits events if the health has changed."""
         facts, judged, now = self.observe(), self._health, anyio.current_time()
         counters = self._services.topics.counters
-        *_, received, published = self._rates.per_s(now, self._traffic_totals(), MINUTE_S)
+        received, published = self._survey.message_rates.per_s(
+            now, (facts.received, facts.published), MINUTE_S
+        )
         return Health(
             overall=judged.overall,
             online=judged.online.value,
@@ -181,25 +204,19 @@ class Insight(Service):
             ),
         )
 
-    def facts(self) -> Facts:
+    def _collect(self) -> Facts:
         """Collect the counters and flags from which the node's health is computed."""
-        services, host = self._services, self.host()
+        services, host, survey = self._services, self.host(), self._survey
         config, profile, dials = services.settings.config, services.profile, services.endpoint.dials
         udp, tallies = services.endpoint.udp_counters, services.discovery.tallies
-        messages = services.topics.swarm.totals()
-        states, local = services.topics.states(), services.discovery.local_network
+        local = services.discovery.local_network
         return Facts(
             online=services.local.online(),
-            topics=TopicHealth(
-                joined=states[TopicState.JOINED],
-                joining=states[TopicState.JOINING],
-                isolated=states[TopicState.ISOLATED],
-                paused=states[TopicState.PAUSED],
-            ),
+            topics=survey.topics,
             connected=services.peers.connected,
             max_peers=config.max_peers,
-            extra_places=services.peers.shares.places - config.max_peers,
-            starved_topics=services.topics.starved(),
+            extra_places=survey.places - config.max_peers,
+            starved_topics=survey.starved,
             dht=services.dht.figures() if uses_dht(config) else None,
             has_dht_contacts=services.dht.has_contacts,
             is_dht_private=services.dht.is_private,
@@ -215,8 +232,8 @@ class Insight(Service):
             datagrams_received=udp.received,
             dials_failed=sum(dials.failures.values()),
             dial_error=dials.last_error,
-            received=messages.delivered,
-            published=messages.published,
+            received=survey.received,
+            published=survey.published,
             limited=services.topics.counters.limited,
             lagged=host.rpc.lagged,
             queue_bytes=host.rpc.queue_bytes,
@@ -225,9 +242,9 @@ class Insight(Service):
             has_profile=profile is not None,
             writes=profile.writes if profile else 0,
             trouble=(profile.worst_trouble() or profile.last_trouble) if profile else None,
-            is_history_full=services.history.is_nearly_full,
+            is_history_full=survey.is_history_full,
             is_blob_store_full=services.blobs.is_nearly_full(),
-            is_state_full=services.shared_states.is_nearly_full,
+            is_state_full=survey.is_state_full,
             backups=profile.backups if profile else 0,
         )
 
@@ -236,7 +253,7 @@ class Insight(Service):
         services, host, now = self._services, self.host(), anyio.current_time()
         dials, discovery, topics = services.endpoint.dials, services.discovery, services.topics
         dht, held = services.dht.figures(), services.peers.links.bandwidth.counters
-        up, down, *_ = self._rates.per_s(now, self._traffic_totals(), BANDWIDTH_S)
+        up, down = self._byte_rates.per_s(now, services.endpoint.carried(), BANDWIDTH_S)
         lookups = {name: self._lookups(tally, now) for name, tally in services.discovery.tallies.items()}
         return Figures(
             since_ms=self._since_ms,
@@ -279,11 +296,6 @@ class Insight(Service):
             ),
             limits=self._limits(host.fill),
         )
-
-    def _traffic_totals(self) -> tuple[int, int, int, int]:
-        """Return the totals (bytes sent, bytes received, messages received, messages published)."""
-        messages = self._services.topics.swarm.totals()
-        return *self._services.endpoint.carried(), messages.delivered, messages.published
 
     def _lookups(self, tally: Tally, now: float) -> LookupFigures:
         return LookupFigures(

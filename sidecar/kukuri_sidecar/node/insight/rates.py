@@ -6,12 +6,12 @@ from collections import deque
 from collections.abc import Sequence
 
 MINUTE_S = 60.0
-STEP_S = 1.0  # This is the expected interval between two samples.
+STEP_S = 1.0  # This is the usual least interval between two samples.
 MAX_NOTES = 64  # This many samples cover slightly more than a minute.
 
 
 class Rates:
-    """Computes per-second rates of a fixed list of counters, from samples taken about once a second."""
+    """Computes per-second rates of a fixed list of counters, from regular samples."""
 
     def __init__(self) -> None:
         self._notes: deque[tuple[float, Sequence[int]]] = deque(maxlen=MAX_NOTES)

@@ -23,10 +23,7 @@ ASK_S = 5.0  # The HTTP request that tests whether TCP still works times out aft
 
 
 class UdpMonitor(Service):
-    """Passes packet counters to a ``UdpBlockDetector``, sends the probes it requests and reports its verdict.
-
-    Call the ``look`` method once a second.
-    """
+    """Passes packet counters to a ``UdpBlockDetector``, sends its probes and reports its verdict."""
 
     def __init__(
         self, context: NodeContext, transport: Transport, dht: Dht, local: LocalEndpoint, discovery: Discovery
@@ -44,6 +41,7 @@ class UdpMonitor(Service):
         self._dials, self._dialled_at = 0, -inf
         self._asking_s = 0.0  # How long the last answer to an HTTP probe took.
         self._wants_answer = anyio.Event()
+        self._counts = (0, 0, 0, 0)
 
     @property
     def udp(self) -> Udp:
@@ -100,11 +98,13 @@ class UdpMonitor(Service):
             self._context.network_changed(NetworkChange.UDP_RETURNED)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Send the HTTP probes that ``UdpBlockDetector`` requests. Runs until cancelled.
+        """Look every second, and send the HTTP probes that ``UdpBlockDetector`` requests, until cancelled.
 
         If HTTP works while UDP gets no responses, we are online and UDP is blocked. Any HTTP server would do
         for this test; we use the configured pkarr relays.
         """
+        self.look()
+        self._context.timer_queue.every(1, self._look_unless_quiet)
         task_status.started()
         while True:
             await self._wants_answer.wait()
@@ -121,6 +121,12 @@ class UdpMonitor(Service):
                         break
                 self._asking_s = anyio.current_time() - began_at
             self.look()
+
+    def _look_unless_quiet(self, now: float) -> None:
+        udp, before = self._endpoint.udp_counters, self._counts
+        self._counts = udp.sent, udp.received, udp.send_denied, self._endpoint.dials.attempts
+        if self._counts != before or self.is_blocked or (self._detector and self._detector.is_unanswered):
+            self.look(now)
 
     def _seen(self, detector: UdpBlockDetector, now: float) -> Seen:
         udp, answers = self._endpoint.udp_counters, [self._tallies["pkarr"].ok_at, self._relays.heard_at]

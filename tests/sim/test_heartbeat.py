@@ -1,0 +1,43 @@
+"""A node watches UDP and its health by itself, with no RPC server and nobody who asks."""
+
+from asyncio import sleep
+
+import pytest
+
+from kukuri_sidecar.events import HealthChangedEvent
+from kukuri_sidecar.node.storage.trouble import Trouble
+from sim.town.keeper import serve
+from sim.town.town import in_town
+
+
+def told(laptop):
+    events = (one for one in laptop.events if isinstance(one, HealthChangedEvent))
+    return {name: state for event in events for name, state in event.changed.items()}
+
+
+@in_town
+async def test_a_keeper_notices_that_udp_is_blocked_and_that_it_returns(town):
+    await serve(kim := town.laptop(), topics=["garden"])
+    await sleep(60)
+    assert told(kim)["udp"] == "ok"
+    kim.router.kind = "no UDP"
+    await kim.call("topic.join", topic="asks the DHT")
+    await sleep(10)
+    assert (told(kim)["udp"], told(kim)["dht"]) == ("failed", "failed")
+    kim.router.kind = "cone"
+    await sleep(15)
+    assert told(kim)["udp"] == "ok"
+
+
+@pytest.mark.parametrize("has_clock_stopped", [False, True])
+@in_town
+async def test_health_goes_on_after_a_sleep_of_hours(town, has_clock_stopped):
+    ada = await town.laptop().start()
+    await sleep(10)
+    ada.sleep()
+    await sleep(8 * 3600.1)
+    ada.wake(has_clock_stopped=has_clock_stopped)
+    await sleep(10)
+    ada.sidecar.node.profile.report("a file", Trouble.SHARED)
+    await sleep(1.1)
+    assert told(ada)["storage"] == "failed"
