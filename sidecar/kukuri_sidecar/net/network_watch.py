@@ -61,10 +61,12 @@ async def watch(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> Non
 
 async def _tick(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> None:
     """Report whenever the wall clock jumps far, in either direction, between two ticks."""
+    due = anyio.current_time()
     while True:
-        before = wall_ms()
-        await anyio.sleep(TICK_S)
-        if abs(wall_ms() - before - 1000 * TICK_S) >= 1000 * SLEPT_S:
+        now, before = anyio.current_time(), wall_ms()
+        due = (max(now, due) // TICK_S + 1) * TICK_S  # Whole seconds share a wake-up with other timers.
+        await anyio.sleep_until(due)
+        if abs(wall_ms() - before - 1000 * (due - now)) >= 1000 * SLEPT_S:
             changed(SystemChange.SLEPT)
 
 

@@ -144,7 +144,7 @@ class Changes(Struct, frozen=True):
 
 
 class HealthWatch:
-    """Tracks the node's health over time. Call ``observe`` at least every few seconds."""
+    """Tracks the node's health over time. Call ``observe`` after news, and while unsettled every second."""
 
     def __init__(self) -> None:
         self.components: dict[str, Shown] = {}
@@ -176,6 +176,7 @@ class HealthWatch:
         return (
             (self._before is not None and self._before.is_host_deaf)
             or self.is_bad("messages")
+            or self.is_bad("rpc")
             or any(one.worse or one.verdict.state == "starting" for one in self.components.values())
         )
 

@@ -34,13 +34,14 @@ from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.counters import HASHED
+from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.discovery.rechecks import Rechecks
 from kukuri_sidecar.node.history.history import History
-from kukuri_sidecar.node.insight.health import Facts, HealthWatch
+from kukuri_sidecar.node.insight.health import SLOW_HOST_BYTES, Facts, HealthWatch
 from kukuri_sidecar.node.insight.rates import MINUTE_S, Rates
 from kukuri_sidecar.node.insight.survey import Survey
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -48,7 +49,7 @@ from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
-from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
@@ -59,7 +60,7 @@ from kukuri_sidecar.wire.ticket import parse_peer
 # Bandwidth is averaged over this window: short enough to show a burst, long enough for a steady reading.
 BANDWIDTH_S = 5.0
 # Health is updated at this interval while nothing hints at a change, and otherwise every second.
-CALM_S = 3
+CALM_S = 9
 SOURCES: Final = ("dht", "dns", "pkarr", "local")
 
 
@@ -113,9 +114,9 @@ class Insight(Service):
         self._byte_rates = Rates()
         self._survey = Survey(services)
         self._told_max_peers = 0
-        self._facts: Facts | None = None
         self._look_at = 0.0
-        self._troubles = 0
+        self._signs: tuple[object, ...] = ()
+        self._sent = self._received = 0
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Update health and rates now, and from then on by a timer."""
@@ -123,36 +124,57 @@ class Insight(Service):
         self._services.context.timer_queue.every(1, self._look_if_due)
         task_status.started()
 
-    def _look_if_due(self, now: float) -> None:
-        if now >= self._look_at or self._has_news():
-            self.observe(may_be_old=True)
+    def configure(self, config: Config) -> None:
+        """Look at the next second, as components may have been switched on or off."""
+        self._look_at = 0.0
 
-    def _has_news(self) -> bool:
-        """Return whether something has happened whose report cannot wait for ``CALM_S``."""
-        services, facts = self._services, self._facts
-        udp, profile = services.endpoint.udp_counters, services.profile
+    def network_changed(self, change: NetworkChange) -> None:
+        """Look at the next second, as we may have gone online or offline."""
+        self._look_at = 0.0
+
+    def _look_if_due(self, now: float) -> None:
+        self._sample(now, is_complete=False)
+        before, self._signs = self._signs, self._read_signs()
+        if self._has_udp_news() or self._signs != before or now >= self._look_at:
+            self._judge(now)
+
+    def _read_signs(self) -> tuple[object, ...]:
+        """Return values that are cheap to read, and whose change cannot wait for ``CALM_S``."""
+        services, survey, host = self._services, self._survey, self.host()
+        profile, local = services.profile, services.discovery.local_network
         return (
-            facts is None
-            or services.udp.udp is not facts.udp
-            or services.topics.counters.limited != facts.limited
-            or (profile is not None and len(profile.troubles) != self._troubles)
-            or (
-                udp.sent != facts.datagrams_sent
-                and udp.received == facts.datagrams_received
-                and not self._health.is_bad("udp")
-            )
+            (survey.topics, survey.starved, services.peers.connected > 0),
+            (survey.is_history_full, survey.is_state_full, survey.is_blob_store_full),
+            (services.udp.udp, services.endpoint.udp_counters.send_failed, services.home.url),
+            [(tally.ok, tally.failed) for tally in services.discovery.tallies.values()],
+            local and local.facts(),
+            profile and (profile.troubles.copy(), profile.last_trouble),
+            services.topics.counters.limited,
+            (host.rpc.lagged, host.is_deaf, host.rpc.queue_bytes >= SLOW_HOST_BYTES),
         )
 
-    def observe(self, *, may_be_old: bool = False) -> Facts:
-        """Return a new sample of the services' counters, and emit events if the node's health changed.
+    def _has_udp_news(self) -> bool:
+        """Return whether datagrams have gone unanswered while all seemed well, or arrived while not."""
+        udp, health = self._services.endpoint.udp_counters, self._health
+        has_sent, has_received = udp.sent != self._sent, udp.received != self._received
+        self._sent, self._received = udp.sent, udp.received
+        if has_received:
+            return health.is_bad("udp") or health.is_bad("dht")
+        return has_sent and not health.is_bad("udp")
 
-        With ``may_be_old``, the facts about a large number of topics may be some seconds old.
-        """
-        now, profile = anyio.current_time(), self._services.profile
-        self._troubles = len(profile.troubles) if profile else 0
-        self._survey.update(now, may_be_old=may_be_old)
-        facts = self._facts = self._collect()
+    def _sample(self, now: float, *, is_complete: bool) -> None:
+        self._survey.update(now, is_complete=is_complete)
         self._byte_rates.note(now, self._services.endpoint.carried())
+
+    def observe(self) -> Facts:
+        """Return a new sample of the services' counters, and emit events if the node's health changed."""
+        now = anyio.current_time()
+        self._signs = ()  # What this look sees may be over before the timer reads the signs.
+        self._sample(now, is_complete=True)
+        return self._judge(now)
+
+    def _judge(self, now: float) -> Facts:
+        facts = self._collect()
         if facts.starved_topics and facts.max_peers != self._told_max_peers:
             self._told_max_peers = facts.max_peers
             self._emit(PeerLimitEvent(facts.max_peers, facts.starved_topics))
@@ -243,7 +265,7 @@ class Insight(Service):
             writes=profile.writes if profile else 0,
             trouble=(profile.worst_trouble() or profile.last_trouble) if profile else None,
             is_history_full=survey.is_history_full,
-            is_blob_store_full=services.blobs.is_nearly_full(),
+            is_blob_store_full=survey.is_blob_store_full,
             is_state_full=survey.is_state_full,
             backups=profile.backups if profile else 0,
         )

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Sequence
 
 MINUTE_S = 60.0
-STEP_S = 1.0  # This is the usual least interval between two samples.
+STEP_S = 1.0  # This is the shortest usual interval between two samples.
 MAX_NOTES = 64  # This many samples cover slightly more than a minute.
 
 

@@ -1,4 +1,4 @@
-"""The facts that take a pass over all topics. A node with many topics reads them less often."""
+"""The facts that take a pass over all topics. They are read only as often as health needs them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kukuri_sidecar.node.states import TopicState
 if TYPE_CHECKING:
     from kukuri_sidecar.node.insight.insight import NodeView
 
-MANY_TOPICS = 100  # Up to this number, every look at the health reads all topics.
+MANY_TOPICS = 100  # Up to this number, their states are read every second.
 TOPICS_S = 9  # Health promises to report on topics and peers within 55 s, of which it waits 35 s.
 STORES_S = 3  # It promises to report a full store within 10 s, of which it waits 5 s.
 
@@ -24,19 +24,20 @@ class Survey:
         self._read_at = 0.0
         self.topics = TopicHealth(joined=0, joining=0, isolated=0, paused=0)
         self.places = self.starved = self.received = self.published = 0
-        self.is_history_full = self.is_state_full = False
+        self.is_history_full = self.is_state_full = self.is_blob_store_full = False
         self.message_rates = Rates()
 
-    def update(self, now: float, *, may_be_old: bool) -> None:
-        """Read the topics again. With ``may_be_old``, a node with many topics reads only what is due."""
+    def update(self, now: float, *, is_complete: bool) -> None:
+        """Read what is due, or everything."""
         services, topics = self._services, self.topics
-        reads_all = not may_be_old or topics.joined + topics.joining + topics.isolated <= MANY_TOPICS
         before, self._read_at = self._read_at, now
-        if reads_all or now // STORES_S != before // STORES_S:
+        if is_complete or now // STORES_S != before // STORES_S:
             self.is_history_full = services.history.is_nearly_full
             self.is_state_full = services.shared_states.is_nearly_full
-        if reads_all or now // TOPICS_S != before // TOPICS_S:
-            states, messages = services.topics.states(), services.topics.swarm.totals()
+            self.is_blob_store_full = services.blobs.is_nearly_full()
+        is_due = is_complete or now // TOPICS_S != before // TOPICS_S
+        if is_due or topics.joined + topics.joining + topics.isolated <= MANY_TOPICS:
+            states = services.topics.states()
             self.topics = TopicHealth(
                 joined=states[TopicState.JOINED],
                 joining=states[TopicState.JOINING],
@@ -44,5 +45,7 @@ class Survey:
                 paused=states[TopicState.PAUSED],
             )
             self.places, self.starved = services.peers.shares.places, services.topics.starved()
+        if is_due:
+            messages = services.topics.swarm.totals()
             self.received, self.published = messages.delivered, messages.published
             self.message_rates.note(now, (self.received, self.published))
