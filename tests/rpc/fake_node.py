@@ -196,7 +196,7 @@ class Node:
         self.direct = SimpleNamespace()
         self.discovery = Discovery(emit)
         self.insight = SimpleNamespace()
-        self.tick = lambda: None
+        self.timer_queue = SimpleNamespace(every=lambda *_: None)
 
     @classmethod
     async def open(cls, options: NodeOptions, emit: Emit) -> Node:

@@ -122,6 +122,7 @@ async def test_no_deadline_stays_overdue_and_no_dead_peer_connected(monkeypatch,
             await anyio.sleep(10 ** rng.uniform(-2, 1))
             dead = rng.choice(nodes)
             machines.net.cut_off = set(dead.endpoint.bound)
+            await anyio.sleep(0.1)  # A datagram that is still on its way would count as a sign of life.
             jump(slept_s := LONGEST_S ** rng.random())
             await machines.check_deadlines()
             is_noticed = slept_s > SLEPT_S + TICK_S
