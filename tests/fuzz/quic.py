@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from fuzz.script import Script
-from kits.quic_net import Host, QuicNet
+from kits.quic_net import Host, QuicNet, buffered
 from kits.quic_packets import cids, client_initial, initial, sealed
 from kits.quic_twin import connected, state, twin
 from kukuri_sidecar.proto.quic.bounded import BoundedConnection
@@ -23,8 +23,7 @@ def well(host: Host) -> None:
     """Check the invariants that hold after any input."""
     assert host.core.counters.library_errors == 0
     for connection in host.core.connections:
-        held = sum(len(stream.receiver._buffer) for stream in connection._quic._streams.values())
-        assert held <= host.limits.connection_window_bytes
+        assert buffered(connection) <= host.limits.connection_window_bytes
 
 
 class Strangers:

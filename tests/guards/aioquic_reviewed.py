@@ -27,7 +27,7 @@ _OVERRIDDEN: dict[str, str] = {
     # Our override records that an ACK arrived and how long the peer delayed it.
     "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",
     # We override ``_handle_crypto_frame`` to limit CRYPTO data to 64 KiB per encryption level.
-    "QuicConnection._handle_crypto_frame": "53fa524d67b07455",
+    "QuicConnection._handle_crypto_frame": "b89fe79804183237",
     # Our override reports a stream that the peer has opened without data.
     "QuicConnection._handle_max_stream_data_frame": "c94e4873026aaa68",
     # Our override acknowledges a PING without the usual ACK delay.
@@ -40,6 +40,8 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",
     # Our override also reads the peer's multipath and NAT traversal parameters.
     "QuicConnection._parse_transport_parameters": "935255367c42f69c",
+    # Our override reports the reset as such, instead of as a close.
+    "QuicConnection._receive_stateless_reset": "e1a2f8b5527fa90d",
     # Our override derives the stateless reset tokens from a key, so that they survive a restart.
     "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",
     # Our override allows a second probe only after the handshake. The fast path yields while
@@ -67,7 +69,7 @@ _OVERRIDDEN: dict[str, str] = {
 _RELIED_ON: dict[str, str] = {
     # We replace ``_loss`` after ``QuicConnection.__init__``, so aioquic must keep no other reference to the
     # original loss recovery object.
-    "QuicConnection.__init__": "d1511daad943c1db",
+    "QuicConnection.__init__": "ad15e3d2a5fccd80",
     "QuicConnection.close": "5ec80adcebb3e963",  # We rely on ``close`` setting ``_close_event`` immediately.
     # We rely on an idle timeout ending the connection without a CONNECTION_CLOSE frame.
     "QuicConnection.handle_timer": "8c01e89622f48649",
@@ -84,6 +86,12 @@ _RELIED_ON: dict[str, str] = {
     # Multipath's PATH_RETIRE_CONNECTION_ID is RETIRE_CONNECTION_ID plus a path id, so we reuse aioquic's
     # handler.
     "QuicConnection._handle_retire_connection_id_frame": "4f53abae92fa4017",
+    # Our fast path asks this about a packet that it cannot decrypt.
+    "QuicConnection._is_stateless_reset": "8e0d194282189267",
+    # We rely on this method to refuse handshake data that is left over at the previous encryption level.
+    "QuicConnection._update_traffic_key": "06c97b5d23ececab",
+    # We limit the length of ``_chunks``, assuming that each out-of-order range takes at least one.
+    "QuicStreamReceiver._add_data": "73c7499f66f465e8",
     # We call ``_queue_stream`` after each change to a stream that aioquic's own methods do not make.
     "QuicConnection._queue_stream": "027224a1b0af095f",
     # Our SentPacket relies on this callback to queue a stream that has lost data or is finished.
@@ -112,7 +120,7 @@ _RELIED_ON: dict[str, str] = {
 # our reimplementation must change to match.
 _BYPASSED: dict[str, str] = {
     # Our fast path reimplements this method in ``_take_packets`` and ``_record``.
-    "QuicConnection.receive_datagram": "cc716d36eb4b3eb2",
+    "QuicConnection.receive_datagram": "d00934c156cf7458",
     # Our fast path reimplements this method in ``FastConnection.datagrams_to_send``.
     "QuicConnection.datagrams_to_send": "db39cd5a6c058e2f",
     # Our fast path reimplements the part for an established connection in ``FastConnection._build_packets``.
@@ -136,11 +144,11 @@ _BYPASSED: dict[str, str] = {
     # If ``_idle_timeout`` changes, check that fast_receive.py can still cache its result.
     "QuicConnection._idle_timeout": "8549f45b09415b1a",
     # Our fast path reimplements part of this method in ``FastRecovery._settle``.
-    "QuicPacketRecovery.on_ack_received": "d98485df52ebb670",
+    "QuicPacketRecovery.on_ack_received": "769c2ab544cd5479",
     # ``FastConnection._seal`` reimplements this method for packets with data, and calls it for the others.
     "QuicPacketRecovery.on_packet_sent": "b2322eafd28ad81e",
     # Our ``FastReceive._take_streams`` reimplements aioquic's ``handle_frame``.
-    "QuicStreamReceiver.handle_frame": "2fea91e279c2b233",
+    "QuicStreamReceiver.handle_frame": "63e75391eede047f",
     # Our ``FastConnection._cut`` reimplements aioquic's ``get_frame``.
     "QuicStreamSender.get_frame": "884a0d822fbb6713",
     # fast_send.py reimplements aioquic's ``_end_packet``; see ``_header_start()`` and ``_seal()``.

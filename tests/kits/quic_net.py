@@ -26,6 +26,12 @@ def secret(n: int) -> SecretKey:
     return SecretKey(n.to_bytes(32, "big"))
 
 
+def buffered(connection: ConnectionCore) -> int:
+    """Return how many bytes the streams' reassembly spans, gaps included."""
+    receivers = (stream.receiver for stream in connection._quic._streams.values())
+    return sum(one._chunks[-1].stop - one._buffer_start for one in receivers if one._chunks)
+
+
 class Host:
     """An endpoint core at one address; consumes received data unless told to stall."""
 

@@ -87,8 +87,7 @@ def state(quic: MultipathConnection) -> dict[str, object]:
             stream_id: (
                 stream.receiver.highest_offset,
                 stream.receiver._buffer_start,
-                list(stream.receiver._ranges),
-                bytes(stream.receiver._buffer),
+                [(chunk.start, bytes(chunk.data)) for chunk in stream.receiver._chunks],
                 stream.receiver.is_finished,
                 stream.sender._buffer_start,
                 list(stream.sender._acked),

@@ -43,7 +43,7 @@ def test_an_error_in_the_block_takes_them_away() -> None:
 def test_the_program_never_loads_them_and_others_can() -> None:
     done = alone(
         "import sys\n"
-        "names = 'OpenSSL certifi cryptography.x509 http.server jsonschema service_identity'.split()\n"
+        "names = 'certifi cryptography.x509 cryptography.x509.verification http.server jsonschema'.split()\n"
         "print([name for name in names if name in sys.modules])\n"
         "from cryptography import x509; x509.Name\n"
         "from jsonschema.validators import validator_for; validator_for({}).check_schema({})\n"

@@ -6,7 +6,7 @@ program is on the path.
 
 import json
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import exp, inf, log
 from random import Random
 from statistics import median
@@ -18,7 +18,7 @@ from kukuri_sidecar.proto.quic.limits import MIB, QuicLimits
 
 SECONDS, STEP_S, CHAT_STEPS = 40, 0.1, 10
 SLOWEST, FASTEST = 64e3, 20e6
-MESSAGE_BYTES = 200
+MESSAGE_BYTES, PACKET_BYTES = 200, 1_500
 PATIENCE_S = 600
 
 
@@ -62,7 +62,7 @@ def draw(seed):
 
     rate = between(SLOWEST, FASTEST)
     change = rng.randrange(8, 25), min(FASTEST, max(SLOWEST, rate * between(0.2, 5)))
-    return Line(
+    line = Line(
         rate,
         rtt_s=between(0.005, 1),
         buffer_s=between(0.02, 4),
@@ -74,6 +74,9 @@ def draw(seed):
         rival_at_s=rng.choice((-5, 0, 5)),
         back_share=max(SLOWEST / rate, rng.choice((1, 0.2))),
     )
+    # A real buffer holds at least one packet, in each direction and at each rate.
+    slowest = min(rate * line.back_share, line.change[1] if line.change else rate)
+    return replace(line, buffer_s=max(line.buffer_s, 8 * PACKET_BYTES / slowest))
 
 
 class _Flow:

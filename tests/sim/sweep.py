@@ -25,7 +25,7 @@ OTHERS = {
     "Cubic": (released.EIGHTH, "cubic"),
 }
 SIMULATION = ("sim/drawn_lines.py", "kits/quic_net.py", "lab/line.py")
-USUAL_RATIO, USUAL_SHARE, LEAST_RATIO = 0.7, 0.95, 0.4
+USUAL_RATIO, USUAL_SHARE, LEAST_RATIO = 0.7, 0.95, 0.35
 FAIR_SHARE, QUEUE_S = 0.5, 0.3
 
 

@@ -14,7 +14,7 @@ import pytest
 from aioquic.buffer import encode_uint_var
 from aioquic.quic.packet_builder import QuicDeliveryState
 
-from kits.quic_net import QuicNet
+from kits.quic_net import QuicNet, buffered
 from kits.quic_packets import client_initial, crypto, sealed
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.quic import rpk
@@ -56,10 +56,6 @@ def place(quic, stream, offset: int) -> None:
 def push(client, connection) -> None:
     client.core._table.dirty[connection] = None
     client.pump()
-
-
-def buffered(connection) -> int:
-    return sum(len(stream.receiver._buffer) for stream in connection._quic._streams.values())
 
 
 def outstanding(connection) -> int:

@@ -7,7 +7,7 @@ from aioquic.buffer import encode_uint_var
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kits.quic_net import QuicNet
+from kits.quic_net import QuicNet, buffered
 from kits.quic_packets import client_initial, crypto, sealed
 from kukuri_sidecar.proto.quic.bounded import BoundedConnection
 from kukuri_sidecar.proto.quic.events import Established
@@ -95,8 +95,7 @@ def test_any_frames_of_an_authenticated_peer_never_raise(payloads: list[bytes]) 
         net.run(0.05)
     assert receiver.core.counters.library_errors == 0
     for connection in receiver.core.connections:
-        held = sum(len(s.receiver._buffer) for s in connection._quic._streams.values())
-        assert held <= receiver.limits.connection_window_bytes
+        assert buffered(connection) <= receiver.limits.connection_window_bytes
 
 
 @settings(deadline=None)

@@ -25,7 +25,7 @@ import aioquic
 
 from kukuri_sidecar.left_out import left_out
 
-TESTED_AIOQUIC = "1.10.0"
+TESTED_AIOQUIC = "1.11.0"
 
 if aioquic.__version__ != TESTED_AIOQUIC:
     raise ImportError(
@@ -40,13 +40,13 @@ if aioquic.__version__ != TESTED_AIOQUIC:
 # safe: if aioquic tried to verify a certificate, the stubs would raise instead of accepting it.
 with left_out(
     {
-        "OpenSSL": {"crypto": None},
         "aioquic.quic.logger": {"QuicLogger": object, "QuicLoggerTrace": object},  # We write no qlog.
         "certifi": {},
         # cryptography imports SSH functions that we never use. This stub returns None for every name.
         "cryptography.hazmat.primitives.serialization.ssh": {"__getattr__": lambda _name: None},
-        "cryptography.x509": {"Certificate": object},  # aioquic's type annotations need this name to exist.
-        "service_identity": {},
+        # aioquic's type annotations need these names to exist.
+        "cryptography.x509": dict.fromkeys(("Certificate", "DNSName", "IPAddress"), object),
+        "cryptography.x509.verification": dict.fromkeys(("PolicyBuilder", "Store", "VerificationError")),
     }
 ):
     import aioquic.quic.connection

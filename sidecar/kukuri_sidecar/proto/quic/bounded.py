@@ -101,7 +101,7 @@ class BoundedConnection(QuicConnection):
     ) -> None:
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
-        self.acks_arrived = self.is_lasting = False
+        self.acks_arrived = self.is_lasting = self.is_reset = False
         self.lasts_with: Callable[[str], bool] | None = None  # A server asks this once it knows the ALPN.
         # Our estimate of how long the peer held back its latest ACK.
         self.peer_ack_delay_s = 0.0
@@ -626,7 +626,7 @@ class BoundedConnection(QuicConnection):
         if offset + length > MAX_CRYPTO_BYTES:
             raise _broken(frame_type, "too much handshake data", QuicErrorCode.CRYPTO_BUFFER_EXCEEDED)
         super()._handle_crypto_frame(context, frame_type, buf)
-        if len(self._crypto_streams[context.epoch].receiver._ranges) > MAX_CRYPTO_RANGES:
+        if len(self._crypto_streams[context.epoch].receiver._chunks) > MAX_CRYPTO_RANGES:
             raise _broken(frame_type, "too many gaps in the handshake", QuicErrorCode.CRYPTO_BUFFER_EXCEEDED)
 
     # aioquic emits no event for a STOP_SENDING that arrives after our FIN. Emit the event here, or the
@@ -660,8 +660,13 @@ class BoundedConnection(QuicConnection):
         if frame_type & STREAM_END and context.epoch is Epoch.ONE_RTT:
             self._space.ack_at = context.time
         stream = self._streams.get(stream_id)
-        if stream is not None and len(stream.receiver._ranges) > MAX_RANGES and stream_id not in self._extra:
+        if stream is not None and len(stream.receiver._chunks) > MAX_RANGES and stream_id not in self._extra:
             raise _broken(frame_type, "too many gaps", QuicErrorCode.INTERNAL_ERROR)
+
+    # aioquic would report a stateless reset like a close frame of the peer.
+    def _receive_stateless_reset(self, payload_length: int, now: float) -> None:
+        super()._receive_stateless_reset(payload_length, now)
+        self.is_reset = True
 
     # Derive the stateless reset tokens from a key, so they survive a restart; aioquic's are random.
     def _replenish_connection_ids(self) -> None:

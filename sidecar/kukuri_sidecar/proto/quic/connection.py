@@ -167,7 +167,9 @@ class ConnectionCore:
             paths.responder = paths.responder or address
             self._break()
             return
-        if self.phase is Phase.HANDSHAKING:
+        if quic.is_reset:
+            self.peer_reset()
+        elif self.phase is Phase.HANDSHAKING:
             paths.handshake_received(address, now)
         elif paths.migration is not None:
             paths.migration.received(address, now)
@@ -378,6 +380,7 @@ class ConnectionCore:
 
     def peer_reset(self) -> None:
         """End the connection silently after receiving a stateless reset (RFC 9000 section 10.3)."""
+        self._table.counters.resets_received += not self._is_reset
         self._is_reset = True
         self._is_broken = True
         self._touch()

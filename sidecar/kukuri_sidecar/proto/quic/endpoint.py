@@ -298,7 +298,6 @@ class EndpointCore:
                     if (connection.address == address or connection.is_stalled) and any(
                         hmac.compare_digest(token, own) for own in connection.peer_reset_tokens()
                     ):
-                        self.counters.resets_received += 1
                         connection.peer_reset()
                         return None
             admission.answer_stray(data, address, now)

@@ -109,9 +109,6 @@ class FastRecovery(ReorderingRecovery):
                 if stop - start > 2:
                     self._settle(numbers[start : stop - 1], space, now)
         super().on_ack_received(ack_rangeset=ack_rangeset, ack_delay=ack_delay, now=now, space=space)
-        if type(self._cc) is BandwidthModel and self._cc.is_busy:
-            # aioquic counts a standing queue as variance, and would probe only after five round trips.
-            self._rtt_variance = min(self._rtt_variance, max(self._rtt_smoothed / 4, USUAL_ACK_DELAY_S))
         # aioquic would keep the numbers of its last 512 ACK-only packets for good, 20 KiB per connection.
         pure_acks = space.non_ack_eliciting
         while pure_acks and pure_acks[0] not in sent:

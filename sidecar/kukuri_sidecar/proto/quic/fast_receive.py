@@ -207,6 +207,9 @@ class FastReceive(MultipathConnection):
             try:
                 plain = decrypt((iv ^ number).to_bytes(12, "big"), data[body_at:], header)
             except InvalidTag:
+                if self._is_stateless_reset(data, path):
+                    at -= 1
+                    break
                 continue
             if number != end or number <= space.largest_received_packet:
                 if end > begin:
@@ -333,7 +336,7 @@ class FastReceive(MultipathConnection):
             stop = offset + size
             if (
                 offset != receiver._buffer_start
-                or receiver._buffer
+                or offset != receiver.highest_offset  # A later frame has arrived, even an empty one.
                 or receiver._final_size is not None
                 or receiver.is_finished
                 or stop > stream.max_stream_data_local
