@@ -16,6 +16,7 @@ from kits.quic_net import QuicNet
 from kits.quic_packets import sealed
 from kits.quic_twin import connected, state, twin
 from kukuri_sidecar.proto.quic.bounded import BoundedConnection
+from kukuri_sidecar.proto.quic.events import Closed, LossKind
 from kukuri_sidecar.proto.quic.fast_receive import (
     ACK_AT_PACKETS,
     FULL_BYTES,
@@ -301,3 +302,29 @@ def test_a_connection_id_that_got_lost_is_announced_again() -> None:
         server.pump()
         net.run(0.002)
     assert len(dialled._quic._peer_cid_available) == ids
+
+
+def test_an_empty_frame_far_ahead_is_charged_once() -> None:
+    dialled, inbound, now = connected()
+    fast, stock = inbound._quic, twin(inbound._quic)
+    at = fast._streams[2].receiver.highest_offset
+    for offset, data in ((at + 100, b""), (at, b"sixsix")):
+        packet = sealed(dialled, stream_frame(2, offset, data, with_end=False, with_size=True))
+        for quic in (fast, stock):
+            quic.receive_run([packet], fast.get_peer_address(), now)
+        assert state(fast) == state(stock)
+    assert fast._streams[2].receiver.highest_offset == at + 100
+
+
+@pytest.mark.parametrize("has_fast_paths", [True, False])
+@pytest.mark.parametrize("is_genuine", [True, False])
+def test_a_stateless_reset_may_look_like_a_packet(is_genuine: bool, has_fast_paths: bool) -> None:
+    net = QuicNet()
+    client, server = net.pair(has_fast_paths=has_fast_paths)
+    dialled, inbound = net.connect(client, server)
+    net.run(1)
+    token = dialled.peer_reset_tokens()[0] if is_genuine else bytes(16)
+    client.core.receive([(sealed(inbound, bytes(50))[:-16] + token, server.address)], net.now)
+    client.pump()
+    assert [event.lost.kind for event in client.of(Closed)] == [LossKind.RESET] * is_genuine
+    assert client.core.counters.resets_received == is_genuine

@@ -155,3 +155,19 @@ def test_a_late_ack_is_not_taken_for_a_queue(monkeypatch) -> None:
     talk.net.run(1)
     assert talk.ours.peer_ack_delay_s > 0.15
     assert max(samples) < 2 * LATENCY_S + QUEUE_S
+
+
+def test_a_late_ack_does_not_count_as_a_slow_line() -> None:
+    net = QuicNet(latency_s=0.01)
+    client, server = net.pair()
+    dialled, inbound = net.connect(client, server)
+    net.run(1)
+    for connection in (dialled, inbound):
+        connection._quic.acknowledge_late()
+    stream = dialled.open_uni()
+    for _ in range(2):
+        dialled.send(stream, b"x", is_end=False)
+        client.pump()
+        net.run(1)
+    assert dialled._quic._loss._rtt_latest > 0.2
+    assert dialled._quic.recent_rtt_s == pytest.approx(0.02, abs=0.005)

@@ -265,8 +265,8 @@ class BoundedConnection(QuicConnection):
 
     @property
     def recent_rtt_s(self) -> float:
-        """The smoothed or the latest round-trip time, whichever is longer."""
-        return max(self._loss._rtt_smoothed, self._loss._rtt_latest)
+        """The smoothed or the latest round-trip time, whichever is longer, without the peer's ACK delay."""
+        return max(self._loss._rtt_smoothed, self._loss._rtt_latest - self.peer_ack_delay_s)
 
     def expect_rtt(self, rtt_s: float) -> None:
         """Repeat the first flight no sooner than a line of this round trip can answer."""
