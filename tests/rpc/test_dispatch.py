@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -480,6 +481,28 @@ def test_a_method_has_the_last_word_about_its_cancellation() -> None:
             (1, "outcome_unknown"),
             (2, "ok"),
         ]
+
+    run(main())
+
+
+@pytest.mark.parametrize("by_id", [True, False])
+@pytest.mark.parametrize("kind", ["is_plain", "early"])
+def test_a_method_that_has_begun_hears_of_a_cancellation_in_the_same_read(kind: str, by_id: bool) -> None:
+    """Otherwise its coroutine is never awaited, and a message that is published counts as cancelled."""
+
+    async def main() -> None:
+        async def saved() -> str:
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            return "published"
+
+        desk = Desk({"publish": Toy(saved, **{kind: True})})
+        desk.send(request(1, "publish"))
+        if by_id:
+            desk.send({"jsonrpc": "2.0", "method": "$/cancelRequest", "params": {"id": 1}})
+        else:
+            desk.dispatcher.cancel_all()
+        assert await desk.settle() == [ok("published", 1)]
 
     run(main())
 

@@ -12,7 +12,7 @@ import logging
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from inspect import isawaitable
+from inspect import CORO_CREATED, getcoroutinestate, isawaitable, iscoroutine
 from typing import TYPE_CHECKING, Protocol
 
 from msgspec import UNSET, Raw
@@ -169,9 +169,9 @@ class Dispatcher:
 
     def cancel_all(self, but: Call | None = None) -> None:
         """Cancel all pending requests, except the one passed as ``but``. Each still gets a response."""
-        for request, task in self._requests.items():
+        for request in self._requests:
             if request.call is not but:
-                task.cancel()
+                self._cancel(request)
 
     # --- Validating and admitting incoming messages
 
@@ -317,7 +317,16 @@ class Dispatcher:
     def _cancel_by_id(self, params: Params, key: str) -> None:
         wanted = params.get(key) if isinstance(params, dict) else None
         if isinstance(wanted, str | int | float) and (request := self._by_id.get((type(wanted), wanted))):
-            self._requests[request].cancel()
+            self._cancel(request)
+
+    def _cancel(self, request: _Request) -> None:
+        task = self._requests[request]
+        has_begun = request not in self._not_begun and request not in self._initializing
+        if has_begun and _awaits_first_step(task):
+            # The method must hear of this, and a task that is cancelled now would never run its coroutine.
+            task.get_loop().call_soon(task.cancel)
+        else:
+            task.cancel()
 
     def _finish(self, request: _Request, task: asyncio.Future[object]) -> None:
         del self._requests[request]
@@ -408,6 +417,11 @@ class _Batch:
                 self._reply(b"[%b]" % b",".join(bodies) if bodies else None, self._calls)
 
         return take
+
+
+def _awaits_first_step(task: asyncio.Future[object]) -> bool:
+    work = task.get_coro() if isinstance(task, asyncio.Task) else None
+    return iscoroutine(work) and getcoroutinestate(work) == CORO_CREATED
 
 
 def _as_error(outcome: object, name: str) -> SidecarError:

@@ -68,7 +68,8 @@ class Method:
             result = get_args(result)[0]
         is_awaitable = get_origin(result) is Awaitable
         self.result = get_args(result)[0] if is_awaitable else result
-        self.is_plain = not is_awaitable and not inspect.iscoroutinefunction(handler)
+        self._is_async = inspect.iscoroutinefunction(handler)
+        self.is_plain = not is_awaitable and not self._is_async
         self.doc = inspect.cleandoc(handler.__doc__ or "")
         self._takes_params = bool(after_call)
 
@@ -78,15 +79,19 @@ class Method:
         Raises InvalidParams for bad params, and TypeError if the result has the wrong type. Exceptions from
         the handler propagate.
         """
-        if self._takes_params:
-            outcome = self.handler(call, self._decode(params))
-        else:
-            if params != {}:
-                self._decode(params)  # This raises InvalidParams, because the method has no params.
-            outcome = self.handler(call)
+        if not self._takes_params and params != {}:
+            self._decode(params)  # This raises InvalidParams, because the method has no params.
+        arguments = (call, self._decode(params)) if self._takes_params else (call,)
+        if self._is_async:
+            return self._run(arguments)
+        outcome = self.handler(*arguments)
         if not isinstance(outcome, self.result) and inspect.isawaitable(outcome):
             return self._finish(outcome)
         return self._encode(outcome)
+
+    async def _run(self, arguments: tuple[object, ...]) -> Raw:
+        """Make the handler's coroutine only now, as the request may be cancelled before its first step."""
+        return self._encode(await self.handler(*arguments))
 
     async def _finish(self, outcome: Awaitable[object]) -> Raw:
         return self._encode(await outcome)

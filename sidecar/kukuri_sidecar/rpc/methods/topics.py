@@ -296,7 +296,6 @@ def answer_publish(
     """Return the result once the message has had its turn and, if it is queued, is saved."""
     secure = partial(call.server.node.history.secure, topic_id)
     if outcome.state == "waiting":
-        call.after_answer(outcome.withdraw)  # The call may be cancelled before ``_in_turn`` has started.
         return _in_turn(outcome, secure)
     return _once_saved(outcome, secure)
 
