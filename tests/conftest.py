@@ -17,6 +17,7 @@ from guards import layout, produced, summary
 from guards.loopback_guard import LoopbackGuard, guard_sidecars
 from kits import few_examples, seeds, trio_runner
 from kits.needs import require
+from kits.virtual_twins import pytest_pycollect_makeitem  # noqa: F401
 from peers import forking
 
 trio_runner.install()

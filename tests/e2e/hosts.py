@@ -12,6 +12,7 @@ import anyio
 
 from kukuri_sidecar.rpc.schema.document import error_kinds
 from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, sidecar
+from sim.town.loop import OUTSIDE, RUNNING
 
 POLL_S = 0.02  # reads have no side effects ; used only where no event tells
 DOCUMENTED = {error.kind: (error.code, error.retryable) for error in error_kinds()}
@@ -84,6 +85,9 @@ async def ended(host: Sidecar) -> int:
 @contextmanager
 def black_hole() -> Iterator[str]:
     """Give an address that swallows every packet."""
+    if RUNNING.get() is not OUTSIDE:  # In the town every port does, and none below 20,000 is given out.
+        yield f"127.0.0.1:{1024 + secrets.randbelow(18_000)}"
+        return
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as hole:
         hole.bind(("127.0.0.1", 0))
         yield f"127.0.0.1:{hole.getsockname()[1]}"

@@ -12,7 +12,7 @@ from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_tic
 from kukuri_sidecar.wire.ids import BlobHash
 
 PICTURE = b"a picture that is known" + Random(0).randbytes(200_000)
-PRIVATE = {"key_hex": os.urandom(32).hex(), "history": {}, "state": {}}
+PRIVATE = {"key_hex": "5e" * 32, "history": {}, "state": {}}
 PUBLIC = {"topic": "album", "mode": "signed", "history": {}, "state": {}}
 
 

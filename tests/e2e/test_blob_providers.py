@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 from peers import released
 from peers.sidecar import RpcError, node
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 
 @pytest.fixture(scope="module")

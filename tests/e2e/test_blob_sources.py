@@ -85,6 +85,7 @@ async def test_the_intact_one_of_two_files_is_served(pair, tmp_path, deleted, se
     assert [(await rows(author))[added["hash"]]["path"]] == [str(path) for path in tmp_path.iterdir()]
 
 
+@pytest.mark.virtual
 async def test_removing_a_topic_keeps_what_is_used_elsewhere(pair, tmp_path):
     author, reader = pair
     public, private = new_topic(), (await author.call("topic.join", key_hex=KEY))["topic_id"]
@@ -109,6 +110,7 @@ async def test_removing_a_topic_keeps_what_is_used_elsewhere(pair, tmp_path):
     await refused(reader, "unknown_blob", "blob.get", hash=hashes["private too"], peers=[author.address])
 
 
+@pytest.mark.virtual
 async def test_a_full_store_warns_spares_paths_and_is_freed_by_leaving(pair, tmp_path):
     author, topic = pair[0], new_topic()
     async with node(config={"limits": {"blob_store_bytes": 20_100}}) as small:

@@ -104,6 +104,7 @@ async def test_the_store_is_closed_to_others_and_a_download_follows_the_umask(tm
     assert mode(tmp_path / "copied") == mode(tmp_path / "fetched") == 0o640
 
 
+@pytest.mark.virtual
 async def test_no_default_makes_a_private_file_public(tmp_path):
     secret = {"data_b64": b64(b"salaries")}
     async with node(data_dir=str(tmp_path)) as host:

@@ -81,6 +81,7 @@ async def test_small_blobs_travel_as_bytes():
         assert not Path(again["path"]).parent.exists()
 
 
+@pytest.mark.virtual
 async def test_each_failure_has_its_own_error(tmp_path):
     async with nodes(2) as (author, reader):
         added = await add(author, tmp_path / "a", 100_000)
@@ -137,6 +138,7 @@ async def test_a_full_disk_is_named_and_the_download_goes_on(tmp_path):
         assert hash_of(tmp_path / "b") == added["hash"]
 
 
+@pytest.mark.virtual
 async def test_the_store_has_a_quota():
     async with node(config={"limits": {"blob_store_bytes": 1_000}}) as small, node() as other:
         await small.call("blob.add", data_b64=b64(content(999)))
@@ -165,6 +167,7 @@ async def test_a_file_outlives_its_authors_visit_and_a_restart(tmp_path):
         assert hash_of(tmp_path / "b") == added["hash"]
 
 
+@pytest.mark.virtual
 async def test_a_private_file_needs_a_proof_of_its_topics_key(tmp_path):
     async with nodes(2) as (author, reader):
         topic = (await author.call("topic.join", topic="staff", key_hex="5a" * 32))["topic_id"]
@@ -212,6 +215,7 @@ async def test_only_members_get_the_file_of_a_private_topic(tmp_path):
         ),
     ],
 )
+@pytest.mark.virtual
 async def test_the_file_comes_from_the_honest_provider(tmp_path, fault):
     data = content(1_500_000)
     (tmp_path / "a").write_bytes(data)

@@ -61,6 +61,7 @@ async def test_every_switch_of_discovery_is_turned_while_topics_live() -> None:
         assert await other.wait_messages(topic_id, 1) == [b"still here"]
 
 
+@pytest.mark.virtual
 async def test_a_source_that_is_switched_off_says_so() -> None:
     """And our health with it."""
     async with node() as host:
@@ -104,6 +105,7 @@ async def test_while_the_dht_is_off_no_packet_is_sent_there() -> None:
     ],
 )
 @pytest.mark.repeated
+@pytest.mark.virtual
 async def test_one_bad_entry_changes_nothing(tmp_path: Path, patch: Json, details: Json) -> None:
     """Byte-equal."""
     async with node(data_dir=str(tmp_path)) as host:

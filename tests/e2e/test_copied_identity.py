@@ -30,6 +30,7 @@ async def identity_check(host: Sidecar) -> Json:
     return result
 
 
+@pytest.mark.virtual
 async def test_both_copies_and_their_common_peer_are_told(tmp_path: Path) -> None:
     topic, profile = new_topic(), tmp_path / "first"
     async with (

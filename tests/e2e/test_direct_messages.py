@@ -12,7 +12,7 @@ from e2e.test_relays import home, relay_config
 from peers.serve import serving
 from peers.sidecar import RpcError, Sidecar, node
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 WINDOW = 30
 LARGE = {"gossip": {"max_message_bytes": 1 << 20}}

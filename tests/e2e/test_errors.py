@@ -52,6 +52,7 @@ async def topic(ours: Sidecar) -> AsyncIterator[str]:
     [(b'{"jsonrpc": "2.0", "id": 1, !}', 28), (b'"\xff"', 1), (b'{"id":' + b" " * (1 << 20), 1 << 20)],
     ids=["no JSON", "no UTF-8", "more than a MiB"],
 )
+@pytest.mark.virtual
 async def test_a_broken_frame_costs_itself_and_nothing_else(ours: Sidecar, line: bytes, offset: int) -> None:
     await ours.send_raw(line + b"\n")
     assert await refusal(ours, "parse_error", None) == {"offset": offset}
@@ -62,12 +63,14 @@ async def test_a_broken_frame_costs_itself_and_nothing_else(ours: Sidecar, line:
     "request_",
     [{"jsonrpc": "1.0", "id": 900, "method": "ping"}, {"jsonrpc": "2.0", "id": 900, "method": 7}, [], [1]],
 )
+@pytest.mark.virtual
 async def test_json_that_is_no_request(ours: Sidecar, request_: Json) -> None:
     await ours.send_raw(json.dumps(request_).encode() + b"\n")
     details = await refusal(ours, "invalid_request", 900 if isinstance(request_, dict) else None)
     assert details["reason"]
 
 
+@pytest.mark.virtual
 async def test_an_unknown_method(ours: Sidecar) -> None:
     assert await refused(ours, "method_not_found", "topic.jion") == {}
 
@@ -103,6 +106,7 @@ async def test_an_unknown_method(ours: Sidecar) -> None:
         ("shutdown", {"deadline_ms": 5001}, "deadline_ms"),
     ],
 )
+@pytest.mark.virtual
 async def test_params_are_refused_with_the_path(ours: Sidecar, method: str, params: Json, path: str) -> None:
     details = await refused(ours, "invalid_params", method, **params)
     assert details["path"] == path
@@ -110,6 +114,7 @@ async def test_params_are_refused_with_the_path(ours: Sidecar, method: str, para
     assert (await ours.call("topic.list"))["topics"] == []
 
 
+@pytest.mark.virtual
 async def test_params_by_position_are_refused(ours: Sidecar) -> None:
     await ours.send_raw(b'{"jsonrpc":"2.0","id":900,"method":"topic.leave","params":["5a"]}\n')
     assert (await refusal(ours, "invalid_params", 900))["path"] == ""
@@ -118,6 +123,7 @@ async def test_params_by_position_are_refused(ours: Sidecar) -> None:
 # --- life -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.virtual
 async def test_before_and_after_initialize() -> None:
     """A refused initialize leaves everything as it was; a second one beside the first is refused."""
     async with sidecar() as host:
@@ -133,6 +139,7 @@ async def test_before_and_after_initialize() -> None:
         assert await host.call("node.info")
 
 
+@pytest.mark.virtual
 async def test_a_cancelled_request_is_answered_and_shared_work_goes_on(ours: Sidecar) -> None:
     with black_hole() as address:
         peer = f"{secrets.token_hex(32)}@{address}"
@@ -142,6 +149,7 @@ async def test_a_cancelled_request_is_answered_and_shared_work_goes_on(ours: Sid
         await refusal(ours, "dial_timeout", other)
 
 
+@pytest.mark.virtual
 async def test_on_the_way_out_nothing_new_is_served() -> None:
     """What executes is cancelled, what comes is refused, ping answers to the end."""
     async with node() as host:
@@ -171,6 +179,7 @@ async def test_on_the_way_out_nothing_new_is_served() -> None:
     ],
 )
 @pytest.mark.repeated
+@pytest.mark.virtual
 async def test_a_bad_configuration_changes_nothing(
     tmp_path: Path, config: Json, field: str, index: int | None
 ) -> None:
@@ -268,6 +277,7 @@ async def test_a_disk_that_refuses(tmp_path: Path) -> None:
 # --- the feed -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.virtual
 async def test_an_unknown_subscription(ours: Sidecar) -> None:
     number = (await ours.call("events.subscribe", types=["log"]))["subscription"]
     await ours.call("events.unsubscribe", subscription=number)
@@ -295,6 +305,7 @@ async def test_an_unknown_subscription(ours: Sidecar) -> None:
         ("endpoint!!!!", "ticket"),
     ],
 )
+@pytest.mark.virtual
 async def test_a_malformed_peer_names_its_segment(ours: Sidecar, topic: str, peer: str, segment: str) -> None:
     details = await refused(ours, "invalid_peer", "peer.connect", peer=peer)
     assert (details["segment"], bool(details["reason"])) == (segment, True)
@@ -303,12 +314,14 @@ async def test_a_malformed_peer_names_its_segment(ours: Sidecar, topic: str, pee
     assert await peer_info(ours, STRANGER) is None, "a refused list leaves nothing behind"
 
 
+@pytest.mark.virtual
 async def test_we_are_no_peer_of_ours(ours: Sidecar) -> None:
     details = await refused(ours, "invalid_peer", "peer.connect", peer=ours.address)
     assert details["segment"] == "endpoint_id"
 
 
 @pytest.mark.parametrize("peer", [STRANGER, f"{'cd' * 32}@[::1]:4433"], ids=["id only", "family is off"])
+@pytest.mark.virtual
 async def test_nothing_dialable_is_known(ours: Sidecar, peer: str) -> None:
     assert await refused(ours, "no_addresses", "peer.connect", peer=peer) == {"source_errors": {}}
 
@@ -322,6 +335,7 @@ async def test_the_only_way_is_a_dead_relay() -> None:
     assert details["reason"]
 
 
+@pytest.mark.virtual
 async def test_no_source_knows_where_a_peer_is() -> None:
     """Each that was asked says why not; a DHT without bootstrap nodes is offline."""
     async with node() as host:
@@ -340,6 +354,7 @@ async def test_a_name_server_that_does_not_answer() -> None:
             assert details == {"source_errors": {"dns": "dns_failure"}}
 
 
+@pytest.mark.virtual
 async def test_a_peer_nobody_spoke_of(ours: Sidecar) -> None:
     assert await refused(ours, "unknown_peer", "peer.disconnect", endpoint_id="ef" * 32) == {}
 
@@ -348,6 +363,7 @@ async def test_a_peer_nobody_spoke_of(ours: Sidecar) -> None:
 
 
 @pytest.mark.parametrize("timeout_ms", [100, 10_000], ids=["ours", "connect.timeout_ms"])
+@pytest.mark.virtual
 async def test_an_address_that_swallows_packets(ours: Sidecar, timeout_ms: int) -> None:
     endpoint_id = secrets.token_hex(32)
     with black_hole() as address:
@@ -380,6 +396,7 @@ async def test_a_speaker_of_another_protocol(ours: Sidecar) -> None:
         assert details["reason"]
 
 
+@pytest.mark.virtual
 async def test_an_address_of_somebody_else(ours: Sidecar) -> None:
     async with node() as other:
         address = other.info["addresses"][0]["address"]
@@ -387,6 +404,7 @@ async def test_an_address_of_somebody_else(ours: Sidecar) -> None:
         assert details == {"expected": STRANGER, "found": other.endpoint_id}
 
 
+@pytest.mark.virtual
 async def test_a_full_house(ours: Sidecar) -> None:
     """max_peers holds inbound (we are refused) and outbound (we do not even try)."""
     async with nodes(2, config={"max_peers": 1}) as (full, other):
@@ -403,11 +421,13 @@ async def test_a_full_house(ours: Sidecar) -> None:
 # --- topics ---------------------------------------------------------------------------------------------
 
 
+@pytest.mark.virtual
 async def test_an_unknown_topic(ours: Sidecar) -> None:
     assert await refused(ours, "unknown_topic", "topic.leave", topic_id="5a" * 32) == {}
     assert await refused(ours, "unknown_topic", "topic.publish", topic_id="5a" * 32, payload_b64="") == {}
 
 
+@pytest.mark.virtual
 async def test_a_message_is_too_large_by_one_byte(ours: Sidecar, topic: str) -> None:
     for size in (MAX_PAYLOAD - 1, MAX_PAYLOAD):
         assert (await ours.publish(topic, bytes(size), if_isolated="queue"))["state"] == "queued"
@@ -429,6 +449,7 @@ async def refused_payload(host: Sidecar, kind: str, topic_id: str, size: int, **
 
 
 @pytest.mark.parametrize("change", [{"mode": "raw"}, {"mode": "signed"}, {"max_message_bytes": 8192}])
+@pytest.mark.virtual
 async def test_a_joined_topic_keeps_its_mode_and_size(ours: Sidecar, topic: str, change: Json) -> None:
     assert await refused(ours, "mode_mismatch", "topic.join", topic_id=topic, **change) == {}
     again = await ours.join(topic, mode="auto", max_message_bytes=4096)
@@ -438,6 +459,7 @@ async def test_a_joined_topic_keeps_its_mode_and_size(ours: Sidecar, topic: str,
 # --- limits ---------------------------------------------------------------------------------------------
 
 
+@pytest.mark.virtual
 async def test_as_many_topics_as_allowed(ours: Sidecar) -> None:
     topics = [secrets.token_hex(32) for _ in range(3)]
     for topic_id in topics[:2]:
@@ -454,6 +476,7 @@ async def test_as_many_topics_as_allowed(ours: Sidecar) -> None:
         await ours.call("topic.leave", topic_id=topic_id)
 
 
+@pytest.mark.virtual
 async def test_as_many_queued_messages_as_allowed(ours: Sidecar, topic: str) -> None:
     """63, 64, and the 65th is refused; leaving says of every queued one that it failed."""
     queued = [
@@ -468,6 +491,7 @@ async def test_as_many_queued_messages_as_allowed(ours: Sidecar, topic: str) -> 
     await ours.join(topic)
 
 
+@pytest.mark.virtual
 async def test_as_many_subscriptions_as_allowed() -> None:
     async with sidecar() as host:
         numbers = [(await host.call("events.subscribe"))["subscription"] for _ in range(8)]

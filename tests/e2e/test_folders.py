@@ -194,6 +194,7 @@ async def test_nothing_is_written_outside_the_target(tmp_path):
     assert (read_folder(outside), names(outside)) == ({"x": b"mine"}, ["x"])
 
 
+@pytest.mark.virtual
 async def test_the_list_is_bounded_before_it_is_fetched(tmp_path):
     def claiming(size):
         return lambda index, _, answer: size.to_bytes(8, "little") if index == 1 else answer

@@ -49,6 +49,7 @@ async def family(ada, *others):
     return topic
 
 
+@pytest.mark.virtual
 async def test_who_came_by_the_removed_ones_invitation_is_in_doubt_until_confirmed():
     async with nodes(4) as (ada, dan, eve, cem):
         topic = await create(ada)

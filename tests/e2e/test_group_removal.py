@@ -51,6 +51,7 @@ async def resume(host, topic, *others):
     await host.call("topic.join", topic_id=topic, bootstrap=[one.address for one in others])
 
 
+@pytest.mark.virtual
 async def test_a_removed_member_neither_reads_nor_writes_through_the_keeper(tmp_path):
     kept, eves, away = (tmp_path / name for name in ("keeper", "eve", "ben"))
     async with node(data_dir=str(kept)) as keeper:

@@ -28,7 +28,7 @@ from peers import released
 from peers.sidecar import ROOT, RpcError, node
 from sim.devices import b64
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 
 async def test_a_newcomer_gets_all_of_a_room_and_everything_names_the_person():

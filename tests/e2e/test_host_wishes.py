@@ -27,6 +27,7 @@ pytestmark = pytest.mark.anyio
 # --- opinions -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.virtual
 async def test_a_blocked_peer_is_refused_now_and_after_a_restart(tmp_path: Path) -> None:
     """Both ways; forgiven it is as welcome as before."""
     profile, topic = str(tmp_path), new_topic()
@@ -121,6 +122,7 @@ async def test_a_topic_pauses_over_a_restart(tmp_path: Path) -> None:
 # --- a reload -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.virtual
 async def test_a_reloaded_page_hears_again_what_it_has_forgotten() -> None:
     """events.subscribe with after_seq: the same events once more, then the new ones; nothing twice."""
     async with node() as host:
@@ -151,6 +153,7 @@ async def test_a_reloaded_page_hears_again_what_it_has_forgotten() -> None:
 # --- another identity -----------------------------------------------------------------------------------
 
 
+@pytest.mark.virtual
 async def test_another_identity_goes_on_with_everything_else(tmp_path: Path) -> None:
     """One leaves, a stranger comes; topics, opinions and settings are as before, the old key is gone."""
     topic, paused = new_topic(), new_topic()
@@ -188,6 +191,7 @@ async def test_another_identity_goes_on_with_everything_else(tmp_path: Path) -> 
             assert (await again.initialize(data_dir=str(tmp_path)))["endpoint_id"] == rotated["endpoint_id"]
 
 
+@pytest.mark.virtual
 async def test_a_key_of_the_host_is_not_ours_to_change() -> None:
     async with node(secret_key_hex="11" * 32) as host:
         assert await refused(host, "host_identity", "identity.rotate") == {}

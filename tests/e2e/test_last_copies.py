@@ -21,6 +21,7 @@ SMALL = {"limits": {"blob_store_bytes": 16_000}}
 
 
 @pytest.mark.parametrize("keeper_is", ["ours", pytest.param("0.4.0", marks=pytest.mark.long)])
+@pytest.mark.virtual
 async def test_a_keeper_serves_the_last_photos_of_an_album_of_180(keeper_is):
     start = node() if keeper_is == "ours" else released.node(commit=released.SIXTH)
     async with node() as ada, start as keeper:
@@ -98,6 +99,7 @@ async def test_a_link_that_the_last_release_has_handed_out_is_cut(tmp_path):
         assert await fetch(ada, None, file, timeout_ms=100) == b"a contract"
 
 
+@pytest.mark.virtual
 async def test_the_trash_gives_way_only_to_a_file_that_then_fits_also_after_leaving(tmp_path):
     profile = {"config": SMALL, "data_dir": str(tmp_path)}
 

@@ -12,9 +12,9 @@ from e2e.test_restart import killed
 from e2e.test_topic_history import kept
 from peers.sidecar import ROOT, node
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
-KEY = secrets.token_hex(32)
+KEY = "1a" * 32
 FOREVER = {"key_hex": KEY, "history": {"forever": True}}
 PUBLIC = {"topic": "garden", "mode": "signed", "history": {}}
 

@@ -81,6 +81,7 @@ def base32(endpoint_id: bytes) -> str:
     return b32encode(endpoint_id).decode().rstrip("=").lower()
 
 
+@pytest.mark.virtual
 async def test_a_ticket_with_the_wrong_identity_is_seen_for_what_it_is() -> None:
     """Nobody is taken for somebody else; the topic tells which bootstrap peer is missing and why."""
     topic, wrong = new_topic(), secrets.token_hex(32)
@@ -149,6 +150,7 @@ async def part(hosts: list[Sidecar]) -> None:
 
 @pytest.mark.parametrize("forget", [False, True])
 @pytest.mark.repeated
+@pytest.mark.virtual
 async def test_connect_and_disconnect(forget: bool) -> None:
     """What peer.connect returns, the events and peer.list say the same; forget leaves no trace."""
     async with nodes(2) as (a, b):

@@ -6,7 +6,7 @@ from e2e.hosts import are_neighbors, meet, new_topic, nodes, refused, topic_info
 from kukuri_sidecar.node.topics.topic import MAX_PAYLOAD_BYTES
 from peers.sidecar import RpcError
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 WORDS = [b"hi", b"", "🎂".encode(), b'{"typing":true}', bytes(3_942)]
 

@@ -61,6 +61,7 @@ async def test_putting_the_file_back_brings_everything_back(tmp_path, name, is_d
         await reads(ada, topic, b"planted")
 
 
+@pytest.mark.virtual
 async def test_a_row_that_cannot_be_opened_may_name_any_file(tmp_path):
     folder, aside = tmp_path / "ada", tmp_path / "aside"
     profile = {"config": SMALL, "data_dir": named(folder)}

@@ -75,6 +75,7 @@ async def test_a_private_topics_members_meet_through_a_keeper_and_after_a_restar
         assert not [event for event in keeper.events if event["type"] == "topic.member"]
 
 
+@pytest.mark.virtual
 async def test_presence_is_for_those_who_ask():
     topic = new_topic()
     async with nodes(2) as (ada, ben):

@@ -40,6 +40,7 @@ async def holds(host, *files):
     await until(is_so, f"{len(files)} files in the store")
 
 
+@pytest.mark.virtual
 async def test_a_third_member_is_not_asked_and_cannot_open_the_file_with_any_key(tmp_path):
     content = os.urandom(100_000)
     async with (
@@ -69,6 +70,7 @@ async def test_a_third_member_is_not_asked_and_cannot_open_the_file_with_any_key
     assert [open_file(tmp_path / who, topic, encrypted) for who in ("cem", "ben")] == [None, content]
 
 
+@pytest.mark.virtual
 async def test_it_opens_like_any_other_file(tmp_path):
     source, saved = tmp_path / "source", tmp_path / "saved"
     async with node(data_dir=named(tmp_path / "ada")) as ada:
@@ -106,6 +108,7 @@ async def test_it_opens_like_any_other_file(tmp_path):
         assert sorted(plain_in(tmp_path, content)) == [saved, source]
 
 
+@pytest.mark.virtual
 async def test_mistakes_are_refused_and_add_nothing_in_the_clear(tmp_path):
     async with node() as ada:
         topic, open_to_all = await create(ada), (await ada.call("topic.join", topic="square"))["topic_id"]
@@ -133,6 +136,7 @@ async def test_mistakes_are_refused_and_add_nothing_in_the_clear(tmp_path):
         assert "sharePrivate" in warning
 
 
+@pytest.mark.virtual
 async def test_retracting_erases_it_on_both_sides_also_on_a_device_that_was_off(tmp_path):
     sent, twice, moderated, late = contents = [os.urandom(1_000) for _ in range(4)]
     async with node(data_dir=named(tmp_path / "ada")) as ada:
@@ -170,6 +174,7 @@ async def test_retracting_erases_it_on_both_sides_also_on_a_device_that_was_off(
             assert not plain_in(tmp_path / "ben", twice)
 
 
+@pytest.mark.virtual
 async def test_it_stays_out_of_the_trash_of_a_room_that_frees_files():
     async def has_trash():
         return (await ben.call("blob.usage"))["trash_bytes"]

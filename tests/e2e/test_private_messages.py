@@ -13,7 +13,7 @@ from kits.freed_files import SMALL, goes, keeps_only, picture, retract
 from peers.sidecar import node
 from sim.devices import b64
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 
 async def follow(host, topic, **options):

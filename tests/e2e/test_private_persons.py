@@ -78,6 +78,7 @@ async def test_a_new_laptop_reads_what_a_friend_who_was_away_writes_also_without
             await has_private(laptop, topic, b"before", b"unaware")
 
 
+@pytest.mark.virtual
 async def test_a_link_hands_over_only_if_asked_and_also_after_a_restart(tmp_path):
     async with node() as ada, node() as phone, node() as tablet:
         topic = await create(ada)
@@ -114,6 +115,7 @@ async def test_a_link_hands_over_only_if_asked_and_also_after_a_restart(tmp_path
         await phone.wait("topic.entry", cursor=again["cursor"], payload_b64=b64(b"from Ben"))
 
 
+@pytest.mark.virtual
 async def test_a_linked_device_that_gets_the_key_reads_the_past():
     async with node() as ada, node() as phone:
         topic = await create(ada)
@@ -127,6 +129,7 @@ async def test_a_linked_device_that_gets_the_key_reads_the_past():
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.virtual
 async def test_a_profile_that_is_linked_to_somebody_else_hides_its_conversations(is_removed):
     async with node() as ada, node() as ben:
         topic = await create(ada)
@@ -156,6 +159,7 @@ async def test_a_profile_that_is_linked_to_somebody_else_hides_its_conversations
             assert passed(ben) == [b64(b"for Cem")]
 
 
+@pytest.mark.virtual
 async def test_what_he_wrote_before_a_restore_as_a_new_device_is_his_own(tmp_path):
     async with node() as ada:
         topic = await create(ada)
@@ -185,6 +189,7 @@ async def test_what_he_wrote_before_a_restore_as_a_new_device_is_his_own(tmp_pat
             assert [one["other_person"] for one in page["messages"]] == [to_ada] * 2
 
 
+@pytest.mark.virtual
 async def test_the_first_question_about_private_messages_builds_an_index(tmp_path):
     def has_index():
         (path,) = tmp_path.glob("history-*.sqlite2")

@@ -72,6 +72,7 @@ async def test_connected_sidecars_find_a_common_topic_that_neither_was_told_of()
             await meet(topic, a, b)
 
 
+@pytest.mark.virtual
 async def test_the_name_and_the_password_determine_the_topic():
     async with node() as host:
         joined = await host.call("topic.join", topic="staff", password=PASSWORD)
@@ -107,6 +108,7 @@ async def test_payloads_up_to_the_limit_arrive():
         )
 
 
+@pytest.mark.virtual
 async def test_nothing_weakens_a_private_topic():
     key = secrets.token_hex(32)
     async with node() as host:
@@ -135,6 +137,7 @@ async def test_nothing_weakens_a_private_topic():
     "more", [{"password": PASSWORD}, {"rendezvous": {"secret_b64": "eA=="}, "mode": "signed"}]
 )
 @pytest.mark.repeated
+@pytest.mark.virtual
 async def test_an_invitation_needs_nothing_else_and_outlives_its_maker(more):
     async with nodes(3) as (a, b, c):
         ours = await a.call("topic.join", topic="庭", max_message_bytes=9000, history={"hours": 2}, **more)

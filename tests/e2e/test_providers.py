@@ -20,6 +20,7 @@ async def asked(host: Sidecar, provider: str, kind: str) -> Json:
     return await host.wait("provider.request", provider=provider, kind=kind)
 
 
+@pytest.mark.virtual
 async def test_one_answers_and_one_hangs() -> None:
     """Whoever hangs costs nobody anything, and the connection remembers who knew the way."""
     async with nodes(2, config=CONFIG) as (one, other):
@@ -53,6 +54,7 @@ async def test_a_search_by_name_is_timed() -> None:
         assert (timed["count"], timed["last"]) == (1, metrics["discovery_latency"])
 
 
+@pytest.mark.virtual
 async def test_our_ticket_is_kept_and_taken_back() -> None:
     async with nodes(1, config=CONFIG) as (host,):
         await host.call("provider.register", name="keeps", kinds=["publish"])
@@ -71,6 +73,7 @@ async def test_our_ticket_is_kept_and_taken_back() -> None:
         assert (result["ok"], result["error"]) == (False, "refused")
 
 
+@pytest.mark.virtual
 async def test_nobody_waits_for_a_host_that_does_not_listen() -> None:
     async with sidecar() as host:
         await host.call("initialize", api_version=1, ephemeral=True, config={**LOOPBACK, **CONFIG})
@@ -80,6 +83,7 @@ async def test_nobody_waits_for_a_host_that_does_not_listen() -> None:
         assert caught.value.details == {"source_errors": {"provider": "offline"}}
 
 
+@pytest.mark.virtual
 async def test_one_batch_can_register_and_ask() -> None:
     async with nodes(1, config=CONFIG) as (host,):
         requests = [
@@ -94,6 +98,7 @@ async def test_one_batch_can_register_and_ask() -> None:
         assert await refusal(host, "no_addresses", 901) == {"source_errors": {"provider": "no_addresses"}}
 
 
+@pytest.mark.virtual
 async def test_the_host_decides_who_comes_in() -> None:
     """A stranger waits, in no topic, until it is allowed in; another one is sent away."""
     topic = new_topic()
@@ -144,6 +149,7 @@ async def test_a_provider_is_registered_before_the_node_has_a_socket() -> None:
         assert {event["provider"] for event in host.events if event["type"] == "provider.request"} == {"door"}
 
 
+@pytest.mark.virtual
 async def test_a_provider_from_before_the_start_publishes_and_resolves() -> None:
     async with sidecar() as host, node() as other:
         await host.call("provider.register", name="directory", kinds=["publish", "resolve"])

@@ -7,7 +7,7 @@ import pytest
 from e2e.hosts import meet, new_topic, nodes, refusal, refused
 from peers.sidecar import node
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 
 async def test_the_largest_payloads_and_every_error_kind() -> None:

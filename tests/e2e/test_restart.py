@@ -3,6 +3,7 @@
 import base64
 import secrets
 from contextlib import asynccontextmanager
+from random import Random
 
 import pytest
 
@@ -13,7 +14,7 @@ from peers.sidecar import node, sidecar
 
 pytestmark = pytest.mark.anyio
 
-KEY = secrets.token_bytes(32)
+KEY = Random(0).randbytes(32)
 DEFAULTS = {"hours": 24, "max_messages": 1000, "max_bytes": 4 << 20, "forever": False}
 
 
@@ -86,6 +87,7 @@ async def test_the_history_file_of_a_released_sidecar_keeps_its_topic_private_an
         assert await stored(ada, topic) == 100
 
 
+@pytest.mark.virtual
 async def test_access_states_what_the_host_expects():
     async with nodes(2) as (ada, ben):
         await refused(ada, "access_mismatch", "topic.join", topic="staff", access="private")
@@ -100,6 +102,7 @@ async def test_access_states_what_the_host_expects():
         assert await join(ben, invitation=for_keeper, access="keeper") == topic
 
 
+@pytest.mark.virtual
 async def test_an_invitation_never_becomes_a_name():
     async with nodes(2) as (ada, ben):
         topic = await join(ada, topic="staff", key_hex=KEY.hex())
@@ -210,6 +213,7 @@ async def test_what_a_join_leaves_out_keeps_invited_limits_and_our_state(tmp_pat
         assert (await ben.join(topic, presence={"state": {}}))["presence"] == {"state": {}}
 
 
+@pytest.mark.virtual
 async def test_publish_returns_what_was_signed():
     fields = ("message_id", "author_time_ms", "author_session", "author_seq")
     async with nodes(2) as (ada, ben):

@@ -1,6 +1,5 @@
 """Shared state as hosts see it: through kills, keepers, a new key and released sidecars."""
 
-import secrets
 import shutil
 
 import pytest
@@ -15,7 +14,7 @@ from sim.devices import b64
 
 pytestmark = pytest.mark.anyio
 
-PRIVATE = {"key_hex": secrets.token_hex(32), "state": {}}
+PRIVATE = {"key_hex": "7c" * 32, "state": {}}
 PUBLIC = {"topic": "shopping", "mode": "signed", "state": {}}
 
 
@@ -109,6 +108,7 @@ async def test_the_limit_and_the_entries_outlast_joins_and_a_new_key(tmp_path, h
         assert (await put(ada, topic, "a", b""))["version"] == 2
 
 
+@pytest.mark.virtual
 async def test_a_file_of_version_1_opens_whole_and_its_writes_still_verify(tmp_path):
     shutil.copytree(ROOT / "tests/compat/state-1", tmp_path, dirs_exist_ok=True)
     async with node(data_dir=str(tmp_path)) as ada, node() as ben:

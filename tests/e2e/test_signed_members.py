@@ -70,6 +70,7 @@ async def test_cursors_do_not_push_typing_out_of_history(cursors: str) -> None:
             assert [gap for gap in events(late, "topic.gap", topic) if gap["keep"]] == []
 
 
+@pytest.mark.virtual
 async def test_own_messages_come_back_after_a_restored_backup(tmp_path: Path) -> None:
     topic, profile, backup = new_topic(), tmp_path / "profile", tmp_path / "backup"
     async with node() as friend:

@@ -10,7 +10,7 @@ from e2e.hosts import meet, new_topic, nodes
 from e2e.signed_calls import collect, gather, hears, insist, numbered, outcomes, stopped, stream
 from peers.sidecar import RpcError, node
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 
 @pytest.mark.long

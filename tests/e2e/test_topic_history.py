@@ -78,6 +78,7 @@ async def test_the_largest_messages_that_are_kept() -> None:
         assert len((await b.call("topic.history", topic_id=topic))["messages"]) == 2
 
 
+@pytest.mark.virtual
 async def test_refusals() -> None:
     topic = new_topic()
     async with node() as host:

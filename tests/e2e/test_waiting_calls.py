@@ -11,7 +11,7 @@ from e2e.direct_calls import inbox, to
 from e2e.hosts import black_hole, meet, new_topic, nodes, refusal, refused
 from peers.sidecar import Json, Sidecar
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.virtual]
 
 BOUND = 32 + 256  # what released hosts may have outstanding
 LONG_MS = 60_000

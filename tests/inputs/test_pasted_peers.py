@@ -145,6 +145,7 @@ async def pair() -> AsyncIterator[list[Sidecar]]:
 @pytest.mark.anyio
 class TestRpc:
     @every_peer_form
+    @pytest.mark.virtual
     async def test_peers(self, pair: list[Sidecar], paste: Paste) -> None:
         ours, friend = pair
         ticket = (await friend.call("node.ticket", kind="iroh"))["ticket"]
@@ -163,6 +164,7 @@ class TestRpc:
         await ours.call("topic.leave", topic_id=topic)
 
     @every_peer_form
+    @pytest.mark.virtual
     async def test_answers_of_providers(self, pair: list[Sidecar], paste: Paste) -> None:
         ours, friend = pair
         await friend.call("provider.register", name="list", kinds=["resolve"])
@@ -174,6 +176,7 @@ class TestRpc:
         await friend.call("provider.unregister", name="list")
 
     @every_form
+    @pytest.mark.virtual
     async def test_topic_ids(self, pair: list[Sidecar], paste: Paste) -> None:
         ours, topic = pair[0], new_topic()
         text = paste(topic)
@@ -189,11 +192,13 @@ class TestRpc:
         await ours.call("events.unsubscribe", subscription=number)
 
     @every_form
+    @pytest.mark.virtual
     async def test_configuration(self, pair: list[Sidecar], paste: Paste) -> None:
         with black_hole() as address:
             await pair[0].call("config.set", patch={"dht": {"bootstrap_nodes": [paste(address)]}})
             assert (await pair[0].call("config.get"))["config"]["dht"]["bootstrap_nodes"] == [address]
 
+    @pytest.mark.virtual
     async def test_refusals(self, pair: list[Sidecar]) -> None:
         for text, segment, reason in REFUSED:
             details = await refused(pair[0], "invalid_peer", "peer.connect", peer=text)
