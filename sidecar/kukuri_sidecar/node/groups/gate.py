@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary
 
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.links import Links
@@ -24,7 +24,8 @@ class GroupGate(Gate):
         self, keys: GroupKeys, own_id: EndpointId, links: Links, heard: Callable[[Link, list[bytes]], None]
     ) -> None:
         super().__init__(keys, {}, own_id, links)
-        self.keyed: WeakSet[Link] = WeakSet()  # These have proved the access key.
+        # These have proved the access key, in this order.
+        self.keyed: WeakKeyDictionary[Link, None] = WeakKeyDictionary()
         self._early: WeakKeyDictionary[Link, list[bytes]] = WeakKeyDictionary()
         self._heard = heard
 
@@ -35,7 +36,7 @@ class GroupGate(Gate):
         for body in bodies:
             if body.startswith(PROOF_PREFIX):
                 if self._keys.is_proof(body, link.connection.binding, link.peer):
-                    self.keyed.add(link)
+                    self.keyed[link] = None
                     has_proved = True
                     if not is_answer(body):
                         self.prove(link, is_answer=True)
