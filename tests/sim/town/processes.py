@@ -21,9 +21,12 @@ from types import SimpleNamespace
 import anyio
 import pytest
 
+from kukuri_sidecar.node.blobs import cv_stack
 from kukuri_sidecar.rpc import logs, node_task
 from kukuri_sidecar.rpc.methods import METHODS
 from kukuri_sidecar.rpc.server import Server
+from kukuri_sidecar.wire import keys
+from kukuri_sidecar.wire.private_files import HEADER_BYTES
 from peers.launcher import from_source
 from sim.town.loop import RUNNING, Process
 from sim.town.town import run
@@ -187,6 +190,12 @@ class _Logs(logs.LogHandler):
         super().follow(level, log_format)
 
 
+def _init_push(state, key):
+    """Begin a secretstream with a header from the town's chance, where libsodium would use its own."""
+    keys.crypto_secretstream_xchacha20poly1305_init_pull(state, header := os.urandom(HEADER_BYTES), key)
+    return header
+
+
 class Machine:
     """Answers ``anyio.open_process`` with sidecars, and stops the test at whatever else it asks for."""
 
@@ -239,6 +248,7 @@ class Machine:
             "kukuri_sidecar.rpc.node_task.threading": SimpleNamespace(Thread=inline),
             "kukuri_sidecar.rpc.stdio.are_pipes": lambda *_: True,
             "kukuri_sidecar.rpc.stdio.PipeTransport": lambda link, *_: RUNNING.get().attach(link),
+            "kukuri_sidecar.wire.keys.crypto_secretstream_xchacha20poly1305_init_push": _init_push,
             "random._urandom": os.urandom,
             "time.monotonic": lambda: town.now,
             "time.time": lambda: town.unix_s,
@@ -269,7 +279,9 @@ def run_test(test, seed):
     """Await ``test()`` in a new town."""
     needs, ours, chance = [], logging.getLogger(logs.ROOT), random.getstate()
     level = ours.level
-    node_task.load()  # Or the first test of a worker would meet other methods than the later ones.
+    # A process does these once, so the first test of a worker would otherwise run differently from the rest.
+    node_task.load()
+    cv_stack._places()
     random.seed(seed)
     try:
         # A new context, because a fixture of the module's real tests may hold an event loop open.
