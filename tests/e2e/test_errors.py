@@ -150,6 +150,18 @@ async def test_a_cancelled_request_is_answered_and_shared_work_goes_on(ours: Sid
 
 
 @pytest.mark.virtual
+async def test_an_initialize_that_is_cancelled_in_the_same_read_never_begins() -> None:
+    """In the town, a coroutine that the sidecar never awaits also fails the test."""
+    params = {"api_version": 1, "ephemeral": True, "config": LOOPBACK}
+    start = {"jsonrpc": "2.0", "id": 100, "method": "initialize", "params": params}
+    cancel = {"jsonrpc": "2.0", "method": "$/cancelRequest", "params": {"id": 100}}
+    async with sidecar() as host:
+        await host.send_raw(json.dumps([start, cancel]).encode() + b"\n")
+        await refusal(host, "cancelled", 100)
+        await host.initialize()
+
+
+@pytest.mark.virtual
 async def test_on_the_way_out_nothing_new_is_served() -> None:
     """What executes is cancelled, what comes is refused, ping answers to the end."""
     async with node() as host:

@@ -10,7 +10,7 @@ import inspect
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from types import UnionType
-from typing import Any, Protocol, get_args, get_origin
+from typing import Any, Protocol, cast, get_args, get_origin
 
 import msgspec
 from msgspec import Raw, Struct
@@ -91,7 +91,7 @@ class Method:
 
     async def _run(self, arguments: tuple[object, ...]) -> Raw:
         """Make the handler's coroutine only now, as the request may be cancelled before its first step."""
-        return self._encode(await self.handler(*arguments))
+        return self._encode(await cast("Awaitable[object]", self.handler(*arguments)))
 
     async def _finish(self, outcome: Awaitable[object]) -> Raw:
         return self._encode(await outcome)
