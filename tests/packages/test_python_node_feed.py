@@ -248,3 +248,8 @@ def test_a_refused_continuation_leaves_the_feed_working(host):
     second = host.call("topic.join", topic="second")["topic_id"]
     while host.do(events.get, DEADLINE_S)["topic_id"] != second:
         pass
+
+
+def test_a_filter_that_matches_nothing_is_logged(host, caplog):
+    host.do(host.node.subscribe, types=["topic.mesage"])
+    assert any("did you mean 'topic.message'" in line for line in caplog.messages)

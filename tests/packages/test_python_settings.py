@@ -148,3 +148,19 @@ def test_a_start_that_fails_for_another_reason_drops_no_patch():
     patches = unanswered({"enable_dht": False}, {"net": {"port_mapping": False}})
     start(patches, lambda _: "net.bind_v4")
     assert start(patches, lambda _: None) == {"enable_dht": False, "net": {"port_mapping": False}}
+
+
+def test_a_prepare_that_starts_offline_and_then_goes_online_starts_offline_each_time():
+    at_start, downs = [], queue.Queue()
+
+    def prepare(process):
+        process.call("initialize", api_version=1, ephemeral=True, config=LOOPBACK | {"offline": True})
+        at_start.append(process.call("config.get")["config"]["offline"])
+        process.call("node.set_offline", offline=False)
+
+    options = {"env": ENV, "first_pause_s": 0.01, "on_down": lambda *why: downs.put(why)}
+    with Sidecar.keep(prepare, command(), **options) as kept:
+        os.kill(kept.pid, getattr(signal, "SIGKILL", signal.SIGTERM))
+        downs.get(timeout=DEADLINE_S)
+        assert not kept.call("config.get")["config"]["offline"]
+    assert at_start == [True, True]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import logging
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -13,7 +14,7 @@ from typing import Any, NoReturn
 
 from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained
 from kukuri_client.feed import Feed
-from kukuri_client.patches import Attempts, Patch, Patches, patch_of
+from kukuri_client.patches import Attempts, Patch, Patches
 
 TIMEOUT_S = 30.0
 LONGEST_S = 2e6  # Windows cannot wait much longer
@@ -175,6 +176,9 @@ class Session:
             number = response["result"]["subscription"]
             self._filters.setdefault(number, request.params)
             if request.feed:
+                if request.feed.tells_restarts and not request.feed.id:
+                    for warning in response["result"].get("warnings", ()):
+                        logging.getLogger("kukuri").warning("%s", warning)
                 self._attach(request.feed, number)
                 if request.has_credit:
                     request.feed.grant_through(partial(self._grant, number))
@@ -205,8 +209,8 @@ def _keep_settings(patches: Patches, request: Request) -> None:
     if request.method == "initialize" and not request.attempts:
         request.attempts = patches.attempts(request.params)
         request.params = next(request.attempts)
-    elif patch := request.patch or patch_of(request.method, request.params):
-        request.patch, request.params = patch, patch.params
+    elif patch := request.patch:  # The calls of `prepare` have none, as it makes them again at each start.
+        request.params = patch.params
         patches.on_send(patch)
 
 
