@@ -165,10 +165,10 @@ def test_a_handler_that_was_stopped_with_its_room_gives_no_answer(options, monke
         assert began.wait(DEADLINE_S)
         request = Sidecar._request
 
-        def slowly(self, method, *arguments):  # Lets the handler's thread go first.
+        def slowly(self, method, *arguments, **options):  # Lets the handler's thread go first.
             if method == "topic.leave":
                 time.sleep(0.5)
-            return request(self, method, *arguments)
+            return request(self, method, *arguments, **options)
 
         monkeypatch.setattr(Sidecar, "_request", slowly)
         ada.leave()

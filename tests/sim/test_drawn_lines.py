@@ -1,5 +1,7 @@
 """A few lines of `make sweep`, and weak Wi-Fi."""
 
+from statistics import median
+
 import pytest
 
 from sim.drawn_lines import Line, draw, measure
@@ -17,7 +19,9 @@ def test_a_drawn_line_is_used_without_a_long_queue(number, best):
 @pytest.mark.repeated
 @pytest.mark.parametrize(("loss", "least"), [(0.12, 0.6), (0.08, 0.8)])
 def test_jitter_and_random_loss_are_not_taken_for_a_full_buffer(loss, least):
-    assert measure(Line(4e6, 0.04, 0.1, loss, jitter_s=0.03), seconds=10).used >= least
+    """Single runs differ by a quarter."""
+    line = Line(4e6, 0.04, 0.1, loss, jitter_s=0.03)
+    assert median(measure(line, seed=seed, seconds=10).used for seed in range(3)) >= least
 
 
 @pytest.mark.long

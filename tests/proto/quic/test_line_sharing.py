@@ -1,6 +1,7 @@
 """Transfers over slow, shallow and reordering lines use the line without flooding it."""
 
 from math import inf
+from statistics import median
 
 import pytest
 
@@ -50,9 +51,11 @@ def test_a_queue_that_never_drops_stays_short():
 )
 @pytest.mark.repeated
 def test_three_flows_do_not_fill_the_buffer_of_a_narrow_line(bits_per_s, rtt_s, loss):
-    got = transfer(bits_per_s, rtt_s, 4, 200, flows=THREE, loss=loss)
-    assert got.used > 0.6
-    assert got.queue_s < 2.5
+    """With loss, the queue of a single run lies anywhere between 1 and 3.5 s."""
+    seeds = range(5 if loss else 1)
+    runs = [transfer(bits_per_s, rtt_s, 4, 200, flows=THREE, loss=loss, seed=1 + n) for n in seeds]
+    assert min(got.used for got in runs) > 0.6
+    assert median(got.queue_s for got in runs) < 2.5
 
 
 @pytest.mark.long
