@@ -32,7 +32,6 @@ from kukuri_sidecar.figures import (
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
 from kukuri_sidecar.net.quic import QuicEndpoint
-from kukuri_sidecar.node.blobs.blobs import Blobs
 from kukuri_sidecar.node.blobs.counters import HASHED
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import uses_dht
@@ -40,19 +39,15 @@ from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.discovery.rechecks import Rechecks
-from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.health import SLOW_HOST_BYTES, Facts, HealthWatch
 from kukuri_sidecar.node.insight.rates import MINUTE_S, Rates
-from kukuri_sidecar.node.insight.survey import Survey
-from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.insight.survey import Survey, Surveyed
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service
-from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.latencies import Latencies
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.ticket import parse_peer
@@ -76,7 +71,7 @@ class RpcStatus(Struct, frozen=True):
     fill: Fill = field(default_factory=dict)
 
 
-class NodeView(Protocol):
+class NodeView(Surveyed, Protocol):
     """The attributes of the node that metrics, health and diagnostics read."""
 
     context: NodeContext
@@ -90,11 +85,6 @@ class NodeView(Protocol):
     discovery: DiscoveryService
     rechecks: Rechecks
     rendezvous: Rendezvous
-    peers: PeerPool
-    topics: Topics
-    history: History
-    shared_states: SharedStates
-    blobs: Blobs
 
 
 class Insight(Service):

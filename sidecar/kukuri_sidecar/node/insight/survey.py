@@ -2,24 +2,36 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from kukuri_sidecar.figures import TopicHealth
+from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.rates import Rates
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.shared_state.service import SharedStates
 from kukuri_sidecar.node.states import TopicState
-
-if TYPE_CHECKING:
-    from kukuri_sidecar.node.insight.insight import NodeView
+from kukuri_sidecar.node.topics.topics import Topics
 
 MANY_TOPICS = 100  # Up to this number, their states are read every second.
 TOPICS_S = 9  # Health promises to report on topics and peers within 55 s, of which it waits 35 s.
 STORES_S = 3  # It promises to report a full store within 10 s, of which it waits 5 s.
 
 
+class Surveyed(Protocol):
+    """The services that a survey reads."""
+
+    peers: PeerPool
+    topics: Topics
+    history: History
+    shared_states: SharedStates
+    blobs: Blobs
+
+
 class Survey:
     """Holds the latest reading. ``message_rates`` follows the counts ``received`` and ``published``."""
 
-    def __init__(self, services: NodeView) -> None:
+    def __init__(self, services: Surveyed) -> None:
         self._services = services
         self._read_at = 0.0
         self.topics = TopicHealth(joined=0, joining=0, isolated=0, paused=0)
