@@ -22,6 +22,9 @@ from peers import forking
 
 trio_runner.install()
 
+# These compute for minutes, and would keep one worker busy long after the others have finished.
+LONGEST_FILES = ("test_history_sim.py", "test_town.py")
+
 
 # --- randomness and time ------------------------------------------------------------------------------------
 
@@ -64,6 +67,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         few_examples.apply(items)
         if hasattr(config, "workerinput"):
             items.sort(key=_turn_of)
+    elif hasattr(config, "workerinput"):
+        items.sort(key=lambda item: item.path.name not in LONGEST_FILES)
     items.sort(key=lambda item: item.path.name == "test_produced.py")
     wanted = {
         path for folder in ("e2e", "rpc") for path in (Path(__file__).parent / folder).glob("test_*.py")
