@@ -2044,6 +2044,8 @@ export interface ProviderRegisterParams {
   name: string;
   /** The questions that it answers. `resolve`: at which addresses is an endpoint? `publish`: store the ticket of this node, and give it to others who ask for its endpoint id. `rendezvous`: who else is in a topic? `admission`: may an unknown peer connect?. */
   kinds: Array<"admission" | "publish" | "rendezvous" | "resolve">;
+  /** What becomes of a peer whose `admission` request is not answered in time. Default: "admit". */
+  if_silent?: "admit" | "refuse";
 }
 
 /** Result of `provider.register`. The provider now receives `provider.request` events. */

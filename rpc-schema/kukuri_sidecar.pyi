@@ -1886,6 +1886,8 @@ class ProviderRegisterParams(TypedDict, total=False):
     """Name of the provider, chosen by the application."""
     kinds: Required[list[Literal["admission", "publish", "rendezvous", "resolve"]]]
     """The questions that it answers. `resolve`: at which addresses is an endpoint? `publish`: store the ticket of this node, and give it to others who ask for its endpoint id. `rendezvous`: who else is in a topic? `admission`: may an unknown peer connect?"""
+    if_silent: Literal["admit", "refuse"]
+    """What becomes of a peer whose `admission` request is not answered in time."""
 
 class ProviderRegisterResult(TypedDict, total=False):
     """Result of `provider.register`. The provider now receives `provider.request` events."""

@@ -22,7 +22,7 @@ class KeptProviders {
   async add([name, handlers, options], ready) {
     const { admission } = handlers;
     /** @type {Entry} */
-    const entry = { args: [name, admission ? { ...handlers, admission: strict(admission.bind(handlers)) } : { ...handlers }, options] };
+    const entry = { args: [name, admission ? { ...handlers, admission: Object.assign(strict(admission.bind(handlers)), { isStrict: true }) } : { ...handlers }, options] };
     const stop = async () => {
       if (!this.#entries.delete(entry)) return;
       const provider = await entry.at?.provider.catch(() => null);
@@ -66,7 +66,7 @@ class KeptProviders {
 }
 
 /**
- * Only `true` admits. The sidecar admits a peer about whom it hears nothing, so a slow handler has to refuse.
+ * Only `true` admits. An older sidecar admits a peer about whom it hears nothing, so a slow handler has to refuse.
  * @param {Admission} admission @returns {Admission}
  */
 function strict(admission) {

@@ -20,7 +20,11 @@ class Providers {
       const replaced = this.#named.get(name);
       this.#named.set(name, provider); // The first question may be read together with the answer.
       try {
-        await this.#sidecar.call("provider.register", { name, kinds });
+        const register = (more) => this.#sidecar.call("provider.register", { name, kinds, ...more });
+        await register(provider.handlers.admission?.isStrict && { if_silent: "refuse" }).catch((error) => {
+          if (error.details?.path !== "if_silent") throw error;
+          return register(); // an older sidecar
+        });
       } catch (error) {
         if (replaced) this.#named.set(name, replaced);
         else await this.#forget(name);

@@ -133,7 +133,8 @@ async def test_the_host_decides_who_comes_in() -> None:
 async def test_a_provider_is_registered_before_the_node_has_a_socket() -> None:
     """The first request of a process, and a start that fails in between, must not lose it."""
     async with sidecar() as host, node() as stranger:
-        assert await host.call("provider.register", name="door", kinds=["admission"]) == {"replaced": False}
+        door = await host.call("provider.register", name="door", kinds=["admission"], if_silent="refuse")
+        assert door == {"replaced": False}
         taken = {"net": {"bind_v4": stranger.info["bound"][0], "bind_v6": None}}
         with pytest.raises(RpcError, match="invalid_config"):
             await host.call("initialize", api_version=1, ephemeral=True, config=LOOPBACK | taken)

@@ -240,7 +240,8 @@ test("a stranger who dials through a restart is never admitted, and a friend is"
   await until(() => refusals > 0);
   await kill(kept);
   await kept.call("ping");
-  await friend.call("peer.connect", { peer });
+  // A busy machine may answer late, which refuses the friend too. As a bootstrap peer, the node is dialled again.
+  await friend.call("config.set", { patch: { bootstrap_peers: [peer] } });
   for await (const { endpoint_id, state } of states) {
     if (state !== "connected") continue;
     assert.equal(endpoint_id, friend.id);
@@ -269,7 +270,8 @@ test("a node admits only on true, and a bare sidecar also on no value", async (t
     await Promise.all([stranger.close(), states.return()]);
     return isAdmitted;
   };
-  for (const refuses of [() => false, () => {}, () => assert.fail("no"), () => new Promise(() => {})]) assert.equal(await admits(node, refuses), false, `${refuses}`);
+  const blocks = ({ timeout_ms }) => !Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, timeout_ms + 200);
+  for (const refuses of [() => false, () => {}, () => assert.fail("no"), () => new Promise(() => {}), blocks]) assert.equal(await admits(node, refuses), false, `${refuses}`);
   assert.equal(await admits(node, async () => true), true);
   assert.deepEqual([await admits(bare, () => false), await admits(bare, () => {})], [false, true]);
 });

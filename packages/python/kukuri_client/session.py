@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn
 
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained, is_unknown
 from kukuri_client.feed import Feed
 from kukuri_client.patches import Attempts, Patch, Patches
 
@@ -160,6 +160,10 @@ class Session:
         error = RpcError(request.method, explained(told, request.method, request.params)) if told else None
         if error and request.feed and request.has_credit and error.details.get("path") == "credit":
             request.has_credit = False  # an older sidecar
+            self.send(request)
+            return
+        if error and "if_silent" in request.params and is_unknown(error, "if_silent"):  # an older sidecar
+            request.params = {name: one for name, one in request.params.items() if name != "if_silent"}
             self.send(request)
             return
         if request.attempts:

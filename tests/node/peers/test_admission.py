@@ -76,6 +76,19 @@ async def test_a_host_that_says_nothing_lets_everybody_in(world: World) -> None:
     assert ANSWER_S <= await until(lambda: a.neighbors() == 1, 5) < ANSWER_S + 1
 
 
+@pytest.mark.parametrize("is_heard", [True, False])
+async def test_a_strict_host_that_says_nothing_lets_nobody_in(world: World, is_heard: bool) -> None:
+    a, b = await world.node(), await world.node()
+    a.peers.admission.registry = registry = ProviderRegistry()
+    asked: list[ProviderRequestEvent] = []
+    registry.register("door", ["admission"], lambda one: asked.append(one) or is_heard, is_strict=True)
+    await a.join()
+    await b.join(a.hint)
+    await anyio.sleep(5)
+    assert asked
+    assert a.neighbors() == 0
+
+
 @pytest.mark.parametrize("taken", [MAX_QUESTIONS - 1, MAX_QUESTIONS])
 async def test_a_stranger_about_whom_the_host_cannot_be_asked_is_refused(world: World, taken: int) -> None:
     a, b = await world.node(), await world.node()

@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import encode_ticket
 
-ANSWER_S = 1.0  # The peer is admitted if the host application has not decided within this time.
+ANSWER_S = 1.0  # The host application has this long to decide.
 CROWDED = 0.75  # Inbound peers need a proof of work once this fraction of ``max_peers`` is connected.
 # We buffer at most this many events while a connection awaits admission. QUIC flow control limits their total
 # size.
@@ -75,7 +75,8 @@ class PeerAdmission:
         async with aclosing(request) as answers:
             async for answer in answers:
                 # At the limit nobody was asked, and a flood of strangers must not open the door.
-                if isinstance(answer.failure, Refused | LimitReached):
+                is_final = isinstance(answer.failure, Refused | LimitReached)
+                if answer.failure and (is_final or registry.is_strict(answer.provider)):
                     _log.info("%s may not come in: %s", connection.peer.short(), answer.failure.message)
                     connection.close(0, "not wanted")
                     return

@@ -44,6 +44,7 @@ class ProviderAnswer(Struct, frozen=True):
 class _Provider(Struct, frozen=True):
     kinds: frozenset[ProviderKind]
     ask: Ask
+    is_strict: bool
 
 
 class _Round(Struct):
@@ -80,6 +81,10 @@ class ProviderRegistry(Service):
         """Return the names of the custom discovery providers that handle requests of this ``kind``."""
         return tuple(name for name, provider in self._providers.items() if kind in provider.kinds)
 
+    def is_strict(self, name: str) -> bool:
+        """Return whether a peer is refused if this provider gives no answer about it."""
+        return name in self._providers and self._providers[name].is_strict
+
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         answers = max((call.answers for call in self._pending.values()), default=0)
@@ -90,7 +95,7 @@ class ProviderRegistry(Service):
         }
 
     def register(
-        self, name: str, kinds: Collection[ProviderKind], ask: Ask
+        self, name: str, kinds: Collection[ProviderKind], ask: Ask, *, is_strict: bool = False
     ) -> tuple[ProviderRequestEvent, ...] | None:
         """Add a custom discovery provider, replacing any provider of the same name.
 
@@ -102,7 +107,7 @@ class ProviderRegistry(Service):
             raise LimitReached(
                 f"{MAX_PROVIDERS} providers at most", limit="providers", max=MAX_PROVIDERS, retry_at_ms=None
             )
-        self._providers[name] = _Provider(frozenset(kinds), ask)
+        self._providers[name] = _Provider(frozenset(kinds), ask, is_strict)
         owed = []
         for call in self._of(name):
             if call.asked.kind in kinds:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from msgspec import Meta, field
 
@@ -34,6 +34,10 @@ class ProviderRegisterParams(Params):
             "`rendezvous`: who else is in a topic? `admission`: may an unknown peer connect?"
         ),
     ]
+    if_silent: Annotated[
+        Literal["admit", "refuse"],
+        Meta(description="What becomes of a peer whose `admission` request is not answered in time."),
+    ] = "admit"
 
 
 class ProviderRegisterResult(Result):
@@ -109,12 +113,14 @@ def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderReg
 
     A provider can also decide whether to accept an unknown peer that has connected. Such a request has the
     kind `admission` and a shorter timeout of 1 s. Respond with `error` to refuse the peer; any other response
-    or a timeout admits it. That connection is not used until the peer is admitted. Register such a provider
-    before `initialize`, so that no peer connects unasked. It is not asked about peers that this node dials,
-    such as the members that it finds, so it does not lock a topic: `password` does.
+    admits it, and by default so does a timeout. That connection is not used until then. Register such a
+    provider before `initialize`, so that no peer connects unasked. It is not asked about peers that this node
+    dials, such as the members that it finds, so it does not lock a topic: `password` does.
     """
     providers = call.server.providers
-    owed = providers.register(params.name, params.kinds, call.server.ask)
+    owed = providers.register(
+        params.name, params.kinds, call.server.ask, is_strict=params.if_silent == "refuse"
+    )
     call.after_answer(lambda: providers.repeat(owed or ()))
     return ProviderRegisterResult(replaced=owed is not None)
 
