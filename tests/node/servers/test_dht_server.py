@@ -12,7 +12,9 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import InvalidConfig
-from kukuri_sidecar.node.servers.dht_server import MAX_NODES, check_options
+from kukuri_sidecar.node.servers.dht_server import MAX_NODES, PUBLIC, check_options
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
+from kukuri_sidecar.proto.dht.limits import SendLimits, ServeLimits
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import DhtNodeId, Target
 from kukuri_sidecar.wire.krpc import Args, FindNodeQuery, Ping, Query, Response
@@ -148,3 +150,16 @@ def run(*arguments: str) -> subprocess.CompletedProcess[str]:
         timeout=10,
         env={**os.environ, "PYTHONPATH": str(ROOT / "sidecar")},
     )
+
+
+@pytest.mark.parametrize(("nodes", "is_served"), [(2, True), (10, True), (11, False)])
+def test_a_public_node_answers_ten_busy_nodes_behind_one_router(nodes: int, is_served: bool) -> None:
+    server, router = "198.51.100.1", "203.0.113.5"
+    queries, answers = ServeLimits(PUBLIC), SendLimits(PUBLIC)
+    askers, answered = [SendLimits(DhtCoreConfig()) for _ in range(nodes)], []
+    for now in (step / 8 for step in range(8 * 30)):
+        for asker in askers:
+            if asker.query_at(server, now) <= now:
+                asker.count_query(server, now)
+                answered.append(queries.take_query(router, now) and answers.take_answer(router, now))
+    assert all(answered) == is_served

@@ -41,7 +41,15 @@ SUBNETS = 250  # The nodes of a test network are spread over this many /24 subne
 NETWORK_HOST = "127.0.0.1"
 
 # A public node gets enough upload bandwidth to answer about 1,000 queries a second.
-PUBLIC = DhtCoreConfig(mode="server", serve_bytes_per_s=256_000.0)
+# It may be the only node that its users have, and ten of them may share one address behind a router.
+PUBLIC = DhtCoreConfig(
+    mode="server",
+    serve_bytes_per_s=256_000.0,
+    host_per_s=50,
+    host_per_10_s=400,
+    host_queries_per_10_s=500,
+    block_s=10.0,
+)
 # On a local network, all DHT nodes may share one IP address, so the per-IP rate limits must be high.
 LOCAL = DhtCoreConfig(
     mode="server",
