@@ -72,6 +72,7 @@ async def test_a_process_that_is_kept_off_its_core_has_queued() -> None:
     assert answer.main.queued_ms > answer.main.ran_ms > WORK_MS / 2
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("is_at_the_start", [True, False])
 async def test_a_stall_of_the_lab_is_not_held_against_the_process(is_at_the_start: bool) -> None:
     def stall() -> None:

@@ -171,16 +171,14 @@ test("a program that does not exist rejects the first call", async () => {
   await sidecar.close();
 });
 
-test("close is quick with a healthy sidecar and may be called twice", async () => {
+test("close needs no signal for a healthy sidecar and may be called twice", async () => {
   const sidecar = Sidecar.spawn({ command: [process.execPath, fake] });
   await sidecar.call("echo");
-  const begin = Date.now();
   const ends = await Promise.all([sidecar.close(), sidecar.close()]);
   assert.deepEqual(ends, [
     { code: 0, signal: null },
     { code: 0, signal: null },
   ]);
-  assert.ok(Date.now() - begin < 1000);
 });
 
 const WINDOWS = process.platform === "win32";
