@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from itertools import count
 from pathlib import Path
 
 import anyio
 import pytest
-from anyio.abc import SocketStream
+from anyio.abc import SocketAttribute, SocketStream
 
 from kits.http_kit import forward, head, scripted
 from kukuri_sidecar.errors import RelayUnavailable
@@ -255,3 +257,37 @@ async def test_a_tunnel_through_a_proxy_that_speaks_tls(client, trusted):
     async with scripted(no_content, trusted) as port, scripted(tunnel, trusted) as proxy:
         one = client(f"https://localhost:{port}", f"https://localhost:{proxy}")
         assert (await one.request("GET", "key")).status == 204
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+async def test_a_request_that_is_cancelled_at_any_step_leaves_no_connection(
+    monkeypatch: pytest.MonkeyPatch, is_reused: bool
+) -> None:
+    opened: list[socket.socket] = []
+    connect = anyio.connect_tcp
+
+    async def noted(*address: object) -> SocketStream:
+        stream = await connect(*address)
+        opened.append(stream.extra(SocketAttribute.raw_socket))
+        return stream
+
+    async def ask(one: HttpClient, answers: list[int]) -> None:
+        answers.append((await one.request("GET", "")).status)
+
+    monkeypatch.setattr(anyio, "connect_tcp", noted)
+    async with serving(echo) as address:
+        for steps in count():
+            one, answers = HttpClient(f"http://{address}", None), []
+            await one.request("GET", "")
+            if not is_reused:
+                await one.close()
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(ask, one, answers)
+                for _ in range(steps):
+                    await anyio.lowlevel.checkpoint()
+                tasks.cancel_scope.cancel()
+            await one.close()
+            await anyio.wait_all_tasks_blocked()
+            assert [raw for raw in opened if raw.fileno() >= 0] == [], steps
+            if answers:
+                break

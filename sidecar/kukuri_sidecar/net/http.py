@@ -57,6 +57,7 @@ class HttpClient:
         self._url = url.rstrip("/")
         self._proxy_url = proxy_url
         self._pool: httpcore.AsyncConnectionPool | None = None
+        self._running = 0
 
     async def request(
         self, method: str, path: str, body: bytes = b"", headers: Iterable[tuple[str, str]] = ()
@@ -66,7 +67,14 @@ class HttpClient:
         Raises RelayUnavailable if the exchange fails. The caller must apply an overall timeout.
         """
         with GATE.passing(lambda why: RelayUnavailable(f"{self._url}: {why}", url=self._url, reason=why)):
-            return await self._request(method, path, body, headers)
+            self._running += 1
+            try:
+                return await self._request(method, path, body, headers)
+            finally:
+                self._running -= 1
+                # httpcore can leave the connection of a cancelled request busy, which takes a place for good.
+                if self._pool and not self._running and not all(c.is_idle() for c in self._pool.connections):
+                    await self._pool.aclose()
 
     async def _request(
         self, method: str, path: str, body: bytes, headers: Iterable[tuple[str, str]]

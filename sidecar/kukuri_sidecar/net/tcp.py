@@ -51,16 +51,19 @@ async def _race(host: HostPort, addresses: tuple[SocketAddr, ...]) -> SocketStre
         connected.append(stream)
         tasks.cancel_scope.cancel()
 
-    async with anyio.create_task_group() as tasks:
-        failures = {address: anyio.Event() for address in addresses}
-        for address in (*addresses, *addresses[:1]):
-            failed = failures[address]
-            if not failed.is_set():
-                tasks.start_soon(connect, address, failed)
-                with anyio.move_on_after(HEAD_START_S):
-                    await failed.wait()
-    for late in connected[1:]:
-        await late.aclose()
-    if not connected:
-        raise errors[-1]
-    return connected[0]
+    try:
+        async with anyio.create_task_group() as tasks:
+            failures = {address: anyio.Event() for address in addresses}
+            for address in (*addresses, *addresses[:1]):
+                failed = failures[address]
+                if not failed.is_set():
+                    tasks.start_soon(connect, address, failed)
+                    with anyio.move_on_after(HEAD_START_S):
+                        await failed.wait()
+        if not connected:
+            raise errors[-1]
+        return connected.pop(0)
+    finally:
+        for unused in connected:
+            with anyio.CancelScope(shield=True):
+                await unused.aclose()
