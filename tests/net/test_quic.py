@@ -467,6 +467,17 @@ async def test_a_port_is_kept_when_only_the_address_changes() -> None:
         await one.dial(two)
 
 
+@pytest.mark.parametrize("steps", range(4))
+async def test_a_replaced_socket_is_closed_although_the_endpoint_ends_at_once(steps: int) -> None:
+    one = Node()
+    async with running(one):
+        (replaced,) = one.endpoint._carriers.sockets.sockets
+        for _ in range(steps):
+            await anyio.lowlevel.checkpoint()
+        one.endpoint.move(one.endpoint.bind(LOOPBACK_V4, None, anew=True))
+    assert replaced._socket.fileno() < 0
+
+
 async def test_sockets_that_are_wanted_as_they_are_stay() -> None:
     one = Node()
     async with running(one):

@@ -117,8 +117,10 @@ class DatagramTransports:
         return error
 
     async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
-        with scope:
-            await udp.run(self._on_batch)
-        # A rebind has replaced this socket, so close it. We avoid ``finally`` here, because it would also run
-        # at shutdown, when we still need the socket to send CONNECTION_CLOSE.
-        udp.close()
+        try:
+            with scope:
+                await udp.run(self._on_batch)
+        finally:
+            # Only a replaced socket is closed here, as the current one still has to send CONNECTION_CLOSE.
+            if scope.cancel_called:
+                udp.close()
