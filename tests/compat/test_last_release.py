@@ -1,4 +1,4 @@
-"""All that 0.4.0 to 0.6.0 have stored opens. They also talk to us, and 0.4.0 spares our new formats."""
+"""All that 0.4.0 to 0.7.0 have stored opens. They also talk to us, and 0.4.0 spares our new formats."""
 
 import json
 import sqlite3
@@ -57,6 +57,8 @@ async def has_rows(profile, table):
         (released.SEVENTH, "backup"),
         (released.EIGHTH, "profile"),
         (released.EIGHTH, "backup with a password"),
+        (released.NINTH, "profile"),
+        (released.NINTH, "backup"),
     ],
     ids=lambda value: value[:7].strip(),
 )
@@ -85,7 +87,7 @@ async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
             await ben.call("topic.retract", topic_id=topic, message_id=quote)
             await trashes(old, len(b"regretted"))
             await until(partial(has_rows, profile, "terms"), "saved index")
-            if has_account := commit == released.EIGHTH:
+            if has_account := commit in (released.EIGHTH, released.NINTH):
                 recovery = (await old.call("account.create"))["recovery"]
                 store = (await old.call("account.get"))["store"]
                 await put(old, store, theme=b"dark")
