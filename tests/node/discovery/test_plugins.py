@@ -76,8 +76,8 @@ async def plugin(factory: Factory) -> AsyncIterator[ProviderRegistry]:
         tasks.cancel_scope.cancel()
 
 
-async def answers(registry: ProviderRegistry) -> list[ProviderAnswer]:
-    return [one async for one in registry.ask("resolve", PEER)]
+async def answers(registry: ProviderRegistry, **options: float) -> list[ProviderAnswer]:
+    return [one async for one in registry.ask("resolve", PEER, **options)]
 
 
 async def test_a_plugin_finds_and_keeps() -> None:
@@ -183,9 +183,8 @@ async def test_a_plugin_that_blocks_its_thread_is_late_and_asked_no_more(
             yield Discovered(endpoint_id, (), (), "")
 
     monkeypatch.setattr(plugins, "MAX_UNHEARD", 2)
-    monkeypatch.setattr("kukuri_sidecar.node.providers.registry.PATIENCE_S", 0.2)
     async with plugin(Blocks) as registry:
-        ends = [(await answers(registry))[-1].failure for _ in range(4)]
+        ends = [(await answers(registry, patience_s=1))[-1].failure for _ in range(4)]
         assert [end and end.kind for end in ends] == ["dial_timeout"] * 3 + ["offline"]
         blocked.set()
         with anyio.fail_after(20):
