@@ -82,6 +82,11 @@ def installed(workspace: Path, built: str) -> Installed:
             project.use_pnpm()
         elif tool in YARNS:
             project.use_yarn(tool)
+        elif way == "npm-git":  # This way gets no frozen program, so npm has to set up and freeze its clone.
+            del project.env["MAKEFLAGS"]
+            project.env["PIP_FIND_LINKS"] = (fetched_runtimes() / "wheels").as_uri()
+            # A cache of its own keeps npm from reusing a package that was built from the same commit.
+            project.env["npm_config_cache"] = str(project.folder / "cache")
         project.run(f"COMMIT=$(git -C ../kukuri-sidecar rev-parse HEAD); {WAYS[way]}")
         project.write(files(PYTHON if tool in ("pip", "uv") else NODE))
         return project
@@ -89,8 +94,8 @@ def installed(workspace: Path, built: str) -> Installed:
     return install
 
 
-@pytest.fixture(scope="module")
-def runtimes() -> Path:
+@cache
+def fetched_runtimes() -> Path:
     """Fetch the runtimes if necessary: `make test ARGS=...` runs long tests without doing so."""
     subprocess.run(["make", "--silent", ".cache/runtimes/.ready"], cwd=ROOT, check=True)
     return RUNTIMES
@@ -287,8 +292,8 @@ def test_each_guide_states_what_decides_a_design(installed: Installed, guide: Pa
 
 @pytest.mark.long
 @pytest.mark.parametrize(("age", "version"), [("oldest", "v20.3."), ("newest", "v26.")])
-def test_node_versions(installed: Installed, runtimes: Path, age: str, version: str) -> None:
-    project, node = installed("npm-build"), quote(f"{runtimes / age}/bin/node")
+def test_node_versions(installed: Installed, age: str, version: str) -> None:
+    project, node = installed("npm-build"), quote(f"{fetched_runtimes() / age}/bin/node")
     assert project.run(f"{node} --version").startswith(version)
     assert_every_app_talks(project, NODE, node)
 
@@ -296,23 +301,11 @@ def test_node_versions(installed: Installed, runtimes: Path, age: str, version: 
 @pytest.mark.long
 @pytest.mark.usefixtures("built")
 @pytest.mark.parametrize(("age", "version"), [("oldest", "Python 3.9."), ("newest", "Python 3.15.")])
-def test_python_versions(workspace: Path, runtimes: Path, age: str, version: str) -> None:
-    project = EmptyProject(workspace / f"python-{age}")
+def test_python_versions(workspace: Path, age: str, version: str) -> None:
+    project, runtimes = EmptyProject(workspace / f"python-{age}"), fetched_runtimes()
     project.env["PIP_FIND_LINKS"] = (runtimes / "wheels").as_uri()
     project.use_venv(runtimes / age / "bin/python")
     assert project.run("python --version").startswith(version)
     project.run(WAYS["pip-build"])
     project.run("pip install 'kukuri-sidecar[async]' && python -c 'import anyio'")
     assert_every_app_talks(project, PYTHON, "python")
-
-
-@pytest.mark.long
-def test_npm_sets_up_and_freezes_a_clone_by_itself(workspace: Path, runtimes: Path) -> None:
-    project = EmptyProject(workspace / "from-nothing")
-    del project.env["MAKEFLAGS"]
-    project.env["PIP_FIND_LINKS"] = (runtimes / "wheels").as_uri()
-    # A cache of its own keeps npm from reusing the package that another test built from the same commit.
-    project.env["npm_config_cache"] = str(project.folder / "cache")
-    project.run(WAYS["npm-git"])
-    project.write(files(NODE))
-    assert_terminals_talk(project, NODE)
