@@ -132,7 +132,7 @@ else
 	@rm -rf .cache/produced
 	@code=0; \
 	$(STAGE) -m "$(CHOSEN) and not alone and not (node and long)" -n $(WORKERS) $(BY_FILE) || code=1; \
-	$(if $(filter-out test,$@),$(STAGE) -m "node and long" -n 3 $(BY_FILE) --ignore-glob='*.py' || code=1;) \
+	$(if $(filter-out test,$@),$(STAGE) -m "node and long and not slow" -n 3 $(BY_FILE) --ignore-glob='*.py' || code=1;) \
 	$(STAGE) -m "$(CHOSEN) and alone" $$(grep -rl --include='test_*.py' mark.alone tests | sort) || code=1; \
 	$(PY) tests/guards/summary.py .cache/produced && exit $$code
 endif

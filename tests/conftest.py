@@ -22,8 +22,11 @@ from peers import forking
 
 trio_runner.install()
 
-# These compute for minutes, and would keep one worker busy long after the others have finished.
-LONGEST_FILES = ("test_history_sim.py", "test_town.py")
+# These would keep one worker busy long after the others have finished.
+LONGEST_FILES = (
+    *("test_guides.py", "test_history_sim.py", "test_resting.py", "test_town.py"),
+    *("examples.test.mjs", "inspector_page.test.mjs", "kept.test.mjs"),
+)
 
 
 # --- randomness and time ------------------------------------------------------------------------------------

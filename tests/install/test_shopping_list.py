@@ -16,6 +16,7 @@ from kukuri_client import Kukuri, TestNetwork
 
 from install.guides import STATE, commands, files
 from install.projects import EmptyProject, Terminal
+from kits.cases import slow
 from kits.pidfd import pidfd_open
 from kukuri_sidecar.wire.keys import SecretKey
 from life.hosts import Clock, Product
@@ -96,7 +97,7 @@ def test_the_programs_are_short() -> None:
         assert max(map(len, lines)) <= 120
 
 
-@pytest.mark.parametrize("ticks", [400, pytest.param(20_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("ticks", [400, *slow(20_000)])
 @pytest.mark.long
 def test_a_family_keeps_its_list_for_a_year(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ticks: int

@@ -38,6 +38,10 @@ FORKED = {
     "streams",
     "tables",
 }
+# Of those, these get the frozen program only in `make test-slow`, as many others start it.
+FROZEN_WHEN_SLOW = {
+    *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
+}
 SUFFIX = ".test.mjs"
 
 
@@ -56,14 +60,17 @@ class NodeFile(pytest.File):
         can_fork = forking.IS_POSSIBLE and not os.environ.get("KUKURI_SIDECAR_BIN")
         if can_fork and name in FORKED and not is_long:
             yield self._run("forked", is_long=False)
-            is_long = True
-        yield self._run("node", is_long=is_long)
+            yield self._run("node", is_long=True, is_slow=name in FROZEN_WHEN_SLOW)
+        else:
+            yield self._run("node", is_long=is_long)
 
-    def _run(self, name: str, *, is_long: bool) -> pytest.Item:
+    def _run(self, name: str, *, is_long: bool, is_slow: bool = False) -> pytest.Item:
         item = NodeRun.from_parent(self, name=name)
         item.add_marker("node")
         if is_long:
             item.add_marker("long")
+        if is_slow:
+            item.add_marker("slow")
         return item
 
 

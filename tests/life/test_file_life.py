@@ -3,11 +3,12 @@
 import anyio
 import pytest
 
+from kits.cases import slow
 from life.files import FileLife
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("number", range(3))
+@pytest.mark.parametrize("number", [0, *slow(1, 2)])
 @pytest.mark.timeout(300)
 def test_a_file_that_is_named_at_the_end_can_be_fetched(tmp_path, number):
     life = anyio.run(FileLife(number, tmp_path).live)

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from kits.cases import slow
 from life.hosts import Product
 from life.life import live
 from life.model import LIMITS, cast
@@ -13,7 +14,7 @@ from peers import released
 pytestmark = pytest.mark.needs("proc")
 
 
-@pytest.mark.parametrize("number", range(3))
+@pytest.mark.parametrize("number", [0, *slow(1, 2)])
 @pytest.mark.long
 def test_a_room_stays_the_same_room(number: int, seed: int, tmp_path: Path) -> None:
     outcome = live(seed, tmp_path, Product())

@@ -11,6 +11,7 @@ import pytest
 from kukuri_client import Sidecar
 from kukuri_client.find import FROZEN, PROGRAM
 
+from kits.cases import slow
 from peers.sidecar import ROOT, command
 
 CLIENT = ROOT / "packages/python/kukuri_client"
@@ -87,7 +88,7 @@ def test_a_frozen_app_prefers_its_resources_to_the_folder_of_its_executable(tmp_
 
 @pytest.mark.e2e
 @pytest.mark.long
-@pytest.mark.parametrize("layout", ["--onedir", "--onefile"])
+@pytest.mark.parametrize("layout", ["--onedir", *slow("--onefile")])
 def test_a_pyinstaller_bundle_runs_the_program_inside_it(tmp_path: Path, layout: str) -> None:
     code = b"""from kukuri_client import Sidecar
 with Sidecar() as sidecar:

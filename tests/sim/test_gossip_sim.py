@@ -25,8 +25,14 @@ def rounds_of(scenario: str, count: int, seed: int) -> int:
     return 5 if seed == 0 else 2  # iroh-gossip's test runs 5 with seed 0; a round has 25,000 messages
 
 
-@pytest.mark.parametrize("seed", UPSTREAM_SEEDS)
-@pytest.mark.parametrize("count", [20, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    ("count", "seed"),
+    [
+        *((20, seed) for seed in UPSTREAM_SEEDS),
+        (100, UPSTREAM_SEEDS[0]),
+        *(pytest.param(100, seed, marks=pytest.mark.slow) for seed in UPSTREAM_SEEDS[1:]),
+    ],
+)
 @pytest.mark.parametrize("scenario", list(GATES))
 @pytest.mark.repeated
 def test_upstreams_hard_gates(scenario: str, count: int, seed: int) -> None:

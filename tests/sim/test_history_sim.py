@@ -6,6 +6,7 @@ from random import Random
 import anyio
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES
 from kukuri_sidecar.wire.gossip_messages import LENGTH_BYTES
 from sim.keepers import simulated_village
@@ -17,7 +18,7 @@ AUTHORS, ROUNDS, PER_ROUND, PAYLOAD_BYTES = 6, 20, 100, 200
 KILLED, KILLED_IN = 5, 9
 
 
-@pytest.mark.parametrize("run", range(3))  # Each has a seed of its own.
+@pytest.mark.parametrize("run", [0, *slow(1, 2)])  # Each has a seed of its own.
 async def test_whoever_stays_ten_seconds_has_exactly_the_window(
     rng: Random, tmp_path: Path, run: int
 ) -> None:

@@ -4,6 +4,7 @@ from asyncio import sleep
 
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.node.rendezvous.resting import AWAKE_S, FEW_DEVICES, WAKES_BURST
 from peers import released
 from sim.town import quiet
@@ -24,7 +25,9 @@ async def wait_alone(town, laptop, days, for_s=AWAKE_S + 30):
     await sleep(for_s)
 
 
-@pytest.mark.parametrize("number", [2, *(pytest.param(one, marks=long) for one in (0, 1, *range(3, 11)))])
+@pytest.mark.parametrize(
+    "number", [2, *(pytest.param(one, marks=long) for one in (0, 1)), *slow(*range(3, 11))]
+)
 def test_a_quiet_story_keeps_its_time(number):
     story = quiet.tell(number)
     assert not story.late, str(story)

@@ -4,6 +4,7 @@ from asyncio import sleep
 
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.wire.ids import EndpointId
 from sim.town import stories, traffic
 from sim.town.servers import PKARR_RELAY
@@ -23,7 +24,9 @@ async def together(town, laptops, **options):
     return topic_id
 
 
-@pytest.mark.parametrize("number", [2, *(pytest.param(one, marks=long) for one in (1, 14, *range(20, 40)))])
+@pytest.mark.parametrize(
+    "number", [2, *(pytest.param(one, marks=long) for one in (1, 14, 20)), *slow(*range(21, 40))]
+)
 def test_a_story_keeps_its_times(number):
     story = stories.tell(number)
     assert not story.late, str(story)

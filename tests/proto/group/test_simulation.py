@@ -2,6 +2,7 @@
 
 import pytest
 
+from kits.cases import slow
 from sim.group_breaks import BREAKS
 from sim.groups import notice, run
 
@@ -22,7 +23,7 @@ def test_the_invariants_hold(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("rule", BREAKS)
+@pytest.mark.parametrize("rule", [*(rule for rule in BREAKS if rule not in FIRST), *slow(*FIRST)])
 def test_a_broken_rule_is_noticed(rule):
     first = FIRST.get(rule, 0)
     assert notice(rule, range(first, first + 300))
