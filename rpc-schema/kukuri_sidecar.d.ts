@@ -3472,7 +3472,7 @@ export interface ErrorDetails {
   backup_damaged: { [other: string]: unknown };
   backup_too_new: { [other: string]: unknown };
   wrong_password: { [other: string]: unknown };
-  profile_locked: { reason: "missing" | "wrong"; [other: string]: unknown };
+  profile_locked: { reason: "missing" | "wrong"; data_dir?: string; [other: string]: unknown };
   invalid_peer: { segment: string; reason: string; index?: number | null; [other: string]: unknown };
   no_addresses: { source_errors: Record<string, string>; providers?: Record<string, string>; [other: string]: unknown };
   unknown_peer: { [other: string]: unknown };

@@ -110,7 +110,8 @@ export class RoomProvider extends ObservableV2 {
   #onUpdate = (update, origin) => {
     if (origin === this) return;
     this.#unsent.push(update);
-    this.#sendUpdates();
+    const sending = this.#sendUpdates();
+    this.#room.waitUntil?.(sending);
   };
 
   #onAwareness = ({ added, updated, removed }, origin) => {
@@ -245,6 +246,7 @@ class Store {
   #isCatchingUp = false;
   #isApplying = false;
   #isClosed = false;
+  #endPause = null; // is set while own edits wait for their save
   #failure;
   #watching;
   #timer;
@@ -263,6 +265,7 @@ class Store {
   }
 
   flush() {
+    this.#endPause?.();
     return this.#inTurn(async () => {
       if (!this.isKept) await this.#open();
       await this.#save(this.#waiting.length);
@@ -272,6 +275,7 @@ class Store {
 
   close() {
     this.#doc.off("update", this.#onUpdate);
+    this.#endPause?.();
     return this.#inTurn(async () => {
       await this.#save(this.#waiting.length, { isLast: true });
       this.#isClosed = true;
@@ -320,7 +324,7 @@ class Store {
   /** The document may hold more than the state: from before the provider, or from a time when saving failed. */
   #begin(signal) {
     this.isKept = this.hasState = true;
-    this.#wait(integrated(this.#doc), 0);
+    this.#wait(integrated(this.#doc), this.#endPause ? null : 0);
     // A newcomer hears the document from the members while its state is still arriving, and must not save a copy.
     this.#isCatchingUp = true;
     const end = () => signal.aborted || (this.#isCatchingUp = false);
@@ -389,7 +393,19 @@ class Store {
   #onUpdate = (update, origin) => {
     if (this.#isApplying) this.#options.onNews();
     if (this.isKept) this.#wait(update, origin === this.#options.origin ? AUTHOR_MS : null);
+    if (origin !== this.#options.origin && !this.#endPause) this.#room.waitUntil?.(this.#saveEdits());
   };
+
+  /** Resolves when the own edits so far are saved, also those made while the state was being read, or `onError` has been told. */
+  async #saveEdits() {
+    let timer;
+    await new Promise((resolve) => (timer = setTimeout((this.#endPause = resolve), SAVE_MS)));
+    clearTimeout(timer);
+    await this.#inTurn(() => {
+      this.#endPause = null;
+      return this.#save(this.#waiting.findLastIndex(({ isOwn }) => isOwn) + 1);
+    });
+  }
 
   /** `delayMs` is null for an own edit. That takes the updates before it along, because it may build on them. */
   #wait(update, delayMs) {

@@ -1,4 +1,5 @@
 /** A person's devices, settings and name. The rules are the sidecar's (docs/reference/accounts.md). No secret is kept here. */
+import { Backlog } from "./backlog.mjs";
 import { Checks } from "./checks.mjs";
 import { checkedName, NAME_KEY, nameEntry, nameIn } from "./lasting_names.mjs";
 import { State } from "./state.mjs";
@@ -40,9 +41,10 @@ export class AccountView {
   constructor(node) {
     this.#node = node;
     const silent = { emit: ignore, hears: () => false };
+    this.backlog = new Backlog();
     this.settings = new State(
       { ...node, openTopic: () => null, inTopic: this.#inStore.bind(this) },
-      { ...silent, checks: new Checks(silent), names: this, person: ignore, maxPayloadBytes: Infinity, attach: (/** @type {unknown} */ state) => (this.state = state) },
+      { ...silent, checks: new Checks(silent), names: this, backlog: this.backlog, person: ignore, maxPayloadBytes: Infinity, attach: (/** @type {unknown} */ state) => (this.state = state) },
     );
   }
 

@@ -63,8 +63,9 @@ function attach(node, port, permissions) {
 
 /** @param {Error & { kind?: string, retryable?: boolean, details?: object }} error */
 function describe({ name, message, kind = KINDS[name], retryable = kind === "sidecar_ended" || kind === "timeout", details }) {
-  // The page puts the method in front again, and the sidecar's log is for the host.
-  return { kind, retryable, details, message: String(message).replace(/^[a-z]+\.[a-z_]+: |\n--- its last words.*/gs, "") };
+  // The page puts the method in front again, and the sidecar's log and the profile's folder are for the host.
+  const { data_dir: _, ...shown } = Object(details);
+  return { kind, retryable, details: details && shown, message: String(message).replace(/^[a-z]+\.[a-z_]+: |\n--- its last words.*/gs, "") };
 }
 
 /** @type {typeof import("./bridge.d.mts").listen} */

@@ -12,6 +12,8 @@ export const UNASKED = Symbol.for("kukuri unasked");
 export const STORED = Symbol.for("kukuri stored");
 /** An event with the id of each person or member whose name was written. */
 export const NAMED = Symbol.for("kukuri named");
+/** An event when a write begins to wait in the client, so that `unsent` is true. */
+export const UNSENT = Symbol.for("kukuri unsent");
 /** The method of `room.state` for a reader that shows own writes before they are stored. */
 export const FOLLOW = Symbol.for("kukuri follow");
 

@@ -212,7 +212,8 @@ class KeptSidecar {
 
   /** Every further process would get the same key, and fail in the same way. */
   #giveUp(error) {
-    const { kind, message, retryable, details } = error;
+    const { kind, message, retryable } = error;
+    const { data_dir: _, ...details } = error.details ?? {}; // Pages see the state.
     this.#failure = error;
     this.#ready.reject(error);
     this.#enter({ phase: "failed", reason: { kind, message, retryable, details } });

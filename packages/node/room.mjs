@@ -1,8 +1,9 @@
 /** A signed topic with its members, messages and files. Types are in rooms.d.cts. */
+import { Backlog } from "./backlog.mjs";
 import { Checks } from "./checks.mjs";
 import { addCopy, forPerson, getFile, isUnsent, removeFile } from "./files.mjs";
 import { Group, personOf } from "./group.mjs";
-import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED } from "./inside.mjs";
+import { FROM_NOW, NAMED, ON_EARLY, ON_INVALID, STORED, UNASKED, UNSENT } from "./inside.mjs";
 import { LastingNames } from "./lasting_names.mjs";
 import { Loops } from "./loops.mjs";
 import { addBlob, blobOf, isBlob, urlOf } from "./page/files.mjs";
@@ -21,7 +22,7 @@ const ANSWER_MS = 30_000; // how long a call may take beyond its own waiting
 export class Room {
   #node;
   #members = new Map();
-  #listeners = new Map([...EVENTS, STORED, NAMED].map((name) => [name, new Set()]));
+  #listeners = new Map([...EVENTS, STORED, NAMED, UNSENT].map((name) => [name, new Set()]));
   #group;
   #loops;
   #checks = new Checks({ emit: (name, value) => this.#emit(name, value), hears: (name) => this.#listeners.get(name).size > 0 });
@@ -32,6 +33,7 @@ export class Room {
   #state; // what only the room may call of `state`
   #syncing = new Set(); // the `onProgress` of each `synced` that waits
   #sending = Promise.resolve();
+  #backlog = new Backlog(() => this.#emit(UNSENT));
   #maxPayloadBytes;
   #ended = null;
   #fingerprint;
@@ -68,12 +70,14 @@ export class Room {
       maxPayloadBytes: max_payload_bytes,
       checks: this.#checks,
       names: this.#names,
+      backlog: this.#backlog,
       emit: (...told) => this.#emit(...told),
       hears: (name) => this.#listeners.get(name).size > 0,
       person: () => this.#group.lastPerson,
       attach: (inside) => (this.#state = inside),
     });
     node.attach({
+      backlog: this.#backlog,
       group: this.#group,
       requests: this.#requests,
       loops: this.#loops,
@@ -160,15 +164,15 @@ export class Room {
   }
 
   setName(name) {
-    return this.#names.setName(name);
+    return this.#backlog.add(this.#names.setName(name)).then(() => {}); // A new promise, so that a failure that nobody awaits is reported.
   }
 
   nameOf(person) {
     return this.#names.nameOf(person);
   }
 
-  rename(name) {
-    return this.#names.rename(name);
+  async rename(name) {
+    return await this.#backlog.add(this.#names.rename(name));
   }
 
   async setMe(me) {
@@ -182,7 +186,7 @@ export class Room {
     if ("to" in Object(options)) return await this.#requests.send(options.to, data);
     const { keep = true } = options;
     const payload = encode(data, "a message");
-    return await this.#inOrder(() => this.#publish(payload, keep), payload);
+    return await this.#inOrder(() => this.#publish(payload, keep), payload, { counts: Boolean(keep) });
   }
 
   async sendPrivate(person, data, options) {
@@ -226,18 +230,18 @@ export class Room {
 
   /** It does not wait behind a `send`, as it would then cover messages that the user has not seen. */
   async markRead(mark = "", options = {}) {
-    await this.#ask("topic.mark_read", markParamsOf(mark, options));
+    await this.#backlog.add(this.#ask("topic.mark_read", markParamsOf(mark, options)), { counts: false });
   }
 
   /** One at a time keeps the order through a restart, and through Tauri, which runs commands side by side. */
-  #inOrder(send, payload) {
+  #inOrder(send, payload, how) {
     const sent = this.#sending.then(async () => {
       if (payload) await this.#checks.require(payload);
       await this.#loops.begun();
       return await send();
     });
     this.#sending = sent.catch(() => {});
-    return sent;
+    return this.#backlog.add(sent, how);
   }
 
   async #publish(payload, keep) {
@@ -324,14 +328,26 @@ export class Room {
     const hear = (progress) => this.#syncing.has(hear) && onProgress?.(progress);
     this.#syncing.add(hear);
     try {
-      for (let leftMs = Math.ceil(timeoutMs); ; leftMs -= LONGEST_SYNC_MS) {
-        const timeout_ms = Math.min(leftMs, LONGEST_SYNC_MS);
+      const deadline = performance.now() + timeoutMs;
+      const left = () => Math.max(0, Math.ceil(deadline - performance.now()));
+      for (let leftMs = Math.ceil(timeoutMs); ; leftMs = left()) {
+        if (sent && leftMs > 0 && !this.#backlog.isEmpty) leftMs = await this.#backlog.stored(leftMs).then(left);
+        const [timeout_ms, hasMissed] = [Math.min(leftMs, LONGEST_SYNC_MS), this.#backlog.mark()];
         const result = await this.#node.inTopic("topic.sync", { timeout_ms, ...(sent && { sent }) }, { timeoutMs: timeout_ms + ANSWER_MS }).catch(explainOlder);
-        if ((result.state === "synced" && !(sent && result.unsent)) || leftMs <= LONGEST_SYNC_MS) return { unsent: true, ...result };
+        const isDone = (unsent) => result.state === "synced" && !(sent && unsent);
+        const [told, isLast] = [result.unsent ?? true, leftMs <= LONGEST_SYNC_MS];
+        const unsent = told || hasMissed();
+        // If only the client's writes are missing, the sidecar has answered before its time-out.
+        if (isDone(unsent) || (isDone(told) ? left() === 0 : isLast)) return { ...result, unsent };
       }
     } finally {
       this.#syncing.delete(hear);
     }
+  }
+
+  waitUntil(write) {
+    if (typeof write?.then !== "function") throw new TypeError("waitUntil takes a promise that settles when your write has been stored");
+    void this.#backlog.add(Promise.resolve(write));
   }
 
   async diagnose(options = {}) {
@@ -341,7 +357,7 @@ export class Room {
   }
 
   async retract(id) {
-    await this.#node.inTopic("topic.retract", { message_id: id });
+    await this.#backlog.add(this.#node.inTopic("topic.retract", { message_id: id }));
   }
 
   async share(source, options = {}) {
@@ -496,8 +512,7 @@ export class Room {
   }
 
   async #end(forget, removeFiles) {
-    await this.#sending;
-    await this.#state.written();
+    await this.#backlog.drain();
     await this.#loops.settle();
     await this.#node.leave(forget, removeFiles);
   }

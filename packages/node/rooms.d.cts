@@ -551,6 +551,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   count(options?: CountOptions & { signal?: AbortSignal }): Promise<number>;
   /** Waits until this node has caught up with its neighbours. A time-out is no error: see `state`. */
   synced(options?: SyncedOptions): Promise<Synced>;
+  /** For a queue of your own: until `write` settles, `unsent` is true, and closing or leaving waits. Report its failure yourself. */
+  waitUntil(write: Promise<unknown>): void;
   /** Says why nobody is found or data does not pass. `findings` has the likeliest cause first, and is empty if all is well. */
   diagnose(options?: { timeoutMs?: number }): Promise<TopicDiagnoseResult>;
   /** Deletes a stored message of yours from every member's history. In a group, your other devices and admins can delete it too. */
@@ -737,7 +739,7 @@ export interface Rooms {
   subscribe<Type extends string = string>(filter?: EventFilter<Type>): Promise<EventFeed<EventOf<Type>>>;
   /** Writes the profile into one file. `files` adds the stored files, and `overwrite` replaces an earlier backup. */
   backup(path: string, options?: { password?: string; files?: boolean; overwrite?: boolean }): Promise<{ size: number; warnings: string[]; damaged: boolean; kept_as: string | null }>;
-  /** Ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */
+  /** Waits for the writes that are on their way, ends the iterators and stops the sidecar. It leaves no room and deletes nothing. */
   close(): Promise<void>;
   /** `await using` closes the node. */
   [Symbol.asyncDispose](): Promise<void>;

@@ -16,6 +16,7 @@ import { warn } from "./warnings.mjs";
 const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch", "blob.*"];
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
+const BEFORE_OFFLINE_MS = 2000; // Ours: short, as the user wants silence and later writes are stored all the same.
 const NO_CURSOR = 2 ** 31 - 1;
 const OPTIONAL = { free_files: "frees no files", index: "keeps no index" }; // params without which a room still works
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
@@ -32,6 +33,7 @@ export class Rooms {
   offline = false; // The platform sets it when it opens the node.
   #onOffline = new Set();
   #switching = Promise.resolve();
+  #onStopped = () => {};
   #host;
   #account;
   #arrivals;
@@ -133,7 +135,23 @@ export class Rooms {
 
   async setOffline(offline) {
     if (typeof offline !== "boolean") throw new TypeError("setOffline takes true or false");
-    await this.#switch(() => this.call("node.set_offline", { offline }).then(() => offline));
+    await this.#switch(async () => {
+      if (offline && !this.offline && this.#backlogs().length > 0) await this.#storeBeforeOffline();
+      await this.call("node.set_offline", { offline });
+      return offline;
+    });
+  }
+
+  /** It does not wait for a new process, which has to start offline. */
+  async #storeBeforeOffline() {
+    if (Array.from(this.#joined.values()).some(({ isLost }) => isLost)) return;
+    const stopped = new Promise((resolve) => (this.#onStopped = resolve));
+    await Promise.all(this.#backlogs().map((backlog) => backlog.stored(BEFORE_OFFLINE_MS, stopped)));
+  }
+
+  /** Those in which writes wait. */
+  #backlogs() {
+    return [this.#account.backlog, ...Array.from(this.#joined.values(), ({ inside }) => inside.backlog)].filter(({ isEmpty }) => !isEmpty);
   }
 
   on(name, listener, options = {}) {
@@ -154,6 +172,7 @@ export class Rooms {
   }
 
   async close() {
+    if (this.#backlogs().length > 0) await Promise.all(this.#backlogs().map((backlog) => backlog.drain()));
     this.#isClosed = true;
     await Promise.all(Array.from(this.#joined.values(), ({ inside }) => inside.loops.settle()));
     this.#endAll();
@@ -166,6 +185,7 @@ export class Rooms {
 
   /** The platform calls this when the process has died. */
   stopped() {
+    this.#onStopped();
     for (const entry of this.#joined.values()) entry.isLost = true;
     for (const { inside } of this.#joined.values()) inside.state.stopped();
     for (const { inside } of this.#joined.values()) inside.requests.abortAll("lost");

@@ -37,7 +37,7 @@ export class State {
   #isFull = false;
   #end = null;
 
-  /** `room` has `emit`, `hears`, `person`, `checks`, `names`, `isKeeper`, `maxPayloadBytes` and `attach`, which takes what only the room may call. */
+  /** `room` has `emit`, `hears`, `person`, `checks`, `names`, `backlog`, `isKeeper`, `maxPayloadBytes` and `attach`, which takes what only the room may call. */
   constructor(node, room) {
     this.#node = node;
     this.#room = room;
@@ -46,7 +46,6 @@ export class State {
       hear: (event, run) => this.#hear(event, run),
       get: (key) => this.#get(key),
       write: (entries) => this.#write("state.set", { entries }),
-      written: () => this.#writes.ended,
       reload: () => this.#watches.forEach((watch) => watch.reload()),
       stopped: () => this.#watches.forEach((watch) => watch.stopped()),
       end: (error) => {
@@ -168,7 +167,7 @@ export class State {
   }
 
   #write(method, params, check) {
-    return this.#explained(params, this.#writes.add(method, params, check));
+    return this.#explained(params, this.#room.backlog.add(this.#writes.add(method, params, check)));
   }
 
   async #page(params) {

@@ -1,5 +1,5 @@
 /** What a room holds, as values that any UI framework can subscribe to. Types are in stores.d.mts. */
-import { NAMED, onInside } from "./inside.mjs";
+import { NAMED, onInside, UNSENT } from "./inside.mjs";
 import { countOptionsOf, filtersOf, unreadOptionsOf } from "./queries.mjs";
 import { warnIfPublic } from "./room_options.mjs";
 import { createStore, patiently, pause, requireRoom, reuse, reuseItems, shared, storeOf } from "./stores/core.mjs";
@@ -198,8 +198,13 @@ export function nameStore(given, person) {
 
 /** @type {typeof Api.syncStore} */
 export function syncStore(given) {
-  return storeOf(given, "sync", { data: /** @type {Api.SyncInfo | undefined} */ (undefined) }, async ({ get, set, signal }, room) => {
+  return storeOf(given, "sync", { data: /** @type {Api.SyncInfo | undefined} */ (undefined) }, async ({ get, set, defer, signal }, room) => {
     const show = (/** @type {Api.SyncInfo} */ info) => set({ data: reuse(get().data, info) });
+    const onUnsent = () => {
+      const { data } = get();
+      if (data) show({ ...data, unsent: true });
+    };
+    defer(onInside(room, UNSENT, onUnsent));
     const onProgress = (/** @type {Api.SyncInfo["progress"]} */ progress) => show({ state: "syncing", complete: false, older: false, unsent: get().data?.unsent ?? true, progress });
     for (let timeoutMs = 0; !signal.aborted; timeoutMs = SYNC_POLL_MS) {
       const { state, complete, older, unsent } = await patiently(signal, () => room.synced({ timeoutMs, onProgress }));

@@ -21,6 +21,7 @@ LONG = {
 # These fork their sidecars, and run once more with the frozen program among the long tests.
 FORKED = {
     "account",
+    "backlog",
     "diagnose",
     "feed",
     "files",

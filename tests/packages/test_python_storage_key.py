@@ -121,3 +121,20 @@ def test_a_release_refuses_the_key_and_makes_no_plain_profile(commit: str, tmp_p
         Kukuri.open("garden", config=config, data_dir=tmp_path, storage_key=KEY, **program).close()
     assert KEY not in str([refused.value, refused.value.details, log])
     assert not list(tmp_path.iterdir())
+
+
+def test_the_sidecar_takes_a_key_in_upper_case_and_names_a_locked_folder(options, tmp_path: Path) -> None:
+    backup, first, second = (str(tmp_path / name) for name in ("backup", "first", "second"))
+    assert KEY.upper() != KEY
+    with Sidecar(**PROGRAM) as sidecar:
+        start = {"api_version": 1, "config": options["network"].config, "data_dir": first}
+        sidecar.call("initialize", **start, storage_key_hex=KEY.upper())
+        sidecar.call("profile.backup", path=backup, password="thorn")
+        restore = {"path": backup, "password": "thorn", "data_dir": second}
+        sidecar.call("profile.restore", **restore, storage_key_hex=KEY.upper())
+    for folder in (first, second):
+        with is_locked() as refused:
+            Kukuri.open(**options, data_dir=folder)
+        assert refused.value.details == {"reason": "missing", "data_dir": folder}
+        assert folder not in str(refused.value)
+        Kukuri.open(**options, data_dir=folder, storage_key=KEY).close()

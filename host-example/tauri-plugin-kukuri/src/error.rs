@@ -1,6 +1,6 @@
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -15,8 +15,17 @@ pub struct Error {
     pub message: String,
     /// The same call may succeed later.
     pub retryable: bool,
-    /// Fields that belong to the kind.
+    /// Fields that belong to the kind. `data_dir` is not serialized, as that is how pages get an error.
+    #[serde(serialize_with = "without_data_dir")]
     pub details: Value,
+}
+
+fn without_data_dir<S: Serializer>(details: &Value, out: S) -> std::result::Result<S::Ok, S::Error> {
+    let mut shown = details.clone();
+    if let Some(fields) = shown.as_object_mut() {
+        fields.remove("data_dir");
+    }
+    shown.serialize(out)
 }
 
 impl Error {
@@ -53,5 +62,17 @@ impl From<RpcError> for Error {
             Some(RpcErrorData { kind, retryable, details }) => Self { kind, message, retryable, details },
             None => Self::new("internal_error", message),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_is_not_told_the_folder_of_a_locked_profile() {
+        let details = json!({ "reason": "wrong", "data_dir": "/profile" });
+        let error = Error { details, ..Error::new("profile_locked", "the profile is sealed") };
+        assert_eq!(json!(error)["details"], json!({ "reason": "wrong" }));
     }
 }

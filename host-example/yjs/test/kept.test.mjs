@@ -386,3 +386,17 @@ test("a value that is saved in parts has each ticket in one piece", LIMIT, async
   assert.ok(values.length > 1);
   assert.equal(values.reduce((count, value) => count + value.split(ticket).length - 1, 0), 2500);
 });
+
+test("closing the node saves the last edits, even those from before the state was read", LIMIT, async (t) => {
+  for (const isLoaded of [true, false]) {
+    const { node, room } = await start(t, "closing");
+    const doc = new Y.Doc();
+    const editing = edit(t, room, { doc });
+    if (isLoaded) await editing;
+    doc.getMap().set(`${isLoaded}`, 1);
+    await node.close();
+    assert.deepEqual((await editing).errors, []);
+  }
+  const { doc } = await edit(t, (await start(t, "closing")).room);
+  assert.deepEqual(doc.getMap().toJSON(), { true: 1, false: 1 });
+});

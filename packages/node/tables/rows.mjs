@@ -8,7 +8,7 @@ import { changesOf, fits, homeOf, isKey, isRow, sizeOf, sum } from "./format.mjs
 /**
  * @typedef {Map<string, Map<string, any>>} Edits The new values of keys, by their home.
  * @typedef {{ home: string, keys: { key: string, before: any, after: any }[] }[]} Step What a commit has changed.
- * @typedef {{ changes: Change[], size: number[] }} Part A transaction, or one row of a large one. It is stored whole or not at all.
+ * @typedef {{ changes: Change[], size: number[], onEnd?: (value?: unknown) => void }} Part A transaction, or one row of a large one. It is stored whole or not at all.
  */
 
 const TRIES = 3; // A write that kills the sidecar must not do so for ever.
@@ -28,6 +28,7 @@ export class Rows {
   #queue = [];
   /** Rows whose creation has failed, and why. The edits that wait behind it would leave cells without a row. @type {Map<string, Error>} */
   #unborn = new Map();
+  #room;
   #prefix;
   #state;
   #unseen;
@@ -35,6 +36,7 @@ export class Rows {
 
   /** @param {Room} room @param {string} prefix @param {AbortSignal} signal @param {(error: Error, changes: Change[]) => void} onFailed */
   constructor(room, prefix, signal, onFailed) {
+    this.#room = room;
     this.#prefix = prefix;
     this.#state = follow(room, { scopeOf: (page) => prefixScope(prefix, page), signal, frozen: true });
     this.#unseen = new Unseen(this.#state.watch, homeOf);
@@ -95,6 +97,7 @@ export class Rows {
     /** @type {Step} */
     const step = [];
     const partOf = (/** @type {Change[]} */ changes) => ({ changes, size: sizeOf(this.#prefix, changes) });
+    /** @type {Part[]} */
     let parts = [...edits].flatMap(([home, wanted]) => {
       const [before, isDeletion] = [this.read(home), isRow(home) && wanted.get(home) === false];
       if (isDeletion) for (const key of before.keys()) if (key !== home) wanted.set(key, undefined);
@@ -111,6 +114,7 @@ export class Rows {
       this.#unseen.add(part.changes);
       this.#queue.push(part);
     }
+    this.#room.waitUntil(new Promise((resolve) => (parts[parts.length - 1].onEnd = resolve)));
     this.sending ??= Promise.resolve().then(() => this.#sendAll());
     return step;
   }
@@ -131,7 +135,9 @@ export class Rows {
     while (queue.length > 0) {
       let [count, { size }] = [1, queue[0]];
       while (count < queue.length && fits((size = sum([size, queue[count].size])))) count++;
-      await this.#send(queue.splice(0, count));
+      const parts = queue.splice(0, count);
+      await this.#send(parts);
+      for (const { onEnd } of parts) onEnd?.();
     }
     this.#unborn.clear();
     this.sending = null;

@@ -67,11 +67,17 @@ test("the key outlasts a restart and shows nowhere, and a locked profile is not 
   await node.backup(backup, { password: "thorn" });
   await Kukuri.restore(backup, { ...OPTIONS, dataDir: restored, password: "thorn", storageKey: OTHER });
 
+  const toPage = [];
+  port2.on("message", (message) => toPage.push(typeof message === "string" ? JSON.parse(message) : message));
   const next = room.messages().next();
   killSidecar(node.sidecar.pid);
   await assert.rejects(next, LOCKED);
   for (const caller of [node, page]) await assert.rejects(caller.call("node.info"), LOCKED);
   await assert.rejects(node.sidecar.subscribe().next(), LOCKED);
+  await assert.rejects(node.call("node.info"), { details: { reason: "wrong", data_dir: dataDir } });
+  await assert.rejects(page.call("node.info"), { details: { reason: "wrong" } });
+  await until(() => toPage.some(({ value }) => value?.phase === "failed"));
+  assert.ok(!JSON.stringify(toPage).includes(dataDir));
   assert.deepEqual(pauses.slice(2), [Infinity]);
   assert.ok(!inspect([shown, node], { depth: null, maxArrayLength: null, maxStringLength: null }).includes(KEY));
 });

@@ -6,6 +6,7 @@ import { join, sep } from "node:path";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
+import { Backlog } from "../backlog.mjs";
 import { Joins, MAX_PEERS } from "../joins.mjs";
 import { LastingNames } from "../lasting_names.mjs";
 import { Session } from "../page/bridge_session.mjs";
@@ -16,7 +17,7 @@ import { State } from "../state.mjs";
 
 function stateOf(inTopic) {
   const checks = { entries: (all) => all, require: async (_, key) => assert.notEqual(key, "refused") };
-  return new State({ call() {}, id() {}, openTopic() {}, inTopic }, { attach() {}, checks });
+  return new State({ call() {}, id() {}, openTopic() {}, inTopic }, { attach() {}, checks, backlog: new Backlog() });
 }
 
 test("no link leads a page out of its folder", async (t) => {

@@ -148,7 +148,8 @@ def test_only_the_right_key_opens_and_no_other_changes_a_byte(sealed, change):
     for key, seed, reason in (None, None, "missing"), (None, SEED, "missing"), (OTHER_KEY, SEED, "wrong"):
         with pytest.raises(ProfileLocked) as raised:
             start(sealed, key, seed)
-        assert (raised.value.details, files_of(sealed)) == ({"reason": reason}, before)
+        assert raised.value.details == {"reason": reason, "data_dir": str(sealed)}
+        assert files_of(sealed) == before
     assert_whole(sealed, KEY)
     assert (sealed / "lock").is_dir()
 

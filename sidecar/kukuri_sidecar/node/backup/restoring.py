@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from kukuri_sidecar.errors import BackupDamaged, FileError, FileExists
+from kukuri_sidecar.errors import BackupDamaged, FileError, FileExists, ProfileLocked
 from kukuri_sidecar.node.backup.archive import Member, unpacked
 from kukuri_sidecar.node.backup.contents import INDEX_NAME, NO_IDENTITY, Report, deep, fits_system
 from kukuri_sidecar.node.backup.encryption import DAMAGED, decrypted
@@ -69,7 +69,11 @@ def restore(
         with path.open("rb") as file:
             warnings = _unpack(_reported(file, password, size, report), staging, storage_key)
         # The `backup` command of a release takes no lock, and copies sealed files as they are.
-        fitting_key(staging, storage_key)
+        try:
+            fitting_key(staging, storage_key)
+        except ProfileLocked as exc:
+            del exc.details["data_dir"]  # It is the backup that is locked, and not a folder.
+            raise
         report(size, size)
         notices = settle_device(staging, is_new=new_device, storage_key=storage_key)
         for name in os.listdir(staging):

@@ -94,7 +94,7 @@ class ProfileRestoreParams(Params):
         bool, Meta(description="true: keep the data but take a new endpoint id, as is needed after a theft.")
     ] = False
     storage_key_hex: Annotated[
-        Annotated[str, Meta(pattern="^[0-9a-f]{64}$", min_length=64, max_length=64)] | None,
+        Annotated[str, Meta(pattern="^[0-9a-fA-F]{64}$", min_length=64, max_length=64)] | None,
         Meta(description="Seal the new profile with this key, as `initialize` does. null: do not seal."),
     ] = None
 

@@ -76,7 +76,7 @@ class InitializeParams(Params):
         ),
     ] = None
     storage_key_hex: Annotated[
-        Annotated[str, Meta(pattern="^[0-9a-f]{64}$", min_length=64, max_length=64)] | None,
+        Annotated[str, Meta(pattern="^[0-9a-fA-F]{64}$", min_length=64, max_length=64)] | None,
         Meta(
             description="32 random bytes that the application keeps in the keychain of the system. They seal "
             "every key, password and invitation in the profile, also in an existing one, which from then on "
