@@ -393,10 +393,10 @@ test("closing the node saves the last edits, even those from before the state wa
     const doc = new Y.Doc();
     const editing = edit(t, room, { doc });
     if (isLoaded) await editing;
-    doc.getMap().set(`${isLoaded}`, 1);
+    doc.getMap("map").set(`${isLoaded}`, 1);
     await node.close();
     assert.deepEqual((await editing).errors, []);
   }
   const { doc } = await edit(t, (await start(t, "closing")).room);
-  assert.deepEqual(doc.getMap().toJSON(), { true: 1, false: 1 });
+  assert.deepEqual(doc.getMap("map").toJSON(), { true: 1, false: 1 });
 });

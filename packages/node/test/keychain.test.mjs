@@ -68,7 +68,7 @@ test("the key outlasts a restart and shows nowhere, and a locked profile is not 
   await Kukuri.restore(backup, { ...OPTIONS, dataDir: restored, password: "thorn", storageKey: OTHER });
 
   const toPage = [];
-  port2.on("message", (message) => toPage.push(typeof message === "string" ? JSON.parse(message) : message));
+  port2.on("message", (message) => toPage.push(JSON.parse(message).kukuri));
   const next = room.messages().next();
   killSidecar(node.sidecar.pid);
   await assert.rejects(next, LOCKED);
