@@ -43,7 +43,7 @@ async def test_a_silent_member_delays_a_pause_briefly_and_only_for_a_write(town,
     ada, now = await founder(town), get_running_loop().time
     ben = await guest(town, ada)
     await write(ada, "early")
-    await sleep(1)
+    assert not (await ada.call("topic.sync", sent=True))["unsent"]
     ben.laptop.router.is_up = False
     if has_written:
         await write(ada, "late")

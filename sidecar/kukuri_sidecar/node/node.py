@@ -121,7 +121,7 @@ class Node:
         self.disk, sender = add(Disk(state.profile)), HistorySender(context, peers)
         self.history = add(History(context, peers, topics, self.disk, sender))
         self.shared_states = add(SharedStates(context, peers, topics, self.disk, sender))
-        self.history.states = self.shared_states.open
+        self.history.states, self.shared_states.histories = self.shared_states.open, self.history.open
         self.groups = add(Groups(context, peers, topics, self.history, self.shared_states))
         add(topics)
         self.direct = add(DirectMessages(context, peers))

@@ -38,7 +38,7 @@ def test_a_private_topic_keeps_the_contract_too(number: int) -> None:
             lambda history, now: (setattr(history, "_expire_at", now + 60), history.offer()),
             "not silent",
         ),
-        ("add_retraction", lambda *_: None, "retracted text is stored"),
+        ("add_retraction", lambda *_, **__: None, "retracted text is stored"),
     ],
 )
 def test_the_judge_finds_a_broken_history(

@@ -67,10 +67,14 @@ class Retractions:
 
     def _follow(self, history: TopicHistory) -> Steps[None]:
         size, verdicts, has_undone = len(self._group.log.entries), self._verdicts(), False
+        own_id = self._topic.context.secret.endpoint_id
+        # A kill can come between the saves of our record and of its retraction.
+        signed = (one for one in self._group.log.entries if one.chain and one.chain[0].key == own_id)
+        ours = {one.record.body for one in signed if isinstance(one.record.body, Retract)}
         for body, counts in verdicts.items():
             if self._applied.get(body) != counts:
                 if counts:
-                    history.replace(self._access.retraction(body), tells_host=True)
+                    history.replace(self._access.retraction(body), tells_host=True, is_ours=body in ours)
                 else:
                     has_undone |= history.forget_retraction(self._access.retraction(body))
                 yield 0

@@ -41,7 +41,7 @@ PRAGMA user_version = 2;
 COMMIT;
 """
 
-# The flags of a row.
+# The flags of a row, besides ``OUR_RETRACTION`` of ``proto.history.store``.
 SORTED = 1  # Cursors pass it in the order of time, together with its burst.
 LATE = 2
 ALONE = 4  # It is ours, and no neighbour has been sent it. Released versions report the loss of only these.

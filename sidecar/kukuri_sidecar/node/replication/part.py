@@ -73,9 +73,8 @@ class CopyPart(Part):
             self._copy.access_changed()
 
     async def pausing(self) -> None:
-        """Send what has been held back."""
-        if self._copy:
-            await self._service.send_pending(self.topic.topic_id, is_last=False)
+        """Send what has been held back. The service of states also waits for a history without a state."""
+        await self._service.send_pending(self.topic.topic_id, is_last=False)
 
     async def finish_writing(self) -> None:
         """Write what has been held back."""

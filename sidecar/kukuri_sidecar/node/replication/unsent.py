@@ -72,6 +72,12 @@ class Unsent:
                 await anyio.lowlevel.checkpoint()
         return True
 
+    async def can_be_sent(self) -> bool:
+        """Return whether something is unsent, and a neighbour is there that could show it."""
+        copy = self._copy
+        has_taker = any(one.reconciles for one in copy.exchange.partners.values())
+        return has_taker and copy.is_whole and await self.exists()
+
     def look(self) -> None:
         """Compare soon, as the store has changed."""
         copy = self._copy

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import anyio
@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import ModeMismatch
 from kukuri_sidecar.node.disk import Disk
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.inbox import MAX_INBOX_BYTES
-from kukuri_sidecar.node.replication.service import LAST_SEND_S, Replication
+from kukuri_sidecar.node.replication.service import LAST_SEND_S, Replication, chosen
 from kukuri_sidecar.node.replication.stream import HistorySender
 from kukuri_sidecar.node.service import Fill, NodeContext
 from kukuri_sidecar.node.shared_state.files import MAX_WAITING_BYTES, STATE_STREAM, file_name
@@ -23,6 +23,7 @@ from kukuri_sidecar.proto.history.limits import MEMORY_STATE_BYTES, STATE_BYTES
 from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.replication.local_copy import LocalCopy
     from kukuri_sidecar.node.replication.saver import Saver
     from kukuri_sidecar.node.shared_state.layouts import Layouts
     from kukuri_sidecar.node.shared_state.replica import Replica
@@ -42,6 +43,7 @@ class SharedStates(Replication["Replica", "StateStore"]):
         super().__init__(context, peers, topics, disk, sender)
         self.has_room: Callable[[str], bool] = lambda _topic_id: True
         self.backlogged: set[TopicId] = set()  # Where the host writes faster than the disk.
+        self.histories: Mapping[TopicId, LocalCopy] = {}
         self._layouts: Layouts | None = None
 
     @property
@@ -56,6 +58,16 @@ class SharedStates(Replication["Replica", "StateStore"]):
         if state := self.open.get(topic_id):
             return state
         raise ModeMismatch("this topic has no shared state: join it in mode signed with `state`")
+
+    async def _before_ending(self, topic_id: TopicId | None) -> None:
+        """Wait for the unsent entries of histories too, as this step comes last and both share its time."""
+        states = chosen(self.open, topic_id)
+        waiting = [one.unsent for one in (*chosen(self.histories, topic_id), *states)]
+        while waiting := [one for one in waiting if await one.can_be_sent()]:
+            for one in waiting:
+                one.hurry()
+            await anyio.sleep(POLL_S)
+        await self._send_held(states)
 
     async def _send_held(self, copies: Iterable[Replica]) -> None:
         """A neighbour ignores writes that arrive after our goodbye, which travels on another stream."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from itertools import accumulate
 
 from kukuri_sidecar.proto.history.limits import ANSWER_BYTES, MAX_MESSAGES
-from kukuri_sidecar.proto.history.store import END, Row, Store
+from kukuri_sidecar.proto.history.store import END, Row, Shown, Store
 from kukuri_sidecar.wire.history import (
     MAX_PAGE_MESSAGES,
     TIME_BYTES,
@@ -33,19 +33,26 @@ from kukuri_sidecar.wire.reconcile import (
 RELEASED_PAGE_BYTES = 3_500
 PAGE_BYTES = 28_000
 ANSWER_ROWS = 1_024  # This ends an answer whose entries are all too large for the asker.
+PROOF_NUMBERS = 1 << 31  # Surveys from this number up ask whether we hold what the asker has written.
 
 
-def outline(store: Store, survey: Survey) -> Outline:
-    """List a short range, or split a long one."""
+def outline(store: Store, survey: Survey, vouched: Shown | None = None) -> Outline:
+    """List a short range, or split a long one. If the answer counts as proof, it has only ``vouched``."""
     kind, start = survey.kind, store.start()
     low, high = max(survey.low, start), survey.high
     has_older = bool(store.sizes(kind, start, survey.low, 1))
     head = (survey.topic_id, survey.number, has_older, store.size_bytes)
-    listed = store.sizes(kind, low, high, MAX_LISTED + 1)
-    if len(listed) <= MAX_LISTED or not (inner := store.split(kind, low, high)):
-        return Outline(*head, (), tuple(position for position, _ in listed[:MAX_LISTED]))
+    shown: Store | Shown = store
+    if vouched and survey.number >= PROOF_NUMBERS:
+        shown, found = vouched, vouched.listed(kind, low, high, MAX_LISTED)
+        listed, is_short = found or [], found is not None
+    else:
+        listed = [position for position, _ in store.sizes(kind, low, high, MAX_LISTED + 1)]
+        is_short = len(listed) <= MAX_LISTED
+    if is_short or not (inner := shown.split(kind, low, high)):
+        return Outline(*head, (), tuple(listed[:MAX_LISTED]))
     bounds = [low, *inner, high]
-    sums = zip(bounds, store.sums(kind, bounds), strict=False)
+    sums = zip(bounds, shown.sums(kind, bounds), strict=False)
     parts = [Subrange(bound, count, fingerprint(count, total)) for bound, (count, total) in sums]
     return Outline(*head, tuple(reversed(parts)), ())
 

@@ -23,7 +23,7 @@ from kukuri_sidecar.proto.history.fetch import Fetch
 from kukuri_sidecar.proto.history.handover import Handover, may_have_own
 from kukuri_sidecar.proto.history.pull import MAX_OPEN_SURVEYS, AllPass, Pull, one_by_one
 from kukuri_sidecar.proto.history.repeats import Repeats
-from kukuri_sidecar.proto.history.store import Fetched, Row, Store
+from kukuri_sidecar.proto.history.store import OUR_RETRACTION, Fetched, Row, Shown, Store
 from kukuri_sidecar.proto.patience import patience_s
 from kukuri_sidecar.wire.access import TopicAccess
 from kukuri_sidecar.wire.envelope import parse_envelope
@@ -155,6 +155,7 @@ class HistoryExchange(Struct):
     # A neighbour without outlines shows a message only by sending it, so we do not claim those in question.
     claimed: Callable[[tuple[SeqRange, ...]], tuple[SeqRange, ...]] | None = None
     on_shown: Callable[[EndpointId, list[bytes]], None] | None = None
+    vouched: Shown | None = None  # Needed if the store also shows entries that it may lose.
 
     def wait_s(self, peer: EndpointId, least_s: float) -> float:
         """Return how long to wait for a neighbour's answer."""
@@ -327,11 +328,11 @@ class HistoryExchange(Struct):
         return max(times, default=-inf)
 
     def _is_own(self, row: Row) -> bool:
-        return row.position[TIME_BYTES : TIME_BYTES + 32] == self.leaver
+        return row.position[TIME_BYTES : TIME_BYTES + 32] == self.leaver or bool(row.flags & OUR_RETRACTION)
 
     def _hand_over(self, peer: EndpointId, partner: _Partner, now: float) -> Survey | None:
         if partner.handover is None:
-            number = 1 << 31 | self.rng.getrandbits(30)  # A pull's numbers are lower.
+            number = answers.PROOF_NUMBERS | self.rng.getrandbits(30)  # A pull's numbers are lower.
             partner.handover = Handover(self.store, self.KINDS, self._is_own, number)
         handover = partner.handover
         if handover.is_done or now < handover.due_at or not self.lines.may_send(peer, is_asked=True):
@@ -490,7 +491,7 @@ class HistoryExchange(Struct):
             return
         work = store.work
         if partner.surveys:
-            yield answers.outline(store, partner.surveys.popleft())
+            yield answers.outline(store, partner.surveys.popleft(), self.vouched)
         if partner.answer and partner.answer.open:
             yield partner.answer.page()
         elif partner.pages and has_pages:

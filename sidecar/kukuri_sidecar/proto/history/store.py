@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.wire.state import Write
 
 END = b"\xff" * 47  # A bound above every position.
+OUR_RETRACTION = 256  # The flag of a retraction that this device has made, whoever wrote the message.
 
 
 class Row(NamedTuple):
@@ -36,6 +37,19 @@ class Fetched(NamedTuple):
     envelope: Envelope
     content: bytes
     write: Write | None = None
+
+
+class Shown(Protocol):
+    """The entries of a store that an outline may show to an author who takes it as proof."""
+
+    def listed(self, kind: int, low: bytes, high: bytes, most: int) -> list[bytes] | None:
+        """Return a range's positions, newest first; None if they may be more than ``most``."""
+
+    def sums(self, kind: int, bounds: Sequence[bytes]) -> list[tuple[int, int]]:
+        """As in ``Store``."""
+
+    def split(self, kind: int, low: bytes, high: bytes) -> list[bytes]:
+        """As in ``Store``."""
 
 
 class Store(Protocol):

@@ -1,0 +1,235 @@
+"""What counts as sent is on a neighbour's disk to stay, and an ending waits briefly for that."""
+
+import errno
+from asyncio import get_running_loop, sleep
+
+import pytest
+
+from kukuri_sidecar.node.history import vouched
+from kukuri_sidecar.node.replication.service import LAST_SEND_S
+from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
+from peers import released
+from sim.family import count, founder, guest, send
+from sim.timeline import Device
+from sim.town.keeper import serve
+from sim.town.laptop import SHUTDOWN_S
+from sim.town.stories import WAYS
+from sim.town.system import released_program
+from sim.town.town import in_town
+
+ENDS = {
+    "quit": lambda device: device.laptop.quit(),
+    "pause": lambda device: device.call("topic.leave", forget=False),
+    "offline": lambda device: device.laptop.call("node.set_offline", offline=True),
+}
+
+
+def store_of(device):
+    return device.laptop.sidecar.node.history.open[bytes.fromhex(device.topic_id)].store
+
+
+def fill_disk(patch, device):
+    def fail(_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    patch.setattr(store_of(device).database.file, "transact", fail)
+
+
+async def unsent(device, wait_ms=0):
+    return (await device.call("topic.sync", sent=True, timeout_ms=wait_ms))["unsent"]
+
+
+async def put(device):
+    await device.call("state.set", entries=[{"key": "key", "value_b64": "AA=="}])
+
+
+async def restart(device):
+    await device.laptop.kill()
+    await device.laptop.start()
+
+
+async def keeper_of(town, ada, **limits):
+    keeper = Device(town.laptop(WAYS["no DHT"], router="none"))
+    keeper.topic_id = ada.topic_id
+    await serve(keeper.laptop, (await ada.call("topic.invite", role="keeper"))["invitation"], **limits)
+    await sleep(10)
+    return keeper
+
+
+@pytest.mark.parametrize("who", ["member", "keeper", pytest.param("for 0.7.0", marks=pytest.mark.long)])
+@in_town
+async def test_a_neighbour_with_a_full_disk_counts_only_once_it_has_saved(town, monkeypatch, who):
+    ada = await founder(town)
+    if who == "for 0.7.0":
+        ada, ben = await guest(town, ada, program=released_program(released.NINTH)), ada
+    else:
+        ben = await (guest if who == "member" else keeper_of)(town, ada)
+    for at in range(40):  # So that outlines have fingerprints.
+        await send(ada, at)
+    assert not await unsent(ada, 5_000)
+    with monkeypatch.context() as patch:
+        fill_disk(patch, ben)
+        for at in range(50):
+            await send(ada, at)
+        assert await unsent(ada, 5_000)
+        assert len(store_of(ben).unsaved) == 50
+    assert not await unsent(ada, 10_000)
+    await ada.laptop.kill()
+    await restart(ben)
+    assert who == "keeper" or await count(ben) == 90
+
+
+@in_town
+async def test_a_leave_warns_if_the_only_neighbour_cannot_save(town, monkeypatch):
+    ben = await founder(town)
+    ada = await guest(town, ben)
+    fill_disk(monkeypatch, ben)
+    for at in range(50):
+        await send(ada, at)
+    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+
+
+@in_town
+async def test_a_member_without_a_profile_counts(town):
+    ada, ben = await founder(town, is_group=False), town.laptop(WAYS["no DHT"])
+    ben._profile = None
+    await (await ben.start()).join(invitation=(await ada.call("topic.invite"))["invitation"])
+    await send(ada, {})
+    assert not await unsent(ada, 10_000)
+
+
+@pytest.mark.parametrize("scanned", [40, vouched.SCANNED_ROWS])
+@in_town
+async def test_a_keeper_does_not_vouch_for_its_last_tenth(town, monkeypatch, scanned):
+    monkeypatch.setattr(vouched, "SCANNED_ROWS", scanned)
+    ada = await founder(town)
+    store = store_of(await keeper_of(town, ada, forever=True, max_bytes=100_000))
+    for _ in range(70):
+        await send(ada, bytes(1_000))
+    assert not await unsent(ada, 5_000)
+    while not store.totals.rolling_count:
+        assert not await unsent(ada, 5_000)
+        await send(ada, bytes(1_000))
+        await sleep(0.5)
+    assert await unsent(ada, 3_000)
+    await guest(town, ada)
+    assert not await unsent(ada, 10_000)
+
+
+@pytest.mark.parametrize("scanned", [40, vouched.SCANNED_ROWS])
+@in_town
+async def test_equal_fingerprints_do_not_hide_that_a_keeper_rolls(town, monkeypatch, scanned):
+    monkeypatch.setattr(vouched, "SCANNED_ROWS", scanned)
+    ada = await founder(town)
+    for _ in range(80):
+        await send(ada, bytes(1_000))
+    keeper = await keeper_of(town, ada, forever=True, max_bytes=store_of(ada).size_bytes + 100)
+    assert store_of(keeper).totals.count == 80
+    assert await unsent(ada, 3_000)
+    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+
+
+@in_town
+async def test_a_keeper_of_a_history_with_an_age_limit_counts(town):
+    ada = await founder(town)
+    await keeper_of(town, ada, hours=24)
+    await send(ada, {})
+    assert not await unsent(ada, 5_000)
+
+
+@pytest.mark.parametrize("case", ["member", "device", "only the log is saved"])
+@in_town
+async def test_a_retraction_of_another_devices_message_counts_where_it_was_made(town, monkeypatch, case):
+    ada = await founder(town)
+    other = await guest(town, ada, "device" if case == "device" else "member")
+    name = await send(other, {})
+    await sleep(5)
+    await other.laptop.quit()
+    if case == "only the log is saved":
+        monkeypatch.setattr(store_of(ada), "commit", lambda **_: None)
+    await ada.call("topic.retract", message_id=name)
+    assert await unsent(ada)
+    await restart(ada)
+    assert await unsent(ada)
+    await other.laptop.start()
+    assert not await unsent(ada, 60_000)
+    await ada.laptop.kill()
+    await restart(other)
+    assert await count(other) == 0
+
+
+@in_town
+async def test_a_leave_waits_for_a_retraction_of_another_devices_message(town, monkeypatch):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    name = await send(ben, {})
+    await sleep(5)
+    fill_disk(monkeypatch, ben)
+    await ada.call("topic.retract", message_id=name)
+    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+
+
+@in_town
+async def test_an_admins_retraction_is_not_the_change_of_a_bystander(town):
+    ada = await founder(town)
+    ben, name = await guest(town, ada), await send(ada, {})
+    phone = await guest(town, ada, "device")
+    await phone.call("topic.retract", message_id=name)
+    await sleep(0.5)
+    await phone.laptop.kill()
+    await ada.laptop.kill()
+    assert (await count(ben), await unsent(ben)) == (0, False)
+
+
+@pytest.mark.parametrize("is_group", [True, False])
+@pytest.mark.parametrize("end", ENDS)
+@in_town
+async def test_a_retraction_leaves_before_an_ending(town, end, is_group):
+    ada = await founder(town, is_group=is_group)
+    ben, name = await guest(town, ada), await send(ada, {})
+    await sleep(5)
+    await ada.call("topic.retract", message_id=name)
+    await ENDS[end](ada)
+    await sleep(15)
+    assert await count(ben) == 0
+
+
+@pytest.mark.parametrize("end", ENDS)
+@in_town
+async def test_an_ending_waits_once_and_only_if_a_neighbour_can_take_something(town, monkeypatch, end):
+    async def duration_s(*, writes, is_alone=False):
+        ada = await founder(town)
+        if not is_alone:
+            ben = await guest(town, ada)
+            ben.laptop.router.is_up = False
+        if writes:
+            await send(ada, {})
+            await put(ada)
+        began, waits = get_running_loop().time(), []
+        for service in ada.laptop.sidecar.node.history, ada.laptop.sidecar.node.shared_states:
+            for name in "before_exit", "before_silence", "send_pending":
+                monkeypatch.setattr(service, name, timed(getattr(service, name), waits))
+        await ENDS[end](ada)
+        return max(waits) - began
+
+    def timed(method, waits):
+        async def call(*arguments, **options):
+            await method(*arguments, **options)
+            waits.append(get_running_loop().time())
+
+        return call
+
+    longest_s = min(LAST_SEND_S, SHUTDOWN_S / 4) if end == "quit" else LAST_SEND_S
+    assert await duration_s(writes=True) == pytest.approx(longest_s, abs=0.05)
+    assert await duration_s(writes=False) < 0.005
+    assert await duration_s(writes=True, is_alone=True) < 0.005
+
+
+@in_town
+async def test_later_commits_do_not_make_a_value_count_as_sent(town):
+    ada = await founder(town)
+    await put(ada)
+    for _ in range(2):  # A group's state makes a commit at each start.
+        await restart(ada)
+        await sleep(2)
+        assert await unsent(ada)
