@@ -44,6 +44,7 @@ async def test_a_silent_member_delays_a_pause_briefly_and_only_for_a_write(town,
     ben = await guest(town, ada)
     await write(ada, "early")
     assert not (await ada.call("topic.sync", sent=True))["unsent"]
+    await sleep(1)
     ben.laptop.router.is_up = False
     if has_written:
         await write(ada, "late")

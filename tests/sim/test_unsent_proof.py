@@ -1,11 +1,13 @@
 """What counts as sent is on a neighbour's disk to stay, and an ending waits briefly for that."""
 
 import errno
-from asyncio import get_running_loop, sleep
+from asyncio import create_task, get_running_loop, sleep
 
 import pytest
 
 from kukuri_sidecar.node.history import vouched
+from kukuri_sidecar.node.history.files import SENT
+from kukuri_sidecar.node.replication import unsent as unsent_module
 from kukuri_sidecar.node.replication.service import LAST_SEND_S
 from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from peers import released
@@ -116,13 +118,14 @@ async def test_a_keeper_does_not_vouch_for_its_last_tenth(town, monkeypatch, sca
     assert not await unsent(ada, 10_000)
 
 
-@pytest.mark.parametrize("scanned", [40, vouched.SCANNED_ROWS])
+@pytest.mark.parametrize("scanned", [4, vouched.SCANNED_ROWS])
 @in_town
 async def test_equal_fingerprints_do_not_hide_that_a_keeper_rolls(town, monkeypatch, scanned):
     monkeypatch.setattr(vouched, "SCANNED_ROWS", scanned)
     ada = await founder(town)
     for _ in range(80):
         await send(ada, bytes(1_000))
+        await sleep(0.01)
     keeper = await keeper_of(town, ada, forever=True, max_bytes=store_of(ada).size_bytes + 100)
     assert store_of(keeper).totals.count == 80
     assert await unsent(ada, 3_000)
@@ -233,3 +236,67 @@ async def test_later_commits_do_not_make_a_value_count_as_sent(town):
         await restart(ada)
         await sleep(2)
         assert await unsent(ada)
+
+
+@in_town
+async def test_a_value_counts_while_it_waits_for_its_commit(town, monkeypatch):
+    ada = await founder(town)
+    state = ada.laptop.sidecar.node.shared_states.open[bytes.fromhex(ada.topic_id)]
+    with monkeypatch.context() as patch:
+        patch.setattr(state, "_commit", lambda: None)
+        writing = create_task(put(ada))
+        await sleep(0.1)
+        assert await unsent(ada)
+    await put(ada)
+    await writing
+
+
+@pytest.mark.parametrize("finder", ["host", "comparison", "query"])
+@in_town
+async def test_a_failed_read_does_not_make_a_message_count_as_sent(town, monkeypatch, finder):
+    def fail(*_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    ada = await founder(town)
+    fill_disk(monkeypatch, await guest(town, ada))
+    await send(ada, {})
+    await sleep(1.5)
+    with monkeypatch.context() as patch:
+        store = store_of(ada)
+        patch.setattr(store, "load", lambda: None)
+        if finder == "query":
+            store.is_readable = False
+        else:
+            patch.setattr(store, "stubs", lambda *_: store.query("SELECT 1", ()))
+            patch.setattr(store.database, "query", fail)
+        await sleep(0 if finder == "host" else 1)
+        assert await unsent(ada)
+        began = get_running_loop().time()
+        await ENDS["pause"](ada)
+        assert get_running_loop().time() - began < LAST_SEND_S
+    await restart(ada)
+    assert await unsent(ada)
+
+
+@in_town
+async def test_a_second_neighbour_counts_if_the_first_cannot_save(town, monkeypatch):
+    ada = await founder(town)
+    fill_disk(monkeypatch, await guest(town, ada))
+    await guest(town, ada)
+    await send(ada, {})
+    assert not await unsent(ada, 2_000)
+
+
+@pytest.mark.parametrize(("rows", "is_saved"), [(4, False), (5, True), (6, True)])
+@in_town
+async def test_a_reader_saves_how_far_it_has_looked_only_after_many_rows(town, monkeypatch, rows, is_saved):
+    ada = await founder(town)
+    ben = await guest(town, ada)
+    await send(ben, {})
+    await sleep(10)
+    monkeypatch.setattr(unsent_module, "SAVED_ROWS", 5)
+    for at in range(rows):
+        await send(ada, at)
+    before = store_of(ben).notes.get(SENT)
+    await sleep(10)
+    assert (store_of(ben).notes.get(SENT) != before) == is_saved
