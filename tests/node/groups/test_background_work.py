@@ -23,7 +23,7 @@ def take_steps(history):
 
 @pytest.mark.parametrize("valid", [[0], [1], [0, 1]])
 def test_a_retraction_holds_while_one_record_counts(history, valid):
-    entries = [Mock(record=Mock(body=Retract(bytes(32), 1, 1, 1, bytes(32)))) for _ in range(2)]
+    entries = [Mock(record=Mock(body=Retract(bytes(32), 1, 1, 1, bytes(32))), chain=()) for _ in range(2)]
     log = Mock(entries=entries)
     group = Mock(log=log, roster=Mock(log=log))
     history.forget_retraction.return_value = True
