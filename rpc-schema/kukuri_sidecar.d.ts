@@ -61,6 +61,8 @@ export interface AccountFetchResult {
   incomplete: Array<string>;
   /** Why something is missing, in English; null: nothing is. */
   note: string | null;
+  /** What keeps a group `incomplete` that lacks nothing else. The user may give it up. */
+  unreadable: Array<UnreadableFile>;
 }
 
 /** Progress of `account.fetch`. `topic.syncing` and `blob.progress` report on each group and file. */
@@ -3446,6 +3448,18 @@ export interface TopicUnfollowResult {
   was_open: boolean;
 }
 
+/** A file that the other device held, but that was changed or deleted on its disk. */
+export interface UnreadableFile {
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** The ticket of the file, or of its folder. */
+  ticket: string;
+  /** Its path in the folder; null for a single file. */
+  name: string | null;
+  /** The ticket of a folder with the other files, which this device holds. */
+  rest: string | null;
+}
+
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
 export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | PeerLimitEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMemberEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicEntryEvent | TopicRetractedEvent | TopicMarkedEvent | StreamFailedEvent | TopicSyncingEvent | TopicSyncedEvent | TopicMismatchEvent | GroupChangedEvent | GroupHeardEvent | GroupLateEvent | GroupDoubtEvent | AccountChangedEvent | AccountFetchingEvent | StateChangedEvent | StateSyncedEvent | TopicInvalidEvent | TopicPublishedEvent | TopicRequestEvent | TopicDirectEvent | TopicRequestEndedEvent | BlobProgressEvent | BlobUnavailableEvent | ProfileProgressEvent | LogEvent | LaggedEvent);
 
@@ -3649,7 +3663,7 @@ export interface Methods {
   "account.lock": { params: NoParams; result: AccountResult };
   /** Make a link for one device or keeper. A device's link works while this one is unlocked and online. */
   "account.link": { params: AccountLinkParams; result: AccountLinkResult };
-  /** Fetch another device's sealed keys, messages, state and private messages, and the files that they name. */
+  /** Fetch another device's sealed keys, messages, state and private messages, and its files that they name. */
   "account.fetch": { params: AccountFetchParams; result: AccountFetchResult };
   /** Remove a device from the account and all its groups, for good. This device must be unlocked. */
   "account.remove": { params: AccountRemoveParams; result: AccountRemoveResult };

@@ -75,6 +75,8 @@ class AccountFetchResult(TypedDict, total=False):
     """Groups of which something may be missing."""
     note: Required[str | None]
     """Why something is missing, in English; null: nothing is."""
+    unreadable: Required[list[UnreadableFile]]
+    """What keeps a group `incomplete` that lacks nothing else. The user may give it up."""
 
 class AccountFetchingEvent(EventHeader, total=False):
     """Progress of `account.fetch`. `topic.syncing` and `blob.progress` report on each group and file."""
@@ -3188,6 +3190,17 @@ class TopicUnfollowResult(TypedDict, total=False):
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
 
+class UnreadableFile(TypedDict, total=False):
+    """A file that the other device held, but that was changed or deleted on its disk."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    ticket: Required[str]
+    """The ticket of the file, or of its folder."""
+    name: Required[str | None]
+    """Its path in the folder; null for a single file."""
+    rest: Required[str | None]
+    """The ticket of a folder with the other files, which this device holds."""
+
 AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 
 class Call(Protocol):
@@ -3500,7 +3513,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["account.fetch"], /, *, timeout_s: float = ..., **params: Unpack[AccountFetchParams]
     ) -> AccountFetchResult:
-        """Fetch another device's sealed keys, messages, state and private messages, and the files that they name."""
+        """Fetch another device's sealed keys, messages, state and private messages, and its files that they name."""
     @overload
     def __call__(
         self, method: Literal["account.remove"], /, *, timeout_s: float = ..., **params: Unpack[AccountRemoveParams]
@@ -3967,7 +3980,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["account.fetch"], /, *, timeout_s: float = ..., **params: Unpack[AccountFetchParams]
     ) -> AccountFetchResult:
-        """Fetch another device's sealed keys, messages, state and private messages, and the files that they name."""
+        """Fetch another device's sealed keys, messages, state and private messages, and its files that they name."""
     @overload
     async def __call__(
         self, method: Literal["account.remove"], /, *, timeout_s: float = ..., **params: Unpack[AccountRemoveParams]

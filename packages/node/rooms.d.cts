@@ -627,6 +627,17 @@ export interface AccountDeviceInfo {
   linkedMs: number | null;
 }
 
+/** A file that the other device held, but can no longer read. Its group lacks nothing else. */
+export interface UnreadableFile {
+  roomId: string;
+  /** The ticket of the file, or of its folder. */
+  ticket: string;
+  /** Its path in the folder; null for a single file. */
+  name: string | null;
+  /** The ticket of a folder with the other files, which this device holds. */
+  rest: string | null;
+}
+
 /** How far `account.fetch` has got. `files` grows as groups are read. */
 export interface FetchProgress {
   roomsDone: number;
@@ -677,7 +688,7 @@ export interface Account<Value = any> {
   /** Takes a link or the recovery secret. Ask the user first: a stranger's link collects the keys of groups that are joined afterwards. */
   join(secret: string, options?: { peers?: string[]; privateMessages?: boolean; name?: string }): Promise<void>;
   /** Fetches all that another device holds, before it is retired. It may then leave the groups in `fetched`. */
-  fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<AccountFetchResult>;
+  fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<Omit<AccountFetchResult, "unreadable"> & { unreadable: UnreadableFile[] }>;
   /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
   remove(deviceId: string): Promise<AccountRemoveResult>;
   /** Shares a `local` group with the other devices, or enters an `offered` one. */

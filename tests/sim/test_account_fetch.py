@@ -1,11 +1,11 @@
 """Ada moves to a new computer. No group is called whole while the old one holds more of it."""
 
 from asyncio import create_task, gather, sleep
-from base64 import b64decode, b64encode
 
 import pytest
 
-from kits.account_kit import events, get, group, link, members, restart, shows, start, until
+from kits.account_kit import events, get, link, members, restart, shows, start, until
+from kits.move_kit import add, b64, befriend, diary, fetch, private, read, say
 from kukuri_sidecar.errors import UnknownMember
 from kukuri_sidecar.proto.group.account import survey
 from kukuri_sidecar.proto.group.account.driver import Plan
@@ -13,53 +13,6 @@ from kukuri_sidecar.wire.account import encode_name
 from peers import released
 from sim.town.system import OURS, released_program
 from sim.town.town import in_town
-
-
-def b64(data):
-    return b64encode(data).decode()
-
-
-async def add(laptop, topic, data, **options):
-    return (await laptop.call("blob.add", topic_id=topic, data_b64=b64(data), **options))["ticket"]
-
-
-async def read(laptop, topic, ticket):
-    return b64decode((await laptop.call("blob.get", topic_id=topic, ticket=ticket))["data_b64"])
-
-
-async def say(laptop, topic, text, person=None):
-    if person:
-        await laptop.call("group.send_private", topic_id=topic, person=person, payload_b64=b64(text.encode()))
-    else:
-        await laptop.say(topic, text.encode(), if_isolated="queue", if_busy="wait")
-
-
-async def private(laptop, topic):
-    page = await laptop.call("topic.history", topic_id=topic, with_person=True)
-    return [b64decode(one["payload_b64"]).decode() for one in page["messages"]]
-
-
-async def diary(town, notes=1, program=OURS, **options):
-    old, new = await gather(start(town, program=program), start(town))
-    topic = await group(old, "diary")
-    for number in range(notes):
-        await say(old, topic, f"{number:2000}")
-        await sleep(0.02)
-    secret = (await old.call("account.create", **options))["recovery"]
-    return old, new, topic, secret
-
-
-async def befriend(town, old, topic):
-    ben = await start(town)
-    await ben.call("topic.join", **await old.invite(topic))
-    await ben.call("group.wait", topic_id=topic)
-    return ben, (await get(old, "rooms"))[0]["person"]
-
-
-async def fetch(new, old, topic, why=None):
-    result = await new.call("account.fetch", endpoint_id=old.id)
-    assert (result["fetched"], result["incomplete"]) == (([], [topic]) if why else ([topic], [])), result
-    assert why in result["note"] if why else result["note"] is None
 
 
 async def note(laptop):
@@ -217,7 +170,8 @@ async def test_an_obstacle_is_named(town, case, why):
             old.sidecar.node.accounts.current.close()
     else:
         await say(old, topic, await add(old, topic, b"photo"))
-        await old.call("blob.clear", topic_id=topic)
+        store = old.sidecar.node.blobs.transfers.store
+        store.data_file(next(iter(store.held))).write_bytes(b"rotten"[:5])
     await fetch(new, old, topic, why)
 
 

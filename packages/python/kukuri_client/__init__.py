@@ -29,6 +29,7 @@ from kukuri_client.rooms.account import (
     DeviceFetch,
     DeviceRemoval,
     FetchProgress,
+    UnreadableFile,
 )
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.diagnosis import Diagnosis, Finding
@@ -103,6 +104,7 @@ __all__ = [
     "Subscription",
     "Synced",
     "TestNetwork",
+    "UnreadableFile",
     "Watch",
     "find_sidecar",
     "tidy_name",

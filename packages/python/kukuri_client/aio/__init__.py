@@ -61,6 +61,7 @@ from kukuri_client.rooms.account import (
     DeviceFetch,
     DeviceRemoval,
     FetchProgress,
+    UnreadableFile,
 )
 from kukuri_client.rooms.checks import Invalid
 from kukuri_client.rooms.settings import Settings
@@ -97,6 +98,7 @@ __all__ += [
     "Settings",
     "Synced",
     "TestNetwork",
+    "UnreadableFile",
 ]
 __all__ += ["Caller", "Exposed", "Forward", "NodeSubscription", "Provider", "RestartedEvent", "StreamFailure"]
 __all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarClosed", "SidecarExit", "find_sidecar", "tidy_name"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
 from kukuri_client.errors import RpcError, SidecarExit
@@ -75,12 +75,26 @@ class DeviceRemoval:
 
 
 @dataclass(frozen=True)
+class UnreadableFile:
+    """A file that the other device can no longer read. In a folder it has a ``name``.
+
+    ``rest`` is then the ticket of a folder with the other files, which this device holds.
+    """
+
+    room_id: str
+    ticket: str
+    name: str | None
+    rest: str | None
+
+
+@dataclass(frozen=True)
 class DeviceFetch:
     """Groups that were fetched whole, those that were not, and why."""
 
     fetched: list[str]
     incomplete: list[str]
     note: str | None
+    unreadable: list[UnreadableFile] = field(default_factory=list)  # of groups that lack nothing else
 
 
 @dataclass(frozen=True)
@@ -166,7 +180,11 @@ class AccountState:
             told = yield Call("account.fetch", {"endpoint_id": device_id})
         finally:
             self._fetches.remove((device_id, on_progress))
-        return DeviceFetch(told["fetched"], told["incomplete"], told["note"])
+        unreadable = [
+            UnreadableFile(one["topic_id"], one["ticket"], one["name"], one["rest"])
+            for one in told.get("unreadable", ())  # Version 0.7.0 names no files.
+        ]
+        return DeviceFetch(told["fetched"], told["incomplete"], told["note"], unreadable)
 
     def fetching(self, event: Json) -> None:
         """Take an event ``account.fetching``."""

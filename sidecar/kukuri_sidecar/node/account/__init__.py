@@ -3,5 +3,6 @@
 ``service`` is all that a node without an account imports. ``account`` answers the host and runs the rules of
 ``proto.group.account``, whose ``driver`` reaches the groups and the disk. ``entering`` joins the home, and
 ``store`` shows the person's settings. ``fetching`` gets all that another device holds, whose ``giving``
-answers; both take an ``inventory`` of each group. ``completeness`` says where something may be missing.
+answers; both take an ``inventory`` of each group. ``fetching_files`` goes by that device's ``holdings``.
+``completeness`` says where something may be missing.
 """

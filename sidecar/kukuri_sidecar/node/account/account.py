@@ -17,7 +17,7 @@ from kukuri_sidecar.events import AccountChangedEvent, Event, StateChangedEvent,
 from kukuri_sidecar.node.account.completeness import CATCHING_UP, Completeness
 from kukuri_sidecar.node.account.driver import NodeDriver
 from kukuri_sidecar.node.account.entering import read_secret, refusal
-from kukuri_sidecar.node.account.fetching import Fetch
+from kukuri_sidecar.node.account.fetching import Fetch, Outcome
 from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
@@ -231,9 +231,7 @@ class Account:
         self._checked().add(room)
         await self._work()
 
-    async def fetch(
-        self, device: EndpointId, request_id: RequestId
-    ) -> tuple[list[bytes], list[bytes], str | None]:
+    async def fetch(self, device: EndpointId, request_id: RequestId) -> Outcome:
         """Fetch what a device holds. Calls take turns, as a second question would replace the first."""
         async with self._fetching:
             fetch = Fetch(self._driver, self._checked, self._files, self.completeness, device, request_id)

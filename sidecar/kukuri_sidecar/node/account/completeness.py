@@ -35,6 +35,7 @@ class Completeness:
     def __init__(self, driver: NodeDriver, files: RoomFiles) -> None:
         # By device and room: how many private messages a fetch has shown to be closed to that device too.
         self.foreign: dict[tuple[bytes, bytes], int] = {}
+        self.skipped: dict[tuple[bytes, bytes], set[bytes]] = {}  # Likewise the files that it lacks too.
         self._driver, self._files = driver, files
         self._at_removal: dict[bytes, dict[bytes, bool]] = {}
 
@@ -88,15 +89,19 @@ class Completeness:
                     is_read = await ours.update() and len(ours.unopened) <= self.foreign.get(
                         (device, room), 0
                     )
-                    if is_read and (not ours.files or await self._has_files(ours)):
+                    if is_read and (not ours.files or await self._has_files(ours, device)):
                         whole.add(room)
         return sorted(rooms.keys() - whole)
 
-    async def _has_files(self, ours: Inventory) -> bool:
-        store = await self._files.blobs.transfers.loaded()
-        return all(
-            ours.topic.topic_id.hex() in store.topics_of(BlobHash(one[:ID_BYTES])) for one in ours.files
-        )
+    async def _has_files(self, ours: Inventory, device: bytes) -> bool:
+        store, room = await self._files.blobs.transfers.loaded(), ours.topic.topic_id
+        for name in ours.files.keys() - self.skipped.get((device, room), set()):
+            blob_hash, is_folder = BlobHash(name[:ID_BYTES]), name[ID_BYTES]
+            # Of a folder that has come only in part, the list is held as a single blob.
+            is_part = is_folder and blob_hash not in store.folders.held
+            if is_part or room.hex() not in store.topics_of(blob_hash):
+                return False
+        return True
 
     def _copies(self, room: bytes) -> list[LocalCopy]:
         both = self._files.history.open.get(TopicId(room)), self._files.states.open.get(TopicId(room))

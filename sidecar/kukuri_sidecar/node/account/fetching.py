@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from math import inf
+from typing import TYPE_CHECKING, NamedTuple
 
 import anyio
 
-from kukuri_sidecar.common_types import MAX_BLOB_BYTES
 from kukuri_sidecar.errors import DecodeError, SidecarError, UnknownMember
 from kukuri_sidecar.events import AccountFetchingEvent
 from kukuri_sidecar.node.account.completeness import Completeness, has_all_of
 from kukuri_sidecar.node.account.driver import NodeDriver
-from kukuri_sidecar.node.account.giving import PATIENCE_S, answer_s
+from kukuri_sidecar.node.account.giving import FILES_AT_ONCE, PATIENCE_S, answer_s
 from kukuri_sidecar.node.account.inventory import POLL_S, Inventory
 from kukuri_sidecar.node.blobs.progress import RequestId
-from kukuri_sidecar.node.blobs.wanted import Wanted
 from kukuri_sidecar.node.replication.local_copy import LocalCopy
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.joining import Joining
@@ -24,10 +23,12 @@ from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.proto.history.exchange import SLOW_LINE_S
 from kukuri_sidecar.wire.account import Answer, decode_answer, encode_name
-from kukuri_sidecar.wire.addr import PeerHint
-from kukuri_sidecar.wire.blob_request import decode_blob_ticket, names_collection
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.account.fetching_files import Unreadable
+
+MAX_UNREADABLE = 1_000  # The result names this many files of one group.
 ROOMS_AT_ONCE = 4  # Ours: a group that waits must not hold up the others.
 ASK_AGAIN_S = 2.0
 
@@ -41,7 +42,20 @@ UNANSWERED = "the other device has not said what it holds: keep it online, and u
 WITHHELD = (
     "the other device has not handed over all private messages: unlock this one, and release it if it is held"
 )
-NO_FILE = "a file was not fetched, which the other device may lack too ({})"
+NO_FILE = "a file was not fetched ({})"
+NO_LIST = NO_FILE + ", and the other device has not said whether it holds it: update it, and call again"
+UNREADABLE = (
+    "the other device can no longer read a file that it held ({} in all): restore them, or give them up"
+)
+
+
+class Outcome(NamedTuple):
+    """The whole groups, the others, why, and the files of those groups that lack nothing else."""
+
+    fetched: list[bytes]
+    incomplete: list[bytes]
+    note: str | None
+    unreadable: list[Unreadable]
 
 
 class _Incomplete(Exception):
@@ -63,11 +77,13 @@ class Fetch:
         self._driver, self._rules, self._files, self._completeness = driver, rules, files, completeness
         self._device, self._request_id = device, request_id
         self._places = anyio.Semaphore(ROOMS_AT_ONCE)
+        self._file_places = anyio.Semaphore(FILES_AT_ONCE)
+        self._unreadable: dict[bytes, list[Unreadable]] = {}
         self._reasons: dict[bytes, str | None] = {}
         self._room_count = self._file_count = self._files_done = 0
 
-    async def run(self, work: Callable[[], Awaitable[object]]) -> tuple[list[bytes], list[bytes], str | None]:
-        """Return the whole groups, the others, and why. ``work`` has the account save its copies of keys."""
+    async def run(self, work: Callable[[], Awaitable[object]]) -> Outcome:
+        """Fetch all groups. ``work`` has the account save its copies of keys."""
         with anyio.move_on_after(PATIENCE_S):  # `account.join` returns before this device is let in.
             while self._driver.home.group.standing == "waiting":  # noqa: ASYNC110
                 await anyio.sleep(POLL_S)
@@ -80,7 +96,7 @@ class Fetch:
         try:
             await self._compare(self._driver.state)
         except _Incomplete as reason:
-            return [], self._completeness.rooms_of(self._device), str(reason)
+            return Outcome([], self._completeness.rooms_of(self._device), str(reason), [])
         # The other device may report further groups meanwhile.
         while rooms := [one for one in self._completeness.rooms_of(self._device) if one not in self._reasons]:
             await work()
@@ -93,12 +109,14 @@ class Fetch:
         names: dict[str, list[str]] = {}
         for one in self._rules().status().rooms:
             if one.topic_id in self._reasons and self._completeness.lacks_key(one, self._device):
-                self._reasons[one.topic_id] = self._reasons[one.topic_id] or NO_KEY
+                if self._unreadable.pop(one.topic_id, None) or not self._reasons[one.topic_id]:
+                    self._reasons[one.topic_id] = NO_KEY
             if why := self._reasons.get(one.topic_id):
                 names.setdefault(why, []).append(repr(one.name or one.topic_id.hex()))
         whole = sorted(room for room, why in self._reasons.items() if not why)
         note = "; ".join(f"in {', '.join(some)}, {why}" for why, some in names.items())
-        return whole, sorted(self._reasons.keys() - whole), note or None
+        unreadable = [one for room in sorted(self._unreadable) for one in self._unreadable[room]]
+        return Outcome(whole, sorted(self._reasons.keys() - whole), note or None, unreadable)
 
     async def _try(self, room: TopicId) -> None:
         try:
@@ -122,14 +140,15 @@ class Fetch:
         await self._catch_up(ours)
         # Version 0.6.0 neither copies labels nor answers, but its handover may come while we wait.
         must_answer = any(one.startswith(b"label/") for one in self._driver.written_by(self._device))
-        if must_answer or ours.unopened:
+        question = random_bytes(self._files.context.rng) + ours.digest
+        if must_answer or ours.unopened or ours.files:
             persons = ours.membership.access.own_persons
-            answer = await self._ask(ours)
+            answer = await self._ask(ours, question)
             await self._catch_up(ours)
             if persons != ours.membership.access.own_persons:  # Messages that were counted open now.
                 ours = Inventory(ours.membership, self._files)
                 await ours.update()
-        await self._get_files(ours)
+        unreadable = await self._get_files(ours, question, answer.file_list if answer else b"")
         if not ours.is_sound or (answer and not answer.is_sound):
             raise _Incomplete(UNSOUND)
         if answer is None:
@@ -142,6 +161,9 @@ class Fetch:
         ):
             raise _Incomplete(WITHHELD)
         self._completeness.foreign[self._device, room] = len(ours.unopened)
+        if unreadable:
+            self._unreadable[room] = unreadable[:MAX_UNREADABLE]
+            raise _Incomplete(UNREADABLE.format(len(unreadable)))
 
     async def _catch_up(self, ours: Inventory) -> None:
         for copy in ours.copies.values():
@@ -172,8 +194,8 @@ class Fetch:
                 copy.wake()
             await anyio.sleep(POLL_S)
 
-    async def _ask(self, ours: Inventory) -> Answer | None:
-        room, question = ours.topic.topic_id, random_bytes(self._files.context.rng) + ours.digest
+    async def _ask(self, ours: Inventory, question: bytes) -> Answer | None:
+        room = ours.topic.topic_id
         self._rules().require_writer()
         await self._driver.carry_out(Plan(entries={encode_name("ask", room, self._device): question}), {})
         name = encode_name("answer", room, self._files.peers.own_id)
@@ -184,34 +206,26 @@ class Fetch:
                 await anyio.sleep(POLL_S)
         return None
 
-    async def _get_files(self, ours: Inventory) -> None:
-        self._file_count += len(ours.files)
-        failure = None
-        for ticket, lock in ours.files.values():
-            self._tell()
-            addr, blob_hash = decode_blob_ticket(ticket)
-            wanted = Wanted(
-                hash=blob_hash,
-                ticket_peer=PeerHint(addr.endpoint_id, (), ()),
-                peers=[PeerHint(self._device, (), ())],
-                topic_id=ours.topic.topic_id,
-                target=None,
-                overwrite=False,
-                max_bytes=MAX_BLOB_BYTES,
-                timeout_s=PATIENCE_S,
-                request_id=self._request_id,
-                is_collection=names_collection(ticket),
-                lock=lock,
-            )
-            try:
-                await self._files.get(wanted)
-                self._files_done += 1
-            except SidecarError as error:
-                failure = error.message
-                if self._device not in self._files.peers.links.peers:
-                    raise _Incomplete(AWAY) from error
-        if failure:
-            raise _Incomplete(NO_FILE.format(failure))
+    async def _get_files(self, ours: Inventory, question: bytes, file_list: bytes) -> list[Unreadable]:
+        if not ours.files:
+            return []
+        from kukuri_sidecar.node.account.fetching_files import FileFetch
+
+        files = FileFetch(self._files, ours, self._device, self._request_id, self._file_places)
+        has_list = bool(file_list) and await files.read_list(question, file_list)
+        skipped = self._completeness.skipped[self._device, ours.topic.topic_id] = files.skipped()
+        self._file_count += len(ours.files) - len(skipped)
+        self._tell()
+        await files.run((one for one in ours.files if one not in skipped), self._count_file)
+        if files.is_cut_off:
+            raise _Incomplete(AWAY)
+        if files.failure:
+            raise _Incomplete((NO_FILE if has_list else NO_LIST).format(files.failure))
+        return files.unreadable
+
+    def _count_file(self) -> None:
+        self._files_done += 1
+        self._tell()
 
     def _tell(self) -> None:
         counts = len(self._reasons), self._room_count, self._files_done, self._file_count

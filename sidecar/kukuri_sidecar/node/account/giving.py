@@ -1,4 +1,4 @@
-"""Answers a device that fetches from this one, as only we know which private messages we can read."""
+"""Answers a device that fetches from this one, as only we know which private messages and files we have."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 import anyio
+from anyio import to_thread
 from anyio.abc import TaskGroup
 
 from kukuri_sidecar.errors import SidecarError
@@ -16,8 +17,11 @@ from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.proto.group.account.core import Account
 from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.wire.account import QUESTION_BYTES, Answer, encode_answer, encode_name
+from kukuri_sidecar.wire.ids import EndpointId
 
 PATIENCE_S = 30.0  # Ours: more than the 20 s after which a device tries its next link.
+FILES_AT_ONCE = 6  # Of the fetching node's eight downloads, two stay free for its host.
+LIST_S = 300.0  # Ours: the device asks for its list as soon as it has our answer.
 BYTES_PER_S = 100_000  # Ours: even a slow computer reads its history faster.
 
 
@@ -51,10 +55,33 @@ class Giving:
             self._rules().require_writer()
             is_sound = await ours.update()
             has_handed = not question.endswith(ours.digest) and await self._hand_over(ours, device)
-            answer = Answer(is_sound, has_handed, len(ours.opened), ours.digest)
+            listed = await self._list_files(ours, EndpointId(device), question) if ours.files else b""
+            answer = Answer(is_sound, has_handed, len(ours.opened), ours.digest, listed)
             self._rules().require_writer()
             await self._driver.carry_out(Plan(entries={name: question + encode_answer(answer)}), {})
         self._busy.discard(name)
+
+    async def _list_files(self, ours: Inventory, device: EndpointId, question: bytes) -> bytes:
+        """Keep a list for the device in memory, and return its name; nothing if the store does not open."""
+        from kukuri_sidecar.node.account.holdings import holdings
+        from kukuri_sidecar.wire.file_list import encode_list, name_of_list
+
+        try:
+            store = await self._files.blobs.transfers.loaded()
+        except SidecarError:
+            return b""
+        room, lists = ours.topic.topic_id, self._files.rooms.answers.lists
+        data = await to_thread.run_sync(
+            lambda: encode_list(question, holdings(store, room.hex(), ours.files))
+        )
+        name = name_of_list(data)
+        lists[room, device] = name, data
+
+        def drop(_now: float) -> None:
+            lists.pop((room, device), None)
+
+        self._files.context.timer_queue.set(("file list", room, device), anyio.current_time() + LIST_S, drop)
+        return name
 
     async def _hand_over(self, ours: Inventory, device: bytes) -> bool:
         """An earlier handover lacks what friends have written before they knew of the device."""

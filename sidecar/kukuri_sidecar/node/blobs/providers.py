@@ -36,6 +36,7 @@ class Providers:
         # Members call when they come back, so only the first round of the host's call dials absent ones.
         self._skips_absent = wanted.is_cache
         self._chosen = {hint.endpoint_id for hint in wanted.peers}
+        self._asks_only_chosen = wanted.asks == "only peers"
         self._lock = wanted.lock
         self._has_fallback = wanted.fallback is not None
         for hint in wanted.peers:
@@ -47,8 +48,9 @@ class Providers:
         if wanted.ticket_peer:
             # In a topic any member may have written the ticket, so its addresses are hearsay.
             peers.learn(wanted.ticket_peer, "gossip" if wanted.topic_id else "ticket")
-            self._named.insert(0, wanted.ticket_peer.endpoint_id)
-            if not wanted.is_cache:
+            place = 0 if wanted.asks == "author first" else len(self._named)
+            self._named.insert(place, wanted.ticket_peer.endpoint_id)
+            if not (wanted.is_cache or self._asks_only_chosen):
                 peers.absences.end(wanted.ticket_peer.endpoint_id)
 
     def next_round(self) -> Sequence[EndpointId]:
@@ -69,6 +71,8 @@ class Providers:
 
     def is_possible(self, peer: EndpointId) -> bool:
         """Return whether a peer may be asked, at least after ``vet``."""
+        if self._asks_only_chosen and peer not in self._chosen:
+            return False
         is_keeper = self.topic and self.topic.role_of(peer) == "keeper"
         return peer != self._peers.own_id and not (is_keeper or self._has_fallback) and self._is_party(peer)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
+from typing import Literal
 
 from msgspec import Struct
 
@@ -28,6 +29,7 @@ class Wanted(Struct, frozen=True, kw_only=True):
     max_bytes: int
     timeout_s: float
     request_id: RequestId
+    asks: Literal["author first", "peers first", "only peers"] = "author first"
     wait: bool = False
     is_cache: bool = False  # The node's own wish: outside the store's limits, and without progress events.
     is_collection: bool = False

@@ -23,7 +23,7 @@ from kukuri_sidecar.node.room_files.shelves import Site
 from kukuri_sidecar.node.topics.admission import admits, is_entitled
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.blob_request import UNAVAILABLE
-from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId
+from kukuri_sidecar.wire.ids import ID_BYTES, BlobHash, EndpointId, TopicId
 from kukuri_sidecar.wire.room_files import (
     ANSWER,
     BLOB_HEAD,
@@ -55,6 +55,8 @@ class Answers:
     """Serves the streams of the ALPN for sealed files."""
 
     def __init__(self, site: Site) -> None:
+        # What an account has for one of its devices, by group and device: a name, and a list of files.
+        self.lists: dict[tuple[TopicId, EndpointId], tuple[bytes, bytes]] = {}
         self._site = site
         self._slots = anyio.Semaphore(MAX_ANSWERS)
         self._running: Counter[EndpointId] = Counter()
@@ -98,7 +100,9 @@ class Answers:
         elif not (wants_data and topic.access.name == "private"):
             return UNAVAILABLE
         pieces: Pieces | None = None
-        if wants_data and topic.access.name == "private":
+        if wants_data and (listed := self.lists.get((topic.topic_id, peer))) and listed[0] == name:
+            pieces = _whole(listed[1])
+        elif wants_data and topic.access.name == "private":
             pieces = _sealed(await site.blobs.transfers.loaded(), topic, name, question.resume)
         elif wants_data and status is Status.HELD and topic.keys:
             pieces = _stored(partial(Source, site.sealed.path(topic.topic_id, name)), question.resume)
@@ -125,6 +129,13 @@ class Answers:
         finally:
             self._running -= Counter([peer])
             await self._site.sealed.remove_postponed()
+
+
+def _whole(data: bytes) -> Pieces:
+    """Yield an answer that is in memory."""
+    yield ANSWER.pack(Status.HELD, len(data))
+    for start in range(0, len(data), READ_BYTES):
+        yield data[start : start + READ_BYTES]
 
 
 def _stored(open_file: partial[Source], resume: Resume | None) -> Pieces:

@@ -97,6 +97,17 @@ class AccountFetchParams(Params):
     endpoint_id: EndpointIdText
 
 
+class UnreadableFile(Result):
+    """A file that the other device held, but that was changed or deleted on its disk."""
+
+    topic_id: TopicIdHex
+    ticket: Annotated[str, Meta(description="The ticket of the file, or of its folder.")]
+    name: Annotated[str | None, Meta(description="Its path in the folder; null for a single file.")]
+    rest: Annotated[
+        str | None, Meta(description="The ticket of a folder with the other files, which this device holds.")
+    ]
+
+
 class AccountFetchResult(Result):
     """Result of `account.fetch`."""
 
@@ -106,6 +117,10 @@ class AccountFetchResult(Result):
     ]
     incomplete: Annotated[list[TopicIdHex], Meta(description="Groups of which something may be missing.")]
     note: Annotated[str | None, Meta(description="Why something is missing, in English; null: nothing is.")]
+    unreadable: Annotated[
+        list[UnreadableFile],
+        Meta(description="What keeps a group `incomplete` that lacks nothing else. The user may give it up."),
+    ]
 
 
 class AccountRemoveParams(Params):
@@ -246,14 +261,16 @@ async def account_join(call: Call, params: AccountJoinParams) -> AccountResult:
 
 @rpc("account.fetch", errors=(ModeMismatch, *OUTSIDE_GROUP, StorageError, UnknownMember), waits=True)
 async def account_fetch(call: Call, params: AccountFetchParams) -> AccountFetchResult:
-    """Fetch another device's sealed keys, messages, state and private messages, and the files that they name.
+    """Fetch another device's sealed keys, messages, state and private messages, and its files that they name.
 
     Call it on the computer that stays, before the other is retired. It needs no unlock and removes nothing.
     It reports `account.fetching`, and runs for as long as data arrives. A repeated call resumes.
     """
     account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
-    fetched, incomplete, note = await account.fetch(device, call.request_id)
-    return AccountFetchResult([one.hex() for one in fetched], [one.hex() for one in incomplete], note)
+    outcome = await account.fetch(device, call.request_id)
+    fetched, incomplete = ([one.hex() for one in ids] for ids in (outcome.fetched, outcome.incomplete))
+    unreadable = [UnreadableFile(*one) for one in outcome.unreadable]
+    return AccountFetchResult(fetched, incomplete, outcome.note, unreadable)
 
 
 @rpc("account.remove", errors=(*_ERRORS, UnknownMember), waits=True)

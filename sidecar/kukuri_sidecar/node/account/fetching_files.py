@@ -1,0 +1,170 @@
+"""Fetches the files of one group that another device holds. Only that device's list lets us skip one."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+import anyio
+from msgspec.structs import replace
+
+from kukuri_sidecar.common_types import MAX_BLOB_BYTES
+from kukuri_sidecar.errors import DecodeError, SidecarError
+from kukuri_sidecar.node.account.giving import FILES_AT_ONCE, PATIENCE_S
+from kukuri_sidecar.node.account.holdings import split_hashes
+from kukuri_sidecar.node.account.inventory import Inventory
+from kukuri_sidecar.node.blobs.progress import RequestId
+from kukuri_sidecar.node.blobs.wanted import Wanted
+from kukuri_sidecar.node.room_files.questions import asking
+from kukuri_sidecar.node.room_files.service import RoomFiles
+from kukuri_sidecar.wire import file_list
+from kukuri_sidecar.wire.addr import EndpointAddr, PeerHint
+from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_ticket, names_collection
+from kukuri_sidecar.wire.collection import MAX_HASHES_BYTES, MAX_NAMES_BYTES, decode_names, encode_names
+from kukuri_sidecar.wire.file_list import FileList, Holding
+from kukuri_sidecar.wire.ids import BlobHash, EndpointId
+from kukuri_sidecar.wire.room_files import Status, name_of
+
+_T = TypeVar("_T")
+
+
+class Unreadable(NamedTuple):
+    """A file that the other device can no longer read. In a folder it has a ``name``, and the ``rest``."""
+
+    topic_id: str
+    ticket: str
+    name: str | None = None
+    rest: str | None = None
+
+
+class FileFetch:
+    """The files of one group. All groups share the ``places``."""
+
+    def __init__(
+        self,
+        files: RoomFiles,
+        ours: Inventory,
+        device: EndpointId,
+        request_id: RequestId,
+        places: anyio.Semaphore,
+    ) -> None:
+        self.failure: str | None = None
+        self.is_cut_off = False  # True once a file has failed while the device was away.
+        self.unreadable: list[Unreadable] = []
+        self._files, self._ours, self._topic = files, ours, ours.topic
+        self._device, self._request_id, self._places = device, request_id, places
+        self._list = FileList()
+
+    async def read_list(self, question: bytes, name: bytes) -> bool:
+        """Get the list that the device's answer names, and return whether it has come."""
+        with suppress(SidecarError):
+            async with asking(self._files.peers, self._topic, self._device, name, wants_data=True) as answer:
+                most = file_list.MAX_LISTED_FILES * file_list.ENTRY_BYTES
+                if answer.status is Status.HELD and answer.size <= most:
+                    data = await answer.read(answer.size)
+                    if file_list.name_of_list(data) == name:
+                        self._list = FileList(question, data)
+                        return True
+        return False
+
+    def skipped(self) -> set[bytes]:
+        """Return the names of the files of which the device has nothing."""
+        return {name for name in self._ours.files if self._list.of(name) == Holding.NOTHING}
+
+    async def run(self, names: Iterable[bytes], on_done: Callable[[], None]) -> None:
+        """Fetch these files."""
+
+        async def fetch(name: bytes) -> None:
+            if await self._fetch(name):
+                on_done()
+
+        await self._each(names, fetch)
+        self.unreadable.sort(key=lambda one: (one.ticket, one.name or ""))
+
+    async def _each(self, items: Iterable[_T], fetch: Callable[[_T], Awaitable[object]]) -> None:
+        waiting = iter(items)
+
+        async def work() -> None:
+            for item in waiting:
+                if self.is_cut_off:
+                    return
+                try:
+                    await fetch(item)
+                except (SidecarError, DecodeError, OSError) as error:
+                    self.failure = error.message if isinstance(error, SidecarError) else "it is damaged"
+                    self.is_cut_off |= self._device not in self._files.peers.links.peers
+
+        async with anyio.create_task_group() as tasks:
+            for _ in range(FILES_AT_ONCE):
+                tasks.start_soon(work)
+
+    async def _fetch(self, name: bytes) -> bool:
+        (ticket, lock), holding = self._ours.files[name], self._list.of(name)
+        addr, blob_hash = decode_blob_ticket(ticket)
+        wanted = Wanted(
+            hash=blob_hash,
+            ticket_peer=PeerHint(addr.endpoint_id, (), ()),
+            peers=[PeerHint(self._device, (), ())],
+            asks="only peers" if holding in (Holding.READABLE, Holding.UNREADABLE) else "peers first",
+            topic_id=self._topic.topic_id,
+            target=None,
+            overwrite=False,
+            max_bytes=MAX_BLOB_BYTES,
+            timeout_s=PATIENCE_S,
+            request_id=self._request_id,
+            is_collection=names_collection(ticket),
+            lock=lock,
+        )
+        if holding != Holding.UNREADABLE:
+            await self._get(wanted)
+        elif not await self._rescue(wanted):
+            if wanted.is_collection and not self._is_lost(blob_hash):
+                await self._fetch_rest(ticket, replace(wanted, is_collection=False))
+            else:
+                self.unreadable.append(Unreadable(self._topic.topic_id.hex(), ticket))
+            return False
+        return True
+
+    async def _rescue(self, wanted: Wanted) -> bool:
+        """Return whether we, a keeper or a member who is at hand have what the device cannot read."""
+        others = [PeerHint(one, (), ()) for one in self._topic.join.neighbors if one != self._device]
+        try:
+            await self._get(replace(wanted, peers=others))
+        except SidecarError:
+            return False
+        return True
+
+    async def _fetch_rest(self, ticket: str, single: Wanted) -> None:
+        """Fetch a folder's readable files one by one, and make a new folder of them."""
+        hashes = split_hashes(await self._read(replace(single, max_bytes=MAX_HASHES_BYTES)))
+        if not hashes or self._is_lost(hashes[0]):
+            return self.unreadable.append(Unreadable(self._topic.topic_id.hex(), ticket))
+        listed = await self._read(replace(single, hash=hashes[0], max_bytes=MAX_NAMES_BYTES))
+        files = dict(zip(decode_names(listed, len(hashes) - 1), hashes[1:], strict=True))
+        lost = [name for name, one in files.items() if self._is_lost(one)]
+        kept = {name: one for name, one in files.items() if not self._is_lost(one)}
+        await self._each(dict.fromkeys(kept.values()), lambda one: self._get(replace(single, hash=one)))
+        rest = await self._add_folder(kept) if kept and not self.failure else None
+        self.unreadable += [
+            Unreadable(self._topic.topic_id.hex(), ticket, name, rest) for name in lost or [None]
+        ]
+        return None
+
+    async def _add_folder(self, files: dict[str, BlobHash]) -> str:
+        """Return the ticket of a folder whose files we hold. `blob.get` puts it together."""
+        add, topic_id = self._files.blobs.transfers.add, self._topic.topic_id
+        names, _ = await add(encode_names(list(files)), topic_id, self._request_id)
+        folder, _ = await add(b"".join((names, *files.values())), topic_id, self._request_id)
+        return encode_blob_ticket(EndpointAddr(self._files.peers.own_id), folder, is_collection=True)
+
+    def _is_lost(self, blob_hash: BlobHash) -> bool:
+        return self._list.of(name_of(blob_hash, is_collection=False)) == Holding.UNREADABLE
+
+    async def _read(self, wanted: Wanted) -> bytes:
+        return await anyio.Path(await self._get(wanted)).read_bytes()
+
+    async def _get(self, wanted: Wanted) -> Path:
+        async with self._places:
+            return (await self._files.get(wanted)).path

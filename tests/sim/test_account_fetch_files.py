@@ -1,0 +1,155 @@
+"""A move brings the files that the old computer holds, and names those that it can no longer read."""
+
+from asyncio import gather, sleep
+from pathlib import Path
+
+import pytest
+
+from kits.account_kit import group, link, shows, start
+from kits.move_kit import add, b64, befriend, diary, fetch, read, say
+from kukuri_sidecar.errors import SidecarError, TransferStalled
+from kukuri_sidecar.node.room_files.questions import asking
+from kukuri_sidecar.wire.room_files import Status
+from peers import released
+from sim.town.system import OURS, released_program
+from sim.town.town import in_town
+
+
+async def pictures(town, program=OURS, new_program=OURS):
+    """Ben has sent four files and is away. Ada has opened only the last."""
+    old, new, topic, secret = await diary(town, program=program)
+    if new_program is not OURS:
+        new = await start(town, program=new_program)
+    ben, ada = await befriend(town, old, topic)
+    await say(ben, topic, await add(ben, topic, b"in a message"))
+    await say(ben, topic, await add(ben, topic, b"private", for_person=ada), person=ada)
+    value = b64((await add(ben, topic, b"in a value")).encode())
+    await ben.call("state.set", topic_id=topic, key="cover", value_b64=value)
+    await say(ben, topic, opened := await add(ben, topic, b"opened"))
+    await sleep(2)
+    await read(old, topic, opened)
+    await ben.quit()
+    await link(old, new)
+    return old, new, topic, secret, opened
+
+
+@in_town
+async def test_files_that_were_never_opened_do_not_hold_up_a_move(town):
+    old, new, topic, secret, opened = await pictures(town)
+    assert (await fetch(new, old, topic))["unreadable"] == []
+    await new.call("account.unlock", recovery=secret)
+    assert (await new.call("account.remove", endpoint_id=old.id))["incomplete"] == []
+    await old.kill()
+    assert await read(new, topic, opened) == b"opened"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("side", ["program", "new_program"])
+@in_town
+async def test_with_a_released_version_no_file_is_skipped(town, side):
+    old, new, topic, _, opened = await pictures(town, **{side: released_program(released.NINTH)})
+    await fetch(new, old, topic, "a file")
+    await old.kill()
+    assert await read(new, topic, opened) == b"opened"
+
+
+@pytest.mark.parametrize("case", ["lost", "cut at its limit"])
+@in_town
+async def test_a_file_that_no_list_speaks_of_is_not_skipped(town, monkeypatch, case):
+    async def stall(*_):
+        raise TransferStalled("the line is down")
+
+    if case == "lost":
+        monkeypatch.setattr("kukuri_sidecar.node.room_files.questions.Answer.read", stall)
+    else:
+        monkeypatch.setattr("kukuri_sidecar.wire.file_list.MAX_LISTED_FILES", 1)
+    old, new, topic, _, opened = await pictures(town)
+    await fetch(new, old, topic, "a file")
+    await old.kill()
+    assert await read(new, topic, opened) == b"opened"
+
+
+@in_town
+async def test_only_the_device_that_has_asked_gets_the_list(town):
+    old, new, topic, _ = await diary(town)
+    ben, _ = await befriend(town, old, topic)
+    await say(old, topic, await add(old, topic, b"photo"))
+    await link(old, new)
+    await fetch(new, old, topic)
+    ((name, _),) = old.sidecar.node.room_files.rooms.answers.lists.values()
+
+    async def ask(laptop):
+        node = laptop.sidecar.node
+        with laptop._running():
+            room = node.topics.require(bytes.fromhex(topic))
+            async with asking(
+                node.peers, room, old.sidecar.node.endpoint_id, name, wants_data=True
+            ) as answer:
+                return answer.status
+
+    assert [await ask(ben), await ask(new)] == [Status.UNKNOWN, Status.HELD]
+    await sleep(301)
+    assert await ask(new) == Status.UNKNOWN
+
+
+@pytest.mark.parametrize("friend_has_it", [False, True])
+@in_town
+async def test_a_file_that_cannot_be_read_any_more_is_named(town, friend_has_it):
+    old, new, topic, _ = await diary(town)
+    ben, _ = await befriend(town, old, topic)
+    (path := town.new_folder() / "plan.txt").write_bytes(b"plan")
+    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(path)))["ticket"])
+    if friend_has_it:
+        await read(ben, topic, ticket)
+    path.unlink()
+    await link(old, new)
+    await sleep(10)
+    result = await fetch(new, old, topic, None if friend_has_it else "can no longer read")
+    lost = {"topic_id": topic, "ticket": ticket, "name": None, "rest": None}
+    assert result["unreadable"] == ([] if friend_has_it else [lost])
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+@in_town
+async def test_of_a_folder_with_an_edited_file_the_others_come(town, is_edited):
+    old, new, topic, secret = await diary(town)
+    (folder := town.new_folder() / "trip").mkdir()
+    files = {name: name.encode() * 9000 for name in ("a.txt", "b.txt", "c.txt")}
+    for name, data in files.items():
+        (folder / name).write_bytes(data)
+    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    if is_edited:
+        (folder / "b.txt").write_bytes(files.pop("b.txt")[:5])
+    await link(old, new)
+    for _ in range(2):
+        result = await fetch(new, old, topic, (is_edited and "can no longer read") or None)
+    await new.call("account.unlock", recovery=secret)
+    assert (await new.call("account.remove", endpoint_id=old.id))["incomplete"] == result["incomplete"]
+    await old.kill()
+    if is_edited:
+        (lost,) = result["unreadable"]
+        assert (lost["ticket"], lost["name"]) == (ticket, "trip/b.txt")
+        with pytest.raises(SidecarError):
+            await new.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "all"))
+        ticket = lost["rest"]
+    got = await new.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "copy"))
+    assert {one.name: one.read_bytes() for one in Path(got["path"]).iterdir()} == files  # noqa: ASYNC240
+
+
+@in_town
+async def test_200_small_files_of_an_absent_friend_take_under_ten_seconds(town):
+    old, new = await gather(start(town), start(town))  # The town has a round trip of 40 ms.
+    topic = await group(old, "album")
+    await old.call("account.create")
+    ben, _ = await befriend(town, old, topic)
+    tickets = [await add(ben, topic, town.rng.randbytes(10_000)) for _ in range(200)]
+    for at in range(0, 200, 10):
+        await say(ben, topic, " ".join(tickets[at : at + 10]))
+        await gather(*(read(old, topic, one) for one in tickets[at : at + 10]))
+    await ben.quit()
+    await link(old, new)
+    await shows(new, album="in")
+    began = town.now
+    await fetch(new, old, topic)
+    assert town.now - began < 10
+    assert len(new.sidecar.node.blobs.transfers.store.held) == 200
