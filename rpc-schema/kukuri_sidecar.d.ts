@@ -62,7 +62,7 @@ export interface AccountFetchResult {
   /** Why something is missing, in English; null: nothing is. */
   note: string | null;
   /** What keeps a group `incomplete` that lacks nothing else. The user may give it up. */
-  unreadable: Array<UnreadableFile>;
+  unreadable: Array<AccountUnreadableFile>;
 }
 
 /** Progress of `account.fetch`. `topic.syncing` and `blob.progress` report on each group and file. */
@@ -172,6 +172,18 @@ export interface AccountRoom {
 export interface AccountUnlockParams {
   /** The recovery secret, as it was copied or typed. */
   recovery: string;
+}
+
+/** A file that the other device held, but that was changed or deleted on its disk. */
+export interface AccountUnreadableFile {
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** The ticket of the file, or of its folder. */
+  ticket: string;
+  /** Its path in the folder; null for a single file. */
+  name: string | null;
+  /** The ticket of a folder with the other files, which this device holds. */
+  rest: string | null;
 }
 
 /** One address of this node. */
@@ -3446,18 +3458,6 @@ export interface TopicUnfollowParams {
 export interface TopicUnfollowResult {
   /** false: the cursor was unknown, or had already ended. */
   was_open: boolean;
-}
-
-/** A file that the other device held, but that was changed or deleted on its disk. */
-export interface UnreadableFile {
-  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
-  topic_id: string;
-  /** The ticket of the file, or of its folder. */
-  ticket: string;
-  /** Its path in the folder; null for a single file. */
-  name: string | null;
-  /** The ticket of a folder with the other files, which this device holds. */
-  rest: string | null;
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */

@@ -75,7 +75,7 @@ class AccountFetchResult(TypedDict, total=False):
     """Groups of which something may be missing."""
     note: Required[str | None]
     """Why something is missing, in English; null: nothing is."""
-    unreadable: Required[list[UnreadableFile]]
+    unreadable: Required[list[AccountUnreadableFile]]
     """What keeps a group `incomplete` that lacks nothing else. The user may give it up."""
 
 class AccountFetchingEvent(EventHeader, total=False):
@@ -176,6 +176,17 @@ class AccountUnlockParams(TypedDict, total=False):
     """Params of `account.unlock`."""
     recovery: Required[str]
     """The recovery secret, as it was copied or typed."""
+
+class AccountUnreadableFile(TypedDict, total=False):
+    """A file that the other device held, but that was changed or deleted on its disk."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    ticket: Required[str]
+    """The ticket of the file, or of its folder."""
+    name: Required[str | None]
+    """Its path in the folder; null for a single file."""
+    rest: Required[str | None]
+    """The ticket of a folder with the other files, which this device holds."""
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -3189,17 +3200,6 @@ class TopicUnfollowResult(TypedDict, total=False):
     """Result of `topic.unfollow`."""
     was_open: Required[bool]
     """false: the cursor was unknown, or had already ended."""
-
-class UnreadableFile(TypedDict, total=False):
-    """A file that the other device held, but that was changed or deleted on its disk."""
-    topic_id: Required[str]
-    """A topic id: 32 bytes, as 64 lower-case hex digits."""
-    ticket: Required[str]
-    """The ticket of the file, or of its folder."""
-    name: Required[str | None]
-    """Its path in the folder; null for a single file."""
-    rest: Required[str | None]
-    """The ticket of a folder with the other files, which this device holds."""
 
 AnyEvent: TypeAlias = Union[NodeChangedEvent, HealthChangedEvent, DiagnosticsResultEvent, SourceChangedEvent, PeerStateEvent, PeerMessageEvent, PeerLimitEvent, IdentityDuplicateEvent, TopicStateEvent, PeerFoundEvent, PublishedEvent, ProviderRequestEvent, NeighborUpEvent, NeighborDownEvent, TopicMemberEvent, TopicMessageEvent, TopicGapEvent, TopicRestoredEvent, TopicEntryEvent, TopicRetractedEvent, TopicMarkedEvent, StreamFailedEvent, TopicSyncingEvent, TopicSyncedEvent, TopicMismatchEvent, GroupChangedEvent, GroupHeardEvent, GroupLateEvent, GroupDoubtEvent, AccountChangedEvent, AccountFetchingEvent, StateChangedEvent, StateSyncedEvent, TopicInvalidEvent, TopicPublishedEvent, TopicRequestEvent, TopicDirectEvent, TopicRequestEndedEvent, BlobProgressEvent, BlobUnavailableEvent, ProfileProgressEvent, LogEvent, LaggedEvent]
 

@@ -165,6 +165,7 @@ export class Account {
     };
     this.#view.fetches.add(hear);
     try {
+      /** @type {import("./schema.d.cts").AccountFetchResult} */
       const result = await this.#node.call("account.fetch", { endpoint_id: id }, signal && { signal });
       // Version 0.7.0 names no files.
       return { ...result, unreadable: (result.unreadable ?? []).map(({ topic_id: roomId, ticket, name, rest }) => ({ roomId, ticket, name, rest })) };

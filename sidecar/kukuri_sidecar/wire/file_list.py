@@ -1,4 +1,4 @@
-"""Codec of what a device says about each file of a group, for another that fetches (docs/wire/accounts.md)."""
+"""Codec of what a device says about the files of a group, for another that fetches (docs/wire/accounts.md)."""
 
 from __future__ import annotations
 

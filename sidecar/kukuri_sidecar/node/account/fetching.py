@@ -108,9 +108,9 @@ class Fetch:
         await work()
         names: dict[str, list[str]] = {}
         for one in self._rules().status().rooms:
-            if one.topic_id in self._reasons and self._completeness.lacks_key(one, self._device):
-                if self._unreadable.pop(one.topic_id, None) or not self._reasons[one.topic_id]:
-                    self._reasons[one.topic_id] = NO_KEY
+            lacks_key = one.topic_id in self._reasons and self._completeness.lacks_key(one, self._device)
+            if lacks_key and (self._unreadable.pop(one.topic_id, None) or not self._reasons[one.topic_id]):
+                self._reasons[one.topic_id] = NO_KEY
             if why := self._reasons.get(one.topic_id):
                 names.setdefault(why, []).append(repr(one.name or one.topic_id.hex()))
         whole = sorted(room for room, why in self._reasons.items() if not why)

@@ -143,7 +143,7 @@ class FileFetch:
             return self.unreadable.append(Unreadable(self._topic.topic_id.hex(), ticket))
         listed = await self._read(replace(single, hash=hashes[0], max_bytes=MAX_NAMES_BYTES))
         files = dict(zip(decode_names(listed, len(hashes) - 1), hashes[1:], strict=True))
-        lost = [name for name, one in files.items() if self._is_lost(one)]
+        lost: list[str | None] = [name for name, one in files.items() if self._is_lost(one)]
         kept = {name: one for name, one in files.items() if not self._is_lost(one)}
         await self._each(dict.fromkeys(kept.values()), lambda one: self._get(replace(single, hash=one)))
         rest = await self._add_folder(kept) if kept and not self.failure else None

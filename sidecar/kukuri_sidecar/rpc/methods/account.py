@@ -97,7 +97,7 @@ class AccountFetchParams(Params):
     endpoint_id: EndpointIdText
 
 
-class UnreadableFile(Result):
+class AccountUnreadableFile(Result):
     """A file that the other device held, but that was changed or deleted on its disk."""
 
     topic_id: TopicIdHex
@@ -118,7 +118,7 @@ class AccountFetchResult(Result):
     incomplete: Annotated[list[TopicIdHex], Meta(description="Groups of which something may be missing.")]
     note: Annotated[str | None, Meta(description="Why something is missing, in English; null: nothing is.")]
     unreadable: Annotated[
-        list[UnreadableFile],
+        list[AccountUnreadableFile],
         Meta(description="What keeps a group `incomplete` that lacks nothing else. The user may give it up."),
     ]
 
@@ -269,7 +269,7 @@ async def account_fetch(call: Call, params: AccountFetchParams) -> AccountFetchR
     account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
     outcome = await account.fetch(device, call.request_id)
     fetched, incomplete = ([one.hex() for one in ids] for ids in (outcome.fetched, outcome.incomplete))
-    unreadable = [UnreadableFile(*one) for one in outcome.unreadable]
+    unreadable = [AccountUnreadableFile(*one) for one in outcome.unreadable]
     return AccountFetchResult(fetched, incomplete, outcome.note, unreadable)
 
 
