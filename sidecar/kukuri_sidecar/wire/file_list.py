@@ -1,4 +1,4 @@
-"""Codec of what a device says about the files of a group, for another that fetches (docs/wire/accounts.md)."""
+"""Codec of the list of files that a device makes for another that fetches (docs/wire/accounts.md)."""
 
 from __future__ import annotations
 

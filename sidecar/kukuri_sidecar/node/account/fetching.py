@@ -109,7 +109,7 @@ class Fetch:
         names: dict[str, list[str]] = {}
         for one in self._rules().status().rooms:
             lacks_key = one.topic_id in self._reasons and self._completeness.lacks_key(one, self._device)
-            if lacks_key and (self._unreadable.pop(one.topic_id, None) or not self._reasons[one.topic_id]):
+            if lacks_key and (self._unreadable.pop(one.topic_id, []) or not self._reasons[one.topic_id]):
                 self._reasons[one.topic_id] = NO_KEY
             if why := self._reasons.get(one.topic_id):
                 names.setdefault(why, []).append(repr(one.name or one.topic_id.hex()))
