@@ -1,4 +1,4 @@
-"""A few of the lives of `make town`, and proof that their model notices the faults of 0.6.0."""
+"""A few of the lives of `make town`, and proof that their model notices the faults of 0.6.0 and 0.7.0."""
 
 import re
 
@@ -54,6 +54,34 @@ async def removes_a_laptop_that_came_after_a_group(life):
     await life.happen(life.loses_one, life.ada)
 
 
+async def writes_to_a_member_whose_disk_is_full(life):
+    await life.happen(life.meets_a_full_disk, life.ada, room=life.club)
+
+
+async def writes_to_a_keeper_whose_disk_is_full(life):
+    await life.happen(life.meets_a_full_disk, life.ada, room=life.club, at_keeper=True)
+
+
+async def retracts_offline_from_her_other_computer(life):
+    await life.happen(life.links, life.ada)
+    await life.happen(life.retracts, life.ada, room=life.club, author=life.ada.devices[1], how="offline")
+
+
+async def retracts_offline_as_an_admin(life):
+    await life.happen(life.retracts, life.ben, room=life.club, author=life.ada.devices[0], how="offline")
+
+
+async def moves_without_the_friends_pictures(life):
+    await life.happen(life.moves_with_unopened_files, life.ada, room=life.club)
+
+
+FAULTS_OF_0_7_0 = {
+    writes_to_a_member_whose_disk_is_full: "all is sent, but without it the others lose message",
+    writes_to_a_keeper_whose_disk_is_full: "all is sent, but without it the others lose message",
+    retracts_offline_as_an_admin: "all is sent, but without it the others still show message",
+    retracts_offline_from_her_other_computer: "all is sent, but without it the others still show message",
+    moves_without_the_friends_pictures: "cannot fetch club .* a file was not fetched",
+}
 FAULTS = {
     removes_the_old_laptop_at_once: "cannot (read|open) .* in diary",
     moves_while_the_friend_is_away: r"Ada cannot read private message \d+ of B2 in club",
@@ -67,10 +95,25 @@ FAULTS = {
 }
 
 
-@pytest.mark.parametrize("number", range(3))
+@pytest.mark.parametrize("number", [0, 1, pytest.param(2, marks=pytest.mark.long)])
 def test_a_life_keeps_its_promises(number):
     events, broken = tell(number)
     assert not broken, events
+
+
+def test_a_life_with_all_that_0_7_0_fails_keeps_its_promises():
+    async def script(life):
+        for part in FAULTS_OF_0_7_0:
+            await part(life)
+
+    events, broken = tell(0, script)
+    assert not broken, events
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("script", FAULTS_OF_0_7_0)
+def test_a_life_that_0_7_0_fails(script):
+    assert re.search(FAULTS_OF_0_7_0[script], str(tell(0, script, released_program(released.NINTH))[1]))
 
 
 @pytest.mark.long

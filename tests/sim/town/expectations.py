@@ -34,6 +34,12 @@ class Room:
     tickets: dict = field(default_factory=dict)  # by the file's text
     parties: dict = field(default_factory=dict)  # the ids of a private file's two people, by its text
     files: dict = field(default_factory=lambda: defaultdict(set))  # the texts of those that each device holds
+    message_ids: dict = field(default_factory=dict)  # by the message's text
+    retracted: set = field(default_factory=set)  # the messages that no device may go on showing
+    writes: dict = field(
+        default_factory=lambda: defaultdict(set)
+    )  # what each device has just written or retracted
+    keeper: object = None
 
     @property
     def devices(self):
@@ -42,6 +48,15 @@ class Room:
     def inherit(self, old, new):
         self.seen[new] |= self.seen[old]
         self.files[new] |= self.files[old]
+
+    def retract(self, device, text):
+        self.retracted.add(text)
+        self.writes[device].add(text)
+        for texts in (self.shared, *self.seen.values()):
+            texts.discard(text)
+        for other, texts in self.writes.items():
+            if other is not device:
+                texts.discard(text)
 
     def erase(self, person, device):
         """Give up what only this device had, as its user knows that it is gone."""
@@ -93,11 +108,13 @@ async def losses(room):
         for device in person.devices:
             shown = await read(device, room)
             if lost := (room.shared | room.seen[device]) - shown:
-                yield f"{device.name} cannot read {_some(lost)} in {room.name}"
-            room.seen[device] |= shown
+                yield f"{device.name} cannot read {some(lost)} in {room.name}"
+            if back := shown & room.retracted:
+                yield f"{device.name} still shows {some(back)} in {room.name}"
+            room.seen[device] |= shown - room.retracted
             lacking -= shown
         if lacking:
-            yield f"{person.name} cannot read {_some(lacking)} in {room.name}"
+            yield f"{person.name} cannot read {some(lacking)} in {room.name}"
 
 
 async def open_files(person, room):
@@ -109,17 +126,21 @@ async def open_files(person, room):
             if holder is person or name in room.parties.get(text, [name]):
                 held.add(text)
     for text in sorted(held & room.seen[device]):
-        file = await attempt(device, "blob.get", topic_id=room.id, ticket=room.tickets[text])
-        if not file or b64decode(file["data_b64"]).decode() != text:
-            raise Broken(f"{device.name} cannot open {text} in {room.name}")
-        room.files[device].add(text)
+        await open_file(device, room, text)
+
+
+async def open_file(device, room, text):
+    file = await attempt(device, "blob.get", topic_id=room.id, ticket=room.tickets[text])
+    if not file or b64decode(file["data_b64"]).decode() != text:
+        raise Broken(f"{device.name} cannot open {text} in {room.name}")
+    room.files[device].add(text)
 
 
 async def refuse_leaks(room):
     for device, barred in room.barred.items():
         if device.is_awake and (leaked := barred & await read(device, room)):
             raise Broken(
-                f"{device.name} is not in the owner's lists of {room.name}, but reads {_some(leaked)}"
+                f"{device.name} is not in the owner's lists of {room.name}, but reads {some(leaked)}"
             )
 
 
@@ -129,5 +150,5 @@ async def notes(device):
     return {one.get("topic_id"): one["note"] for one in (account, *account["rooms"]) if one["note"]}
 
 
-def _some(texts):
+def some(texts):
     return ", ".join(sorted(texts)[:4]) + (f" and {len(texts) - 4} more" if len(texts) > 4 else "")

@@ -1,6 +1,7 @@
 """Random lives of two friends with accounts, who link, retire, lose and restore computers as the guides say.
 
 After each event they follow the advice of every note, and all that ``expectations`` has must come true.
+``mishaps`` has further events, and ``aftermath`` judges a device's word that all its changes are sent.
 """
 
 import json
@@ -9,13 +10,15 @@ from base64 import b64encode
 from contextlib import asynccontextmanager
 from copy import copy
 from itertools import count
+from tempfile import TemporaryDirectory
 from traceback import format_exc
 
 from kits.account_kit import get, members, standings, start_with_own_key
 from sim.town import expectations as expect
 from sim.town.expectations import Broken, Person, Room, attempt
+from sim.town.mishaps import Mishaps
 from sim.town.system import OURS
-from sim.town.town import run
+from sim.town.town import memory_disk, run
 
 EVENTS = 4
 CONFIG = {"enable_dht": False, "relay": {"mode": "disabled"}}  # The other stories are about finding a way.
@@ -23,13 +26,16 @@ MOST_DEVICES, MOST_ROOMS = 3, 4
 MANY_NOTES = 140  # over two pages of a sync
 PAUSES_S = (1, 1, 2, 4, 4, 8, 10, 15, 15, 30, 30)  # between a user's looks at something that is not ready
 ADVICE_AFTER_S = 8  # Most notes end by themselves, and an early unlock would hide those that do not.
+GLANCES = 0.15  # After this share of its everyday writes, a random life asks whether all is sent.
 
 
-class Life:
-    def __init__(self, town, program):
+class Life(Mishaps):
+    def __init__(self, town, program, folder):
         self.town, self.rng, self.program = town, town.rng, program
         self.people = self.ada, self.ben = Person("Ada"), Person("Ben")
         self.rooms, self.told = [], []
+        self.aftermaths, self.folder = [], folder  # The folder outlasts the town.
+        self._is_random = False
         self._keychain = copy(town.rng)  # So a seed tells the same life with a release that cannot seal.
         self._numbers = count(1)
         self._outsiders = []  # Removed computers, which run on in other hands until the next event.
@@ -42,6 +48,7 @@ class Life:
         await self._write_everywhere()
 
     async def live(self):
+        self._is_random = True
         for _ in range(EVENTS):
             person = self.rng.choices(self.people, (4, 1))[0]
             self.rng.shuffle(person.devices)
@@ -53,7 +60,11 @@ class Life:
             await self.opens_files(person)
 
     async def happen(self, event, person, **options):
-        details = [getattr(value, "name", name) for name, value in options.items() if value]
+        details = [
+            value if isinstance(value, str) else getattr(value, "name", name)
+            for name, value in options.items()
+            if value
+        ]
         devices = ", ".join(one.name for one in person.devices)
         self.told.append(
             f"{self.town.now:4.0f} s: {person.name} ({devices}) {event.__name__} {' '.join(details)}"
@@ -61,7 +72,9 @@ class Life:
         if not person.secret:
             person.secret = (await person.devices[0].call("account.create"))["recovery"]
             await person.devices[0].call("account.lock")
+        self._forget_writes()
         await event(person, **options)
+        self._forget_writes()
         await self._settle()
         await self._check_removals()
         for device in (one for each in self.people if each.secret for one in each.devices):
@@ -69,6 +82,11 @@ class Life:
         await self._write_everywhere()
         while self._outsiders:
             await self._outsiders.pop().kill()
+
+    def _forget_writes(self):
+        """A device does not notice if another later loses its copy, as it may in any event."""
+        for room in self.rooms:
+            room.writes.clear()
 
     def _choices(self, person):
         def maybe(*names):
@@ -95,6 +113,7 @@ class Life:
             (2 * (len(self.rooms) < MOST_ROOMS), self.founds, {"is_shared": True}),
             (1, self.crashes, {}),
             (1, self.opens_files, {}),
+            *self._mishaps(person),
         ]
         return [(event, options) for weight, event, options in weighted for _ in range(weight)]
 
@@ -295,16 +314,13 @@ class Life:
         return new
 
     async def _fetch(self, person, old, new):
-        """Only a file that neither computer has may keep a group from being whole."""
+        """Every group must become whole, whatever files the old computer has never opened."""
         result = await new.call("account.fetch", endpoint_id=old.id)
         if "unlock" in (result["note"] or ""):
             await self._unlock(person, new)
             result = await new.call("account.fetch", endpoint_id=old.id)
         for room in self._rooms_of(person):
-            lacks_file = room.tickets.keys() - room.files[old] - room.files[new]
-            if room.id in result["fetched"]:
-                room.files[new] |= room.tickets.keys() & room.seen[old]
-            elif not (lacks_file and "a file" in (result["note"] or "")):
+            if room.id not in result["fetched"]:
                 raise Broken(f"{new.name} cannot fetch {room.name} from {old.name}: {result['note']}")
 
     def _expect_handover(self, person, new):
@@ -406,6 +422,8 @@ class Life:
         for kind in ("message", "value"):
             await self._share(device, room, kind, has_file=kind == with_file)
         await self._write_privately(person, room, room.has_removed, has_file=self.rng.random() < 0.3)
+        if self._is_random and self.rng.random() < GLANCES:
+            await self._glances(device, room)
 
     async def _write_notes(self, person, are_many):
         for room in self._rooms_of(person)[:1] if are_many else ():
@@ -419,16 +437,20 @@ class Life:
         if kind == "value":
             await device.call("state.set", topic_id=room.id, key=text, value_b64=data)
         else:
-            await device.call(
+            published = await device.call(
                 "topic.publish", topic_id=room.id, payload_b64=data, if_isolated="queue", if_busy="wait"
             )
+            room.message_ids[text] = published["message_id"]
         room.shared.add(text)
+        room.writes[device].add(text)
+        return text
 
-    async def _write_privately(self, person, room, known_removals, has_file=False):
-        device, friend = self.rng.choice(person.devices), self._friend(person)
+    async def _write_privately(self, person, room, known_removals, has_file=False, device=None):
+        device, friend = device or self.rng.choice(person.devices), self._friend(person)
         to = room.ids.get(friend, room.ids[person])
         text, data = await self._compose(device, room, "private message", has_file, for_person=to)
         await device.call("group.send_private", topic_id=room.id, person=to, payload_b64=data)
+        room.writes[device].add(text)
         room.parties[text] = list(room.ids.values())
         for reader, name in room.ids.items():
             room.private[reader].add(text)
@@ -508,17 +530,20 @@ def _b64(text):
 def tell(seed, script=Life.live, program=OURS):
     """Return the events of this seed's life, and the promise that it has broken or None."""
 
-    async def story(town):
-        life, broken = Life(town, program), None
+    async def story(town, folder):
+        life, broken = Life(town, program, folder), None
         try:
             await life.begin()
             await script(life)
             await life.end()
         except (Broken, program.module("errors").SidecarError) as error:
             broken = f"{type(error).__name__}: {error}"
-        return "\n".join(life.told), broken
+        return life, broken
 
     try:
-        return run(story, seed)
+        with TemporaryDirectory(dir=memory_disk()) as folder:
+            life, broken = run(story, seed, folder)
+            losses = (one.loss(seed) for one in life.aftermaths)
+            return "\n".join(life.told), next(filter(None, losses), broken)
     except Exception:  # A crash must not end the other lives, or hide its seed.
         return "", format_exc()

@@ -4,14 +4,16 @@ Nothing above that boundary is replaced, so a released version runs here as well
 """
 
 import contextvars
+import errno
 import importlib
 import re
 import shutil
 import socket
+import sqlite3
 import sys
 import tempfile
 from asyncio import sleep
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import cache
 from importlib.metadata import entry_points
 from importlib.util import find_spec
@@ -21,6 +23,7 @@ from random import Random
 from types import SimpleNamespace
 
 import anyio
+import pytest
 
 from peers import released
 from sim.town.local_sockets import LocalListener, LocalSocket
@@ -192,6 +195,36 @@ def install_shared(patch, town):
     patch.setattr("os.fsync", lambda fd: None)
     patch.setattr("os.urandom", Random(town.rng.random()).randbytes)
     patch.setenv("KUKURI_TEST_GUARD", "1")
+
+
+@contextmanager
+def full_disk(laptop):
+    """Fail each flush of a laptop, and each commit that changes something."""
+    file = laptop.program.module("node.storage.sqlite_file").SqliteFile
+    real_transact = file.transact
+
+    def is_full():
+        return getattr(RUNNING.get(), "laptop", None) is laptop
+
+    def fsync(fd):
+        if is_full():
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    def transact(self, change):
+        def failing(sql):  # SQLite writes from C, so its error has to be raised for it.
+            before, result = sql.total_changes, change(sql)
+            if sql.total_changes == before:
+                return result
+            error = sqlite3.OperationalError("database or disk is full")
+            error.sqlite_errorcode, error.sqlite_errorname = sqlite3.SQLITE_FULL, "SQLITE_FULL"
+            raise error
+
+        return real_transact(self, failing if is_full() else change)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("os.fsync", fsync)
+        patch.setattr(file, "transact", transact)
+        yield
 
 
 class _PerProcess(dict):

@@ -136,7 +136,7 @@ class _Party:
         return len(reached) == len(neighbors)
 
 
-def _memory_disk():
+def memory_disk():
     """Return a folder in which files are cheaper than on a disk, if there is one with enough room."""
     folder = "/dev/shm"  # noqa: S108
     return folder if os.access(folder, os.W_OK) and shutil.disk_usage(folder).free > 4 << 30 else None
@@ -161,7 +161,7 @@ def run(story, seed, *arguments):
 
     logging.root.addHandler(errors)
     try:
-        with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(dir=_memory_disk()) as folder:
+        with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(dir=memory_disk()) as folder:
             town = Town(loop, seed, patch, folder)
             result = anyio.run(main, backend_options={"loop_factory": lambda: loop})
             town.pkarr.store.close()
