@@ -97,7 +97,7 @@ class Mishaps:
         if at_keeper and not room.keeper:
             room.keeper, owner = await self._buy(Person("Keeper")), room.owner.devices[0]
             invitation = (await owner.call("topic.invite", topic_id=room.id, role="keeper"))["invitation"]
-            await room.keeper.call("topic.join", invitation=invitation)
+            await room.keeper.call("topic.join", invitation=invitation, remember=True)
             await sleep(8)
         authors = self.rng.choices(self._authors(person, room), k=3 * (kind == "retraction"))
         doomed = [await self._share(one, room, "message", has_file=False) for one in authors]
