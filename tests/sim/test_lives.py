@@ -76,11 +76,11 @@ async def moves_without_the_friends_pictures(life):
 
 
 FAULTS_OF_0_7_0 = {
+    moves_without_the_friends_pictures: "cannot fetch club .* a file was not fetched",
     writes_to_a_member_whose_disk_is_full: "all is sent, but without it the others lose message",
     writes_to_a_keeper_whose_disk_is_full: "all is sent, but without it the others lose message",
     retracts_offline_as_an_admin: "all is sent, but without it the others still show message",
     retracts_offline_from_her_other_computer: "all is sent, but without it the others still show message",
-    moves_without_the_friends_pictures: "cannot fetch club .* a file was not fetched",
 }
 FAULTS = {
     removes_the_old_laptop_at_once: "cannot (read|open) .* in diary",

@@ -26,7 +26,7 @@ MOST_DEVICES, MOST_ROOMS = 3, 4
 MANY_NOTES = 140  # over two pages of a sync
 PAUSES_S = (1, 1, 2, 4, 4, 8, 10, 15, 15, 30, 30)  # between a user's looks at something that is not ready
 ADVICE_AFTER_S = 8  # Most notes end by themselves, and an early unlock would hide those that do not.
-GLANCES = 0.15  # After this share of its everyday writes, a random life asks whether all is sent.
+GLANCES = 0.3  # After this share of its everyday writes, a random life asks whether all is sent.
 
 
 class Life(Mishaps):
