@@ -132,6 +132,20 @@ export interface AccountRemoveResult {
   note: string | null;
 }
 
+/** A folder with the files that could still be read. */
+export interface AccountRestOfFolder {
+  /** The name of the folder. */
+  name: string;
+  /** The bytes of all its files. */
+  size: number;
+  /** The hash of the new folder. */
+  hash: string;
+  /** The ticket for `blob.get`. */
+  ticket: string;
+  /** How many files it has. */
+  files: number;
+}
+
 /** The account, by what this device knows. */
 export interface AccountResult {
   /** null: this device has no account. `waiting`: it has yet to reach another device or the keeper. `active`: its groups follow. `held`: it gets no groups until `account.add` releases it. The others are as in `group.members`; call `account.leave` to start again. */
@@ -180,10 +194,10 @@ export interface AccountUnreadableFile {
   topic_id: string;
   /** The ticket of the file, or of its folder. */
   ticket: string;
-  /** Its path in the folder; null for a single file. */
+  /** Its path in the folder, or the `name` beside its `ticket` in a JSON payload. */
   name: string | null;
-  /** The ticket of a folder with the other files, which this device holds. */
-  rest: string | null;
+  /** A folder with the other files, which this device holds. */
+  rest: AccountRestOfFolder | null;
 }
 
 /** One address of this node. */

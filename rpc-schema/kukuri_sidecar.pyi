@@ -138,6 +138,19 @@ class AccountRemoveResult(TypedDict, total=False):
     note: Required[str | None]
     """The warnings of `group.remove`, from the first call only."""
 
+class AccountRestOfFolder(TypedDict, total=False):
+    """A folder with the files that could still be read."""
+    name: Required[str]
+    """The name of the folder."""
+    size: Required[int]
+    """The bytes of all its files."""
+    hash: Required[str]
+    """The hash of the new folder."""
+    ticket: Required[str]
+    """The ticket for `blob.get`."""
+    files: Required[int]
+    """How many files it has."""
+
 class AccountResult(TypedDict, total=False):
     """The account, by what this device knows."""
     standing: Required[Literal["active", "expired", "full", "held", "in_doubt", "removed", "used", "waiting", "withdrawn"] | None]
@@ -184,9 +197,9 @@ class AccountUnreadableFile(TypedDict, total=False):
     ticket: Required[str]
     """The ticket of the file, or of its folder."""
     name: Required[str | None]
-    """Its path in the folder; null for a single file."""
-    rest: Required[str | None]
-    """The ticket of a folder with the other files, which this device holds."""
+    """Its path in the folder, or the `name` beside its `ticket` in a JSON payload."""
+    rest: Required[AccountRestOfFolder | None]
+    """A folder with the other files, which this device holds."""
 
 class Address(TypedDict, total=False):
     """One address of this node."""

@@ -632,10 +632,10 @@ export interface UnreadableFile {
   roomId: string;
   /** The ticket of the file, or of its folder. */
   ticket: string;
-  /** Its path in the folder; null for a single file. */
+  /** Its path in the folder, or the name under which it was shared. Show it, but never use it as a path. */
   name: string | null;
-  /** The ticket of a folder with the other files, which this device holds. */
-  rest: string | null;
+  /** A folder with the other files, which this device holds. Pass it to `room.fetch`. */
+  rest: SharedFile | null;
 }
 
 /** How far `account.fetch` has got. `files` grows as groups are read. */

@@ -1,5 +1,7 @@
 """A move brings the files that the old computer holds, and names those that it can no longer read."""
 
+import json
+import os
 from asyncio import gather, sleep
 from pathlib import Path
 
@@ -131,9 +133,43 @@ async def test_of_a_folder_with_an_edited_file_the_others_come(town, is_edited):
         assert (lost["ticket"], lost["name"]) == (ticket, "trip/b.txt")
         with pytest.raises(SidecarError):
             await new.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "all"))
-        ticket = lost["rest"]
+        ticket = lost["rest"]["ticket"]
+        assert [lost["rest"][key] for key in ("name", "size", "files")] == ["trip", 90_000, 2]
     got = await new.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "copy"))
     assert {one.name: one.read_bytes() for one in Path(got["path"]).iterdir()} == files  # noqa: ASYNC240
+
+
+@in_town
+async def test_a_restored_file_of_a_folder_comes_only_with_the_same_bytes(town):
+    old, new, topic, _ = await diary(town)
+    (folder := town.new_folder() / "trip").mkdir()
+    (path := folder / "a.txt").write_bytes(b"right")
+    await say(old, topic, ticket := (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    await link(old, new)
+    for time_s, (data, why) in enumerate([(b"wrong", "can no longer read"), (b"right", None)]):
+        path.write_bytes(data)
+        os.utime(path, (time_s, time_s))
+        await fetch(new, old, topic, why)
+    await old.kill()
+    await new.call("blob.get", topic_id=topic, ticket=ticket, path=str(copy := town.new_folder() / "copy"))
+    assert (copy / "a.txt").read_bytes() == b"right"
+
+
+@in_town
+async def test_unreadable_files_have_their_shared_names_and_are_counted_over_all_groups(town):
+    old, new = await gather(start(town), start(town))
+    names = {"plan.txt": "plan.txt", "\ud800" + "n" * 255: "?" + "n" * 254}
+    for index, name in enumerate(names):
+        topic = await group(old, f"group {index}")
+        (path := town.new_folder() / "file").write_bytes(bytes([index]))
+        ticket = (await old.call("blob.add", topic_id=topic, path=str(path)))["ticket"]
+        await say(old, topic, json.dumps({"file": {"name": name, "ticket": ticket}}))
+        path.unlink()
+    await old.call("account.create")
+    await link(old, new)
+    result = await new.call("account.fetch", endpoint_id=old.id)
+    assert {one["name"] for one in result["unreadable"]} == set(names.values())
+    assert "(2 in all)" in result["note"]
 
 
 @in_town

@@ -76,15 +76,15 @@ class DeviceRemoval:
 
 @dataclass(frozen=True)
 class UnreadableFile:
-    """A file that the other device can no longer read. In a folder it has a ``name``.
+    """A file that the other device can no longer read. Show its ``name``, but never use it as a path.
 
-    ``rest`` is then the ticket of a folder with the other files, which this device holds.
+    ``rest`` is a folder with the other files of its folder. Pass it to ``room.fetch``.
     """
 
     room_id: str
     ticket: str
     name: str | None
-    rest: str | None
+    rest: Json | None
 
 
 @dataclass(frozen=True)

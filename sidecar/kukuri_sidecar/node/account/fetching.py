@@ -114,8 +114,12 @@ class Fetch:
             if why := self._reasons.get(one.topic_id):
                 names.setdefault(why, []).append(repr(one.name or one.topic_id.hex()))
         whole = sorted(room for room, why in self._reasons.items() if not why)
+        if UNREADABLE in names:
+            names[UNREADABLE.format(sum(map(len, self._unreadable.values())))] = names.pop(UNREADABLE)
         note = "; ".join(f"in {', '.join(some)}, {why}" for why, some in names.items())
-        unreadable = [one for room in sorted(self._unreadable) for one in self._unreadable[room]]
+        unreadable = [
+            one for room in sorted(self._unreadable) for one in self._unreadable[room][:MAX_UNREADABLE]
+        ]
         return Outcome(whole, sorted(self._reasons.keys() - whole), note or None, unreadable)
 
     async def _try(self, room: TopicId) -> None:
@@ -162,8 +166,8 @@ class Fetch:
             raise _Incomplete(WITHHELD)
         self._completeness.foreign[self._device, room] = len(ours.unopened)
         if unreadable:
-            self._unreadable[room] = unreadable[:MAX_UNREADABLE]
-            raise _Incomplete(UNREADABLE.format(len(unreadable)))
+            self._unreadable[room] = unreadable
+            raise _Incomplete(UNREADABLE)
 
     async def _catch_up(self, ours: Inventory) -> None:
         for copy in ours.copies.values():

@@ -22,7 +22,13 @@ from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.wire import file_list
 from kukuri_sidecar.wire.addr import EndpointAddr, PeerHint
 from kukuri_sidecar.wire.blob_request import decode_blob_ticket, encode_blob_ticket, names_collection
-from kukuri_sidecar.wire.collection import MAX_HASHES_BYTES, MAX_NAMES_BYTES, decode_names, encode_names
+from kukuri_sidecar.wire.collection import (
+    MAX_HASHES_BYTES,
+    MAX_NAMES_BYTES,
+    decode_names,
+    encode_names,
+    top_name,
+)
 from kukuri_sidecar.wire.file_list import FileList, Holding
 from kukuri_sidecar.wire.ids import BlobHash, EndpointId
 from kukuri_sidecar.wire.room_files import Status, name_of
@@ -30,13 +36,23 @@ from kukuri_sidecar.wire.room_files import Status, name_of
 _T = TypeVar("_T")
 
 
+class Rest(NamedTuple):
+    """A new folder with the readable files of another."""
+
+    name: str
+    size: int
+    hash: str
+    ticket: str
+    files: int
+
+
 class Unreadable(NamedTuple):
-    """A file that the other device can no longer read. In a folder it has a ``name``, and the ``rest``."""
+    """A file that the other device can no longer read. In a folder it has the ``rest``."""
 
     topic_id: str
     ticket: str
     name: str | None = None
-    rest: str | None = None
+    rest: Rest | None = None
 
 
 class FileFetch:
@@ -123,7 +139,7 @@ class FileFetch:
             if wanted.is_collection and not self._is_lost(blob_hash):
                 await self._fetch_rest(ticket, replace(wanted, is_collection=False))
             else:
-                self.unreadable.append(Unreadable(self._topic.topic_id.hex(), ticket))
+                self._give_up(ticket)
             return False
         return True
 
@@ -140,24 +156,35 @@ class FileFetch:
         """Fetch a folder's readable files one by one, and make a new folder of them."""
         hashes = split_hashes(await self._read(replace(single, max_bytes=MAX_HASHES_BYTES)))
         if not hashes or self._is_lost(hashes[0]):
-            return self.unreadable.append(Unreadable(self._topic.topic_id.hex(), ticket))
+            return self._give_up(ticket)
         listed = await self._read(replace(single, hash=hashes[0], max_bytes=MAX_NAMES_BYTES))
         files = dict(zip(decode_names(listed, len(hashes) - 1), hashes[1:], strict=True))
         lost: list[str | None] = [name for name, one in files.items() if self._is_lost(one)]
         kept = {name: one for name, one in files.items() if not self._is_lost(one)}
-        await self._each(dict.fromkeys(kept.values()), lambda one: self._get(replace(single, hash=one)))
-        rest = await self._add_folder(kept) if kept and not self.failure else None
+        sizes: dict[BlobHash, int] = {}
+
+        async def fetch(one: BlobHash) -> None:
+            sizes[one] = (await anyio.Path(await self._get(replace(single, hash=one))).stat()).st_size
+
+        await self._each(dict.fromkeys(kept.values()), fetch)
+        rest = await self._add_folder(kept, sizes) if kept and not self.failure else None
         self.unreadable += [
             Unreadable(self._topic.topic_id.hex(), ticket, name, rest) for name in lost or [None]
         ]
         return None
 
-    async def _add_folder(self, files: dict[str, BlobHash]) -> str:
-        """Return the ticket of a folder whose files we hold. `blob.get` puts it together."""
+    async def _add_folder(self, files: dict[str, BlobHash], sizes: dict[BlobHash, int]) -> Rest:
+        """Return a folder whose files we hold. `blob.get` puts it together."""
         add, topic_id = self._files.blobs.transfers.add, self._topic.topic_id
         names, _ = await add(encode_names(list(files)), topic_id, self._request_id)
         folder, _ = await add(b"".join((names, *files.values())), topic_id, self._request_id)
-        return encode_blob_ticket(EndpointAddr(self._files.peers.own_id), folder, is_collection=True)
+        ticket = encode_blob_ticket(EndpointAddr(self._files.peers.own_id), folder, is_collection=True)
+        size = sum(sizes[one] for one in files.values())
+        return Rest(top_name(list(files)) or "", size, folder.hex(), ticket, len(files))
+
+    def _give_up(self, ticket: str) -> None:
+        name = self._ours.shared_as.get(ticket)
+        self.unreadable.append(Unreadable(self._topic.topic_id.hex(), ticket, name))
 
     def _is_lost(self, blob_hash: BlobHash) -> bool:
         return self._list.of(name_of(blob_hash, is_collection=False)) == Holding.UNREADABLE

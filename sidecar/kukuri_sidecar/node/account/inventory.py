@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
+
 import anyio
 
 from kukuri_sidecar.node.groups.membership import Membership
@@ -14,6 +17,7 @@ from kukuri_sidecar.wire.history import position_of
 from kukuri_sidecar.wire.private_files import Lock, locks_in
 
 POLL_S = 0.1
+NAME_CHARS = 255  # No file system has longer names, and a member may write anything.
 
 
 class Inventory(Scanner):
@@ -23,6 +27,7 @@ class Inventory(Scanner):
         super().__init__(membership.topic, files.groups)
         self.membership = membership
         self.files: dict[bytes, tuple[str, Lock | None]] = {}  # The tickets, by the files' names.
+        self.shared_as: dict[str, str] = {}  # The names that authors have given, by ticket.
         self.opened: set[bytes] = set()  # The positions of private messages.
         self.unopened: set[bytes] = set()  # Nothing shows whether these are for us or for others.
         self.has_earlier = False  # Whether some are of an earlier person, which a handover may not cover.
@@ -43,11 +48,19 @@ class Inventory(Scanner):
         while self.is_behind:
             for found in self.read():
                 locks = locks_in(found.payload)
+                if found.tickets:
+                    with suppress(ValueError, RecursionError):  # A payload need not be JSON.
+                        json.loads(found.payload, object_hook=self._note_name)
                 self.files.update(
                     (name, (one, locks.get(name))) for name, one in found.tickets.items() if one
                 )
             await anyio.sleep(PAUSE_S)
         return self.is_sound
+
+    def _note_name(self, fields: dict[str, object]) -> None:
+        ticket, name = fields.get("ticket"), fields.get("name")
+        if isinstance(ticket, str) and isinstance(name, str) and name:
+            self.shared_as.setdefault(ticket, name[:NAME_CHARS].encode(errors="replace").decode())
 
     def _payload(self, envelope: Envelope) -> bytes:
         access = self.membership.access

@@ -37,7 +37,7 @@ class HostFiles:
                 status = Path(recorded.path).stat()
                 now = HostFile(recorded.path, status.st_mtime_ns, status.st_ctime_ns)
                 is_possible = stat.S_ISREG(status.st_mode) and status.st_size == held.size
-                if is_possible and self._has_content(blob_hash, recorded, now, is_doubted=is_doubted):
+                if is_possible and self.has_content(blob_hash, recorded, now, is_doubted=is_doubted):
                     return now
         return None
 
@@ -45,9 +45,10 @@ class HostFiles:
         """Drop what is known of a blob's files."""
         self._verdicts.pop(blob_hash, None)
 
-    def _has_content(
+    def has_content(
         self, blob_hash: BlobHash, recorded: HostFile, now: HostFile, *, is_doubted: bool
     ) -> bool:
+        """Return whether a regular file of the right size has the content. Raises OSError."""
         if not is_doubted:
             if (verdict := self._verdict(blob_hash, now)) is not None:
                 return verdict

@@ -97,14 +97,28 @@ class AccountFetchParams(Params):
     endpoint_id: EndpointIdText
 
 
+class AccountRestOfFolder(Result):
+    """A folder with the files that could still be read."""
+
+    name: Annotated[str, Meta(description="The name of the folder.")]
+    size: Annotated[int, Meta(description="The bytes of all its files.")]
+    hash: Annotated[str, Meta(description="The hash of the new folder.")]
+    ticket: Annotated[str, Meta(description="The ticket for `blob.get`.")]
+    files: Annotated[int, Meta(description="How many files it has.")]
+
+
 class AccountUnreadableFile(Result):
     """A file that the other device held, but that was changed or deleted on its disk."""
 
     topic_id: TopicIdHex
     ticket: Annotated[str, Meta(description="The ticket of the file, or of its folder.")]
-    name: Annotated[str | None, Meta(description="Its path in the folder; null for a single file.")]
+    name: Annotated[
+        str | None,
+        Meta(description="Its path in the folder, or the `name` beside its `ticket` in a JSON payload."),
+    ]
     rest: Annotated[
-        str | None, Meta(description="The ticket of a folder with the other files, which this device holds.")
+        AccountRestOfFolder | None,
+        Meta(description="A folder with the other files, which this device holds."),
     ]
 
 
@@ -269,7 +283,10 @@ async def account_fetch(call: Call, params: AccountFetchParams) -> AccountFetchR
     account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
     outcome = await account.fetch(device, call.request_id)
     fetched, incomplete = ([one.hex() for one in ids] for ids in (outcome.fetched, outcome.incomplete))
-    unreadable = [AccountUnreadableFile(*one) for one in outcome.unreadable]
+    unreadable = [
+        AccountUnreadableFile(topic_id, ticket, name, AccountRestOfFolder(*rest) if rest else None)
+        for topic_id, ticket, name, rest in outcome.unreadable
+    ]
     return AccountFetchResult(fetched, incomplete, outcome.note, unreadable)
 
 

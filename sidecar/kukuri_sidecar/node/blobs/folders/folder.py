@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import io
 import os
+import stat
 from array import array
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from itertools import accumulate
 from pathlib import Path
 
@@ -18,8 +20,9 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError, SourceChanged
 from kukuri_sidecar.node.blobs.files import Source, Stamp, stamp_of
+from kukuri_sidecar.node.blobs.host_files import HostFiles
 from kukuri_sidecar.node.blobs.long_paths import extended, is_same
-from kukuri_sidecar.node.blobs.records import Held
+from kukuri_sidecar.node.blobs.records import Held, HostFile
 from kukuri_sidecar.wire.bao import GROUP_CHUNKS, tree_bytes
 from kukuri_sidecar.wire.chaining_values import PAIR_BYTES
 from kukuri_sidecar.wire.collection import count_files, decode_names, top_name
@@ -110,6 +113,7 @@ class Folder:
         self.size = sum(self.sizes[FIRST_FILE:])
         self.trees_path, self.stored_path = path.with_suffix(TREES_SUFFIX), path.with_suffix(FILES_SUFFIX)
         self._tree_starts = tree_starts(self.sizes)
+        self._host_files = HostFiles()
 
     @property
     def has_data(self) -> bool:
@@ -143,7 +147,7 @@ class Folder:
         """Return any place, or that with this ``path``, at which all files are unchanged. This blocks."""
         for place in self.record.places if self.trees_path.exists() else ():
             if (path is None or is_same(path, self.path_of(place))) and all(
-                self._is_unchanged(place, index) for index in self.listing.indices
+                self._stamp(place, index) for index in self.listing.indices
             ):
                 return place
         return None
@@ -154,21 +158,25 @@ class Folder:
         if index < FIRST_FILE:
             return self.listing.open(index, *trees)
         for place in self.record.places:
-            if self._is_unchanged(place, index):
-                return _File(Path(self.file_of(place, index)), self._stamp(place, index), *trees)
+            if stamp := self._stamp(place, index):
+                return _File(Path(self.file_of(place, index)), stamp if place.path else None, *trees)
         raise changed(self.listing, index)
 
     def _stamp(self, place: Place, index: int) -> Stamp | None:
-        # A copy of the profile has new modification times, and nobody else writes to the store.
-        modified_ns = memoryview(place.modified_ns).cast("q")[index - FIRST_FILE]
-        return (self.sizes[index], modified_ns) if place.path else None
-
-    def _is_unchanged(self, place: Place, index: int) -> bool:
-        try:
-            found = stamp_of(os.stat(self.file_of(place, index)))
-        except OSError:
-            return False
-        return found == (self._stamp(place, index) or (self.sizes[index], found[1]))
+        """Return the present stamp of a file, or None if it has lost its content."""
+        path = self.file_of(place, index)
+        recorded_ns = memoryview(place.modified_ns).cast("q")[index - FIRST_FILE]
+        with suppress(OSError):
+            status = os.stat(path)
+            if not stat.S_ISREG(status.st_mode) or status.st_size != self.sizes[index]:
+                return None
+            # A copy of the profile has new modification times, and nobody else writes to the store.
+            if not place.path or status.st_mtime_ns == recorded_ns:
+                return stamp_of(status)
+            times = HostFile(path, recorded_ns, 0), HostFile(path, status.st_mtime_ns, status.st_ctime_ns)
+            if self._host_files.has_content(self.listing.hash_at(index), *times, is_doubted=False):
+                return stamp_of(status)
+        return None
 
 
 class _File(Source):
