@@ -284,6 +284,12 @@ async def test_a_group_at_its_quota_displaces_nothing_and_the_total_refuses_new_
         await say(ada, busy, random(4_000))
     await sleep(31)
     assert (await findings(ada, busy), await findings(ada, quiet)) == (["keeper_full"], [])
+    for _ in range(20):  # These reach the last tenth, for which it does not vouch.
+        await say(ada, busy, random(4_000))
+    await sleep(70)
+    assert [one["code"] for one in (await ada.call("topic.diagnose", topic_id=busy))["findings"]] == [
+        "keeper_full"
+    ]
     assert not await send(ada, served, bytes(33))
 
 

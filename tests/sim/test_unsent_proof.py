@@ -5,10 +5,12 @@ from asyncio import create_task, get_running_loop, sleep
 
 import pytest
 
+from kukuri_sidecar.node.diagnostics.topic_data import NOT_SAVED_S
 from kukuri_sidecar.node.history import vouched
 from kukuri_sidecar.node.history.files import SENT
 from kukuri_sidecar.node.replication import unsent as unsent_module
 from kukuri_sidecar.node.replication.service import LAST_SEND_S
+from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 from peers import released
 from sim.family import count, founder, guest, send
@@ -88,6 +90,48 @@ async def test_a_leave_warns_if_the_only_neighbour_cannot_save(town, monkeypatch
     fill_disk(monkeypatch, ben)
     for at in range(50):
         await send(ada, at)
+    assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
+
+
+async def findings(device):
+    return {one["code"]: one["peers"] for one in (await device.call("topic.diagnose"))["findings"]}
+
+
+@pytest.mark.parametrize("what", ["message", "value"])
+@pytest.mark.parametrize("who", [guest, keeper_of])
+@in_town
+async def test_a_diagnosis_names_the_neighbour_that_does_not_save(town, monkeypatch, who, what):
+    ada = await founder(town)
+    ben = await who(town, ada)
+    with monkeypatch.context() as patch:
+        fill_disk(patch, ben)
+        state = ben.laptop.sidecar.node.shared_states.open[bytes.fromhex(ben.topic_id)]
+        patch.setattr(state.store.database.file, "transact", store_of(ben).database.file.transact)
+        await (put(ada) if what == "value" else send(ada, {}))
+        await sleep(NOT_SAVED_S - 5)
+        assert await findings(ada) == {}
+        if what == "message":
+            await send(ada, {})  # The neighbour's store grows, but only in memory.
+        await sleep(15)
+        assert await findings(ada) == {"not_saved": [ben.laptop.id]}
+    await sleep(40)
+    assert await findings(ada) == {}
+    assert not await unsent(ada)
+
+
+@in_town
+async def test_a_leave_warns_of_messages_under_a_former_key(town):
+    ada = await founder(town, is_group=False)
+    await send(ada, {})
+    node = ada.laptop.sidecar.node
+    old = node.context.secret
+    identity.replace(node.history.disk.profile, type(old)(town.rng.randbytes(32)), [old])
+    await ada.laptop.quit()
+    ada.laptop._seed = None
+    await ada.laptop.start()
+    await ada.laptop.join(topic="square", history={"forever": True}, max_message_bytes=1 << 18)
+    assert ada.laptop.sidecar.node.context.secret.endpoint_id != old.endpoint_id
+    assert await unsent(ada)
     assert UNCONFIRMED in (await ada.call("topic.leave"))["note"]
 
 
@@ -300,3 +344,16 @@ async def test_a_reader_saves_how_far_it_has_looked_only_after_many_rows(town, m
     before = store_of(ben).notes.get(SENT)
     await sleep(10)
     assert (store_of(ben).notes.get(SENT) != before) == is_saved
+
+
+@in_town
+async def test_a_slow_neighbour_is_not_said_to_save_nothing(town):
+    ada = await founder(town)
+    for _ in range(400):
+        await send(ada, town.rng.randbytes(3_000))
+    await ada.laptop.call("config.set", patch={"bandwidth": {"up_bytes_per_s": 8_192}})
+    await guest(town, ada)
+    began = get_running_loop().time()
+    while await unsent(ada, 10_000):
+        assert "not_saved" not in await findings(ada)
+    assert get_running_loop().time() > began + 2 * NOT_SAVED_S

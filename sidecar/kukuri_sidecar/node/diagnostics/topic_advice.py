@@ -108,6 +108,12 @@ TEXTS = {  # code: (message, remedy)
         "A member has not handed over all of the {what}.",
         "Keep the app running, as it tries again. If this stays, diagnose the room on that member's device.",
     ),
+    "not_saved": (
+        "The connected members and keepers were asked for over a minute, and have not saved this device's "
+        "changes to the {what}.",
+        "Keep this device's data. Ask their owners to check for a full disk or lower limits, or have another "
+        "member come online.",
+    ),
     "unsent": ("{count} of this device's messages cannot leave until a member is connected.", _BY_ITSELF),
     "sending": (
         "Messages wait on this device, as the connection or a member is slower than they are sent.",

@@ -18,6 +18,9 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 OLDER = "0.2.0 or older"  # These do not tell their version.
 REJECTED_S = 60.0  # A rejected message is a finding for this long.
+# Ours: longer than the pause after a page at the lowest upload cap, and more than a stray answer.
+NOT_SAVED_S, NOT_SAVED_ANSWERS = 60.0, 5
+FRESH_S = 10.0  # After an older answer, the neighbour may have recovered.
 _NOUNS = {"history": "history", "state": "shared state"}
 
 
@@ -60,6 +63,31 @@ def data_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:
         yield finding("unsent", count=len(topic.queue))
     elif topic.queue or slow:
         yield finding("sending", slow)
+    else:
+        for copy in copies:
+            if peers := _not_saving(node, copy):
+                yield finding("not_saved", peers, what=_NOUNS[copy.SETTING])
+
+
+def is_overdue(copy: LocalCopy, since: float) -> bool:
+    """Return whether the neighbours have long lacked a write, and one has not answered ``since``."""
+    lacks, now = copy.unsent.lacks().values(), anyio.current_time()
+    is_long = all(now >= one.first_at + NOT_SAVED_S for one in lacks)
+    return is_long and any(one.last_at < since or one.answers < NOT_SAVED_ANSWERS for one in lacks)
+
+
+def _not_saving(node: NodeView, copy: LocalCopy) -> list[EndpointId]:
+    """Return the neighbours if each keeps answering without a write, and is not busy fetching from us."""
+    lacks, now = copy.unsent.lacks(), anyio.current_time()
+    copies = (*node.history.open.values(), *node.shared_states.open.values())
+    for peer, lack in lacks.items():
+        if lack.last_at < max(lack.first_at + NOT_SAVED_S, now - FRESH_S) or lack.answers < NOT_SAVED_ANSWERS:
+            return []
+        # It fetches one topic at a time, so this one may wait for its turn.
+        elsewhere = (one.exchange.partners.get(peer) for one in copies if one.topic is not copy.topic)
+        if any(one and now < one.wanted_at + NOT_SAVED_S for one in elsewhere):
+            return []
+    return list(lacks)
 
 
 def version_findings(node: NodeView, topic: Topic) -> Iterator[Finding]:

@@ -24,7 +24,13 @@ from kukuri_sidecar.node.diagnostics.probes import (
     dial_peer,
 )
 from kukuri_sidecar.node.diagnostics.topic_advice import Finding, finding
-from kukuri_sidecar.node.diagnostics.topic_data import copies_of, data_findings, version_findings, version_of
+from kukuri_sidecar.node.diagnostics.topic_data import (
+    copies_of,
+    data_findings,
+    is_overdue,
+    version_findings,
+    version_of,
+)
 from kukuri_sidecar.node.diagnostics.topic_keepers import KeeperCheck
 from kukuri_sidecar.node.diagnostics.topic_meeting import meeting_findings, of_advice
 from kukuri_sidecar.node.insight.insight import Insight, NodeView
@@ -75,7 +81,19 @@ class TopicDiagnosis:
         async with anyio.create_task_group() as tasks:
             if timeout_s and not self._certain():
                 tasks.start_soon(self._keepers.probe, deadline)
+                tasks.start_soon(self._ask_for_writes, deadline)
             await self._probe_members(deadline)
+
+    async def _ask_for_writes(self, deadline: float) -> None:
+        """The comparison rests after a while, so its last answers may be outdated."""
+
+        def has_answers() -> bool:
+            overdue = [one for one in copies_of(self._node, self._topic) if is_overdue(one, self._began_at)]
+            for copy in overdue:
+                copy.unsent.hurry()
+            return not overdue
+
+        await _until(has_answers, min(deadline, self._began_at + ANSWER_S))
 
     async def _probe_members(self, deadline: float) -> None:
         await self._ask_neighbors(deadline)
@@ -96,7 +114,9 @@ class TopicDiagnosis:
 
     def findings(self) -> list[Finding]:
         """Return the findings, the likeliest cause first."""
-        return _merged([*self._findings(), *self.of_enrolment])
+        found = _merged([*self._findings(), *self.of_enrolment])
+        full = {peer for one in found if one.code == "keeper_full" for peer in one.peers}
+        return [one for one in found if not (one.code == "not_saved" and full.issuperset(one.peers))]
 
     def _findings(self) -> Iterator[Finding]:
         node, topic = self._node, self._topic

@@ -100,7 +100,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
                 return self._peers.hellos.ahead_s(topic.join.neighbors if topic.is_passive else None)
 
             new = TopicHistory(topic, *loaded, self.sender, self.disk, ahead_s)
-            new.own_devices += self._former_devices or ()
+            new.exchange.own_devices += self._former_devices or ()
             topic.recorder = self.open[topic.topic_id] = new
             new.states, new.on_due = self.states, partial(_resume, new)
             new.changed()

@@ -10,7 +10,7 @@ import anyio
 
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.exchange import REPEAT_S, HistoryExchange, HistoryMessage
-from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S, Handover
+from kukuri_sidecar.proto.history.handover import LOOK_AGAIN_S, Handover, Lack
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.reconcile import Outline, Survey
 
@@ -77,6 +77,13 @@ class Unsent:
         copy = self._copy
         has_taker = any(one.reconciles for one in copy.exchange.partners.values())
         return has_taker and copy.is_whole and await self.exists()
+
+    def lacks(self) -> dict[EndpointId, Lack]:
+        """Return what each neighbour in the comparison has answered, if all of them lack an entry."""
+        partners = self._copy.exchange.partners
+        asked = {peer: one for peer, one in self._handovers.items() if peer in partners}
+        lacks = {peer: one.lack for peer, one in asked.items() if one.lack and not one.is_done}
+        return lacks if len(lacks) == len(asked) else {}
 
     def look(self) -> None:
         """Compare soon, as the store has changed."""

@@ -126,6 +126,7 @@ class _Partner(Struct):
     pages: Iterator[HistoryPage] | None = None
     pages_at: float = -inf  # When the answer to a request by numbers may begin.
     paged_at: float = -inf
+    wanted_at: float = -inf  # When its last Get came.
     handover: Handover | None = None
     repeats: Repeats | None = None
 
@@ -151,6 +152,7 @@ class HistoryExchange(Struct):
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
     refresh_at: float = inf
     all_pass: AllPass = one_by_one  # Runs the checks of a page's signatures.
+    own_devices: tuple[bytes, ...] = ()  # This device's id, and then those that it had before a restore.
     leaver: EndpointId | None = None  # Our own id, during a handover.
     # A neighbour without outlines shows a message only by sending it, so we do not claim those in question.
     claimed: Callable[[tuple[SeqRange, ...]], tuple[SeqRange, ...]] | None = None
@@ -327,8 +329,12 @@ class HistoryExchange(Struct):
         ]
         return max(times, default=-inf)
 
+    def has_written(self, position: bytes, flags: int) -> bool:
+        """Return whether an entry of a history is this device's to hand over."""
+        return position.startswith(self.own_devices, TIME_BYTES) or bool(flags & OUR_RETRACTION)
+
     def _is_own(self, row: Row) -> bool:
-        return row.position[TIME_BYTES : TIME_BYTES + 32] == self.leaver or bool(row.flags & OUR_RETRACTION)
+        return self.has_written(row.position, row.flags)
 
     def _hand_over(self, peer: EndpointId, partner: _Partner, now: float) -> Survey | None:
         if partner.handover is None:
@@ -464,6 +470,8 @@ class HistoryExchange(Struct):
     ) -> None:
         if not partner.has_history:  # Its offer came before it was our neighbour.
             self.on_offer(peer, now, reconciles=not isinstance(question, HistoryRequest))
+        if isinstance(question, Get):
+            partner.wanted_at = now
         if isinstance(question, HistoryRequest):
             page_bytes = answers.PAGE_BYTES // 2 if partner.reconciles else answers.RELEASED_PAGE_BYTES
             partner.pages = answers.pages(self.store, question, page_bytes)

@@ -23,6 +23,15 @@ class _Range(NamedTuple):
     theirs: tuple[bytes, ...] | None = None  # All that the neighbour has in it; None until it has said so.
 
 
+class Lack(NamedTuple):
+    """The answers in a row that lacked the same entry, while the neighbour was not catching up."""
+
+    position: bytes
+    first_at: float
+    last_at: float
+    answers: int
+
+
 class Handover:
     """Goes through our store newest first, and stays at an entry of ours until the neighbour has it."""
 
@@ -36,6 +45,7 @@ class Handover:
     ) -> None:
         self.due_at = self.progress_at = -inf
         self.is_lacking = False
+        self.lack: Lack | None = None
         self.repeats = False  # Whether the next step asks again for what we have not got.
         self._store, self._is_own = store, is_own
         self._number = number
@@ -60,6 +70,10 @@ class Handover:
         lacking = next((row for row in rows if row.position not in theirs and self._is_own(row)), None)
         self.is_lacking = self.repeats = lacking is not None
         if lacking:
+            lack = self.lack
+            if lack is None or lack.position != lacking.position:
+                lack = Lack(lacking.position, now, now, 0)
+            self.lack = lack._replace(last_at=now, answers=lack.answers + 1)
             self._todo.append(_Range(kind, low, lacking.position + b"\0"))
             self.due_at = now + LOOK_AGAIN_S
         elif rows:
@@ -79,6 +93,8 @@ class Handover:
         self._number, self.due_at, self.repeats = self._number + 1, now, False
         if outline.size_bytes > self._their_bytes:
             self._their_bytes, self.progress_at = outline.size_bytes, now
+            if outline.size_bytes < self._store.size_bytes:  # The size includes what it could not save.
+                self.lack = None
         # Below its first part the neighbour has nothing.
         self._todo[-1] = _Range(kind, low, bounds[0], outline.positions)
         ours = self._store.sums(kind, bounds) if parts else []
