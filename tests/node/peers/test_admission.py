@@ -11,7 +11,8 @@ import pytest
 
 from kukuri_sidecar.errors import Refused
 from kukuri_sidecar.events import ProviderRequestEvent
-from kukuri_sidecar.node.peers.admission import ANSWER_S, MAX_KEPT, Visitor
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.admission import ANSWER_S, MAX_KEPT, PeerAdmission, Visitor
 from kukuri_sidecar.node.providers.registry import MAX_QUESTIONS, ProviderRegistry
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import decode_ticket
@@ -63,6 +64,27 @@ async def test_the_host_has_the_last_word_on_strangers(world: World, says: str |
         assert asked.ticket
         assert decode_ticket(asked.ticket).direct == (b.endpoint.address,)
         await anyio.sleep(1)
+        assert a.neighbors() == (says is None)
+        tasks.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("says", [None, "not a member"])
+async def test_a_stranger_who_calls_while_the_node_starts_waits_for_the_host(
+    world: World, says: str | None
+) -> None:
+    """The sockets are bound before the pool runs."""
+    a, b = await world.node(), await world.node()
+    a.peers.admission = admission = PeerAdmission(Config(), int)
+    admission.registry = ProviderRegistry()
+    host = Host(admission.registry, says)
+    await a.join()
+    await b.join(a.hint)
+    await anyio.sleep(0.5)
+    assert a.neighbors() == 0
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(host.run)
+        admission.open(tasks)
+        await anyio.sleep(0.5)
         assert a.neighbors() == (says is None)
         tasks.cancel_scope.cancel()
 

@@ -32,12 +32,14 @@ _log = logging.getLogger(__name__)
 
 
 class PeerAdmission:
-    """Admits or refuses inbound connections from unknown peers. Call ``open`` before use."""
+    """Admits or refuses inbound connections from unknown peers."""
 
     def __init__(self, config: Config, taken: Callable[[], int]) -> None:
         self.registry: ProviderRegistry | None = None
         self._taken = taken
         self._tasks: TaskGroup | None = None
+        # The sockets are bound before the pool runs, so a peer can call before we can ask about it.
+        self._early: list[tuple[ProviderRegistry, Visitor, Enter]] = []
         self.configure(config)
 
     def configure(self, config: Config) -> None:
@@ -48,6 +50,8 @@ class PeerAdmission:
     def open(self, tasks: TaskGroup) -> None:
         """Set the task group in which we ask the application whether to admit a peer."""
         self._tasks = tasks
+        while self._early:
+            tasks.start_soon(self._ask, *self._early.pop(0))
 
     def is_crowded(self) -> bool:
         """Return whether the pool is nearly full."""
@@ -61,10 +65,13 @@ class PeerAdmission:
         """
         if self._bits and self.is_crowded() and proof_bits(connection.peer) < self._bits:
             return None
-        if self.registry is None or self._tasks is None or not self.registry.names("admission"):
+        if self.registry is None or not self.registry.names("admission"):
             return enter(connection)
         visitor = Visitor(connection)
-        self._tasks.start_soon(self._ask, self.registry, visitor, enter)
+        if self._tasks is None:
+            self._early.append((self.registry, visitor, enter))
+        else:
+            self._tasks.start_soon(self._ask, self.registry, visitor, enter)
         return visitor
 
     async def _ask(self, registry: ProviderRegistry, visitor: Visitor, enter: Enter) -> None:
