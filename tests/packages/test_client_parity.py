@@ -12,7 +12,8 @@ from kukuri_client import aio
 from kukuri_client.rooms import options
 
 NODE = Path(__file__).parents[2] / "packages/node"
-ONLY_IN_JAVASCRIPT = {"blob", "url"}  # A Blob and its URL are for pages.
+# A Blob and its URL are for pages, and Python queues no writes.
+ONLY_IN_JAVASCRIPT = {"blob", "url", "wait_until"}
 HOOKS = {"stopped", "restarted"}  # The platform calls these, and no app.
 ONLY_IN_HOSTS = {"provide"}
 OPEN_ONLY_IN_JAVASCRIPT = {"binary", "args", "on_protocol_error"}  # Python has `command`, and its log.
