@@ -1,6 +1,6 @@
 """`make bench-stored`: 1,000 signed messages a second into a full default history, beside 0.4.0 and 0.3.0.
 
-    make bench-stored [ARGS="--only times --turns 5"]
+    make bench-stored [ARGS="--only times --turns 5 --beside 0.7.0"]
 
 All run from their sources. `times` lets them take turns. `instructions` counts those of both sidecars with
 valgrind, on clocks that are slowed down to match; the kernel's are not among them. Linux.
@@ -29,7 +29,8 @@ from peers import released
 from peers.launcher import from_source
 
 SLOW_CLOCK = ROOT / "tests/peers/slow_clock.py"
-MOST_COST = 0.8
+COMMITS = {"0.3.0": released.FIFTH, "0.4.0": released.SIXTH, "0.7.0": released.NINTH}
+MOST_COST = {"0.4.0": 0.8, "0.7.0": 1.05}
 JOIN = {"mode": "signed", "history": {}}
 
 
@@ -84,11 +85,11 @@ def sources(name: str) -> list[str]:
     """Return the prefix of a command that selects a version's sources."""
     if name == "ours":
         return ["env", f"PYTHONPATH={ROOT / 'sidecar'}"]
-    return list(released.command(commit={"0.4.0": released.SIXTH, "0.3.0": released.FIFTH}[name])[:2])
+    return list(released.command(commit=COMMITS[name])[:2])
 
 
 def times(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
-    runs: dict[str, list[Run]] = {"ours": [], "0.4.0": [], "0.3.0": []}
+    runs: dict[str, list[Run]] = {"ours": [], options.beside: [], "0.3.0": []}
     for turn in range(options.turns):
         for name in list(runs)[:: (1, -1)[turn % 2]]:
             program, *arguments = *sources(name), *from_source()
@@ -106,16 +107,16 @@ def times(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
         each = {name: [figure(run) for run in own] for name, own in runs.items()}
         last, older = (
             median(a / b for a, b in zip(each["ours"], each[name], strict=True))
-            for name in ("0.4.0", "0.3.0")
+            for name in (options.beside, "0.3.0")
         )
         yield Row(what, ", ".join(f"{name} {median(own):.4g}" for name, own in each.items()))
-        value = f"{older:.2f} of 0.3.0, {last:.2f} of 0.4.0"
+        value = f"{older:.2f} of 0.3.0, {last:.2f} of {options.beside}"
         yield Row(f"{what}: ratio", value, "goal: <= 1 of 0.3.0", older <= 1, beside_release=last)
 
 
 def instructions(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
     totals = {}
-    for name in ("ours", "0.4.0"):
+    for name in ("ours", options.beside):
         valgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=/dev/null"]
         program, *arguments = *sources(name), *valgrind, from_source()[0], str(SLOW_CLOCK), str(options.slow)
         pair = CountedPair(Path(program), HERE, *arguments, join=JOIN, profiles=profiles)
@@ -127,9 +128,9 @@ def instructions(profiles: Path, options: argparse.Namespace) -> Iterator[Row]:
         totals[name] = sender + receiver
         yield Row(f"{name}: instructions a message", f"{totals[name]:,.0f} = {sender:,.0f} + {receiver:,.0f}")
         yield Row(f"{name}: median on the slow clock, ms", f"{run.p50_ms / options.slow:.1f}")
-    ratio = totals["ours"] / totals["0.4.0"]
-    goal = f"goal: <= {MOST_COST}"
-    yield Row("instructions beside 0.4.0", f"{ratio:.2f}", goal, ratio <= MOST_COST, beside_release=ratio)
+    ratio, most = totals["ours"] / totals[options.beside], MOST_COST[options.beside]
+    what = f"instructions beside {options.beside}"
+    yield Row(what, f"{ratio:.2f}", f"goal: <= {most}", ratio <= most, beside_release=ratio)
 
 
 PARTS = {"times": times, "instructions": instructions}
@@ -138,6 +139,7 @@ PARTS = {"times": times, "instructions": instructions}
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
+    parser.add_argument("--beside", choices=MOST_COST, default="0.4.0", help="the release to compare with")
     parser.add_argument("--turns", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=15, help="of each version in each turn")
     parser.add_argument("--slow", type=int, default=60, help="the factor by which clocks run slow")
