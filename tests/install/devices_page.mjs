@@ -1,5 +1,6 @@
-/** Runs in a project of the React template: a third tab becomes Ada's laptop, and is removed again. Then she moves to a fourth. Pictures go into the project. */
+/** Runs in a project of the React template: a third tab becomes Ada's laptop, and is removed again. Then she moves to a fourth, and partly to a fifth. Pictures go into the project. */
 import assert from "node:assert/strict";
+import { rmSync, writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 
 import { createServer } from "vite";
@@ -21,6 +22,26 @@ async function open(profile) {
   page.on("pageerror", (error) => errors.push(error));
   await page.goto(`${server.resolvedUrls.local[0]}?profile=${profile}`);
   return page;
+}
+
+const nodeOf = (profile) => server.config.plugins.find(({ name }) => name === "kukuri").api.node(profile);
+
+async function link(old, oldName, profile, name, secret) {
+  const page = await open(profile);
+  await type(old, "Name of the new device", name);
+  await type(page, "Paste an invitation", await field(old, "Link").inputValue());
+  await confirm(page, /^Join$/);
+  await page.locator("li", { hasText: new RegExp(`^${oldName} active`) }).waitFor();
+  await page.locator("li", { hasText: /^This device active/ }).waitFor();
+  await type(page, "Your secret, to link, move or remove", secret);
+  return page;
+}
+
+/** Waits until the old device has the setting that the new one wrote. */
+async function hearsOfMove(page, oldNode, newNode) {
+  const moved = await newNode.account.settings.get(`moved/${oldNode.id}`);
+  for await (const [entry] of oldNode.account.settings.watch({ prefix: `moved/${oldNode.id}`, signal: AbortSignal.timeout(60_000) })) if (isDeepStrictEqual(entry?.value, moved)) break;
+  await page.reload(); // The page may hear of the setting later than this script.
 }
 
 try {
@@ -52,12 +73,12 @@ try {
   await type(ada, "Type the secret back", secret);
   await type(ada, "Name of the new device", "Laptop");
 
-  const link = await field(ada, "Link").inputValue();
+  const first = await field(ada, "Link").inputValue();
   ada.on("dialog", (dialog) => errors.push(dialog.type()) && dialog.accept());
   await ada.reload();
 
   // A link that is pasted as an invitation leads to the page for devices, which still asks.
-  await type(laptop, "Paste an invitation", link);
+  await type(laptop, "Paste an invitation", first);
   for (const answer of ["Cancel", "Yes"]) {
     await click(laptop, /^Join$/);
     await click(laptop, answer);
@@ -83,13 +104,7 @@ try {
   await Promise.all([laptop.close(), ben.close()]);
 
   // A move does not finish while the old device has something newer.
-  const fresh = await open("fresh");
-  await type(ada, "Name of the new device", "New one");
-  await type(fresh, "Paste an invitation", await field(ada, "Link").inputValue());
-  await confirm(fresh, /^Join$/);
-  await fresh.locator("li", { hasText: /^Desktop active/ }).waitFor();
-  await fresh.locator("li", { hasText: /^This device active/ }).waitFor();
-  await type(fresh, "Your secret, to link, move or remove", secret);
+  const fresh = await link(ada, "Desktop", "fresh", "New one", secret);
   await confirm(fresh, "Move from it");
   await sees(fresh, "Finish the move under Devices");
   await fresh.screenshot({ path: "move.png" });
@@ -102,13 +117,11 @@ try {
   await ada.screenshot({ path: "finish.png" });
 
   // After a second fetch it does, and the picture that only the old device had has come along.
-  const [adaNode, freshNode] = await Promise.all(["ada", "fresh"].map(server.config.plugins.find(({ name }) => name === "kukuri").api.node));
+  const [adaNode, freshNode] = await Promise.all(["ada", "fresh"].map(nodeOf));
   await click(fresh, "Dismiss");
   await confirm(fresh, "Move from it");
   await sees(fresh, "Finish the move under Devices");
-  const moved = await freshNode.account.settings.get(`moved/${adaNode.id}`);
-  for await (const [entry] of adaNode.account.settings.watch({ prefix: "moved/", signal: AbortSignal.timeout(60_000) })) if (isDeepStrictEqual(entry.value, moved)) break;
-  await ada.reload(); // The page may hear of the setting later than this script.
+  await hearsOfMove(ada, adaNode, freshNode);
   await confirm(ada, "Finish the move to New one");
   await field(ada, "Name of this device").waitFor();
   await sees(ada, "You have moved");
@@ -116,6 +129,31 @@ try {
   await adaNode.setOffline(true);
   await click(fresh, "Choir");
   await fresh.getByAltText("rose.gif").evaluate((image) => image.decode());
+
+  // A group with a file that can no longer be read stays, and so does the device, until the user gives the group up.
+  const shed = await freshNode.create("Shed");
+  writeFileSync("rake.txt", "behind the door");
+  await shed.share("rake.txt", { copy: false });
+  rmSync("rake.txt");
+  await click(fresh, "Devices");
+  const last = await link(fresh, "New one", "last", "Last one", secret);
+  await last.locator("li", { hasText: /^New one active/ }).getByRole("button", { name: "Move from it" }).click();
+  await click(last, "Yes");
+  await sees(last, /Some groups are incomplete.*Unreadable there: rake\.txt/);
+  await hearsOfMove(fresh, freshNode, await nodeOf("last"));
+  const left = async () => [(await freshNode.remembered()).map(({ name }) => name), (await freshNode.account.get()).standing];
+  await click(fresh, "Finish the move to Last one");
+  await sees(fresh, "It stays in the account");
+  await fresh.screenshot({ path: "partly.png" });
+  await click(fresh, "Yes");
+  await sees(fresh, "still listed here have not moved");
+  assert.deepEqual(await left(), [["Shed"], "active"]);
+  await confirm(fresh, "Give up the incomplete groups");
+  await field(fresh, "Name of this device").waitFor();
+  assert.deepEqual(await left(), [["Shed"], null]);
+  await freshNode.setOffline(true);
+  await click(last, "Choir");
+  await last.getByAltText("rose.gif").evaluate((image) => image.decode());
   assert.deepEqual(errors, []);
 } finally {
   await Promise.all([browser.close(), server.close()]);

@@ -2,8 +2,9 @@
 
 A page's blocks of one language make one program, together with its script `task_guides/PAGE.js.in` or
 `PAGE.py.in`. In the script, a line `@block` stands for the page's next block, and `@skip REASON` leaves that
-block out. Without such lines, all blocks come before the script. The hosts in `task_guides` list the names
-that a program can use. A page that another test executes says `<!-- tested by PATH -->`.
+block out. `@again N` repeats the page's Nth block. Without such lines, all blocks come before the script. The
+hosts in `task_guides` list the names that a program can use. A page that another test executes says
+`<!-- tested by PATH -->`.
 """
 
 import json
@@ -33,6 +34,7 @@ PAGES = sorted((ROOT / "docs/guides").glob("*.md"))
 FENCES = {"js": "js", "py": "python"}
 HOSTS = {"js": ["node", str(SCRIPTS / "host.mjs")], "py": [sys.executable, str(SCRIPTS / "host.py")]}
 MARK = re.compile(r"^@(?:block|(skip) .+)\n", re.MULTILINE)
+AGAIN = re.compile(r"^@again (\d+)\n", re.MULTILINE)
 CASES = [
     pytest.param(page, language, id=f"{page.stem}-{language}")
     for language in FENCES
@@ -45,6 +47,7 @@ Run = Callable[[Path, str, str], str | None]
 def program(page: Path, language: str) -> str:
     code = blocks(page, FENCES[language])
     script = (SCRIPTS / f"{page.stem}.{language}.in").read_text("utf-8")
+    script = AGAIN.sub(lambda mark: code[int(mark[1]) - 1], script)
     if not MARK.search(script):
         script = "@block\n" * len(code) + script
     assert len(MARK.findall(script)) == len(code), "the script needs one mark for each block of the page"
