@@ -2735,6 +2735,8 @@ export interface TopicEntryEvent {
   reactions?: Array<Reaction>;
   /** Only with `folded`. true: it comes again, or is from before the cursor began, because it was edited or its reactions have changed. */
   changed?: boolean;
+  /** true: the message is saved in the profile, in the part of a `forever` history that drops nothing, so the host need not hold it. Otherwise absent. */
+  permanent?: boolean;
 }
 
 /** Params of `topic.follow`. */

@@ -2522,6 +2522,8 @@ class TopicEntryEvent(EventHeader, total=False):
     """Only with `folded`: the 32 most frequent emojis and your own, by count."""
     changed: bool
     """Only with `folded`. true: it comes again, or is from before the cursor began, because it was edited or its reactions have changed."""
+    permanent: bool
+    """true: the message is saved in the profile, in the part of a `forever` history that drops nothing, so the host need not hold it. Otherwise absent."""
 
 _TopicFollowParams = TypedDict("_TopicFollowParams", {"from": "list[str] | None"}, total=False)
 class TopicFollowParams(_TopicFollowParams, total=False):

@@ -99,6 +99,16 @@ class TopicEntryEvent(Event, tag="topic.entry"):
         ]
         | UnsetType
     ) = UNSET
+    permanent: (
+        Annotated[
+            bool,
+            Meta(
+                description="true: the message is saved in the profile, in the part of a `forever` history "
+                "that drops nothing, so the host need not hold it. Otherwise absent."
+            ),
+        ]
+        | UnsetType
+    ) = UNSET
 
 
 class TopicMarkedEvent(Event, tag="topic.marked"):

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Literal
 
 import anyio
-from msgspec import Struct
+from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import hex_or_none
@@ -442,9 +442,23 @@ class TopicCursors(Watcher):
         if event.own and event.stored and event.kind == "message" and self._history:
             number = self._context.secret.endpoint_id, event.author_session or 0, event.author_seq or 0
             event = replace(event, delivery=self._history.marks.of(*number))
+        permanent = self._is_permanent(event) or UNSET
+        position = str(cursor.position)
         self._context.emit(
-            replace(event, cursor=cursor.number, cursor_name=cursor.name, position=str(cursor.position))
+            replace(
+                event, cursor=cursor.number, cursor_name=cursor.name, position=position, permanent=permanent
+            )
         )
+
+    def _is_permanent(self, event: TopicEntryEvent) -> bool:
+        history = self._history
+        if not (history and history.saver and event.stored and event.kind == "message"):
+            return False
+        store = history.store
+        if not store.limits.forever_bytes or store.totals.rolling_count or not store.is_writable:
+            return False
+        session, seq = event.author_session or 0, event.author_seq or 0
+        return bytes.fromhex(event.author or "") + session.to_bytes(4) + seq.to_bytes(4) not in store.unsaved
 
 
 def _number_after(history: TopicHistory, position: Position) -> None:
