@@ -4,12 +4,14 @@
  * The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored messages with
  * a cursor of its own until both have the same position. That one stops while the loop is full, so it holds nobody up.
  * A filtered loop keeps its own cursor for good, and gets nothing from the room's.
+ * The first loop begins behind, at the join, if `Early` has left messages in the history.
  */
 import { copyOf } from "./copies.mjs";
+import { Early } from "./early.mjs";
 import { personOf } from "./group.mjs";
 import { STORED } from "./inside.mjs";
 import { explainOlder } from "./queries.mjs";
-import { costOf, iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
+import { iterate, MAX_UNREAD_BYTES, Reader } from "./reader.mjs";
 import { Seen } from "./seen.mjs";
 
 export const MAX_RETRACTED = 10_000;
@@ -21,7 +23,8 @@ const FORMER_CURSORS = 32; // more than the joins of one restart make
 const isSame = (one, other) => one?.cursor === other.cursor && one.run === other.run;
 
 export class Loops {
-  isForever = false;
+  mayFollow = true; // A page may be allowed to join, but not to open a further cursor.
+  #foreverBytes = 0;
   #node;
   #room;
   #loops = new Set();
@@ -30,7 +33,7 @@ export class Loops {
   #position = null;
   #joined = null; // the position at the join
   #begun = new Set(); // whether "ordinary" and "private" messages have had their first loop
-  #early = { entries: [], bytes: 0, dropped: 0, droppedUnstored: 0 }; // until the first loop begins
+  #early = new Early(); // until the first loop begins
   #sent = new Map(); // own session → its latest number
   #retracted = new Map(); // id → whether a listener was told
   #isOver = false;
@@ -39,6 +42,17 @@ export class Loops {
   constructor(node, room) {
     this.#node = node;
     this.#room = room;
+  }
+
+  get isForever() {
+    return this.#foreverBytes > 0;
+  }
+
+  /** Takes the history's limits. Lower ones may delete messages, for which the first loop must not wait. */
+  limit(history) {
+    const bytes = history?.forever ? history.max_bytes : 0;
+    if (bytes < this.#foreverBytes) this.#early?.forget();
+    this.#foreverBytes = bytes;
   }
 
   /** Whether the room has its cursor in the process `run`. */
@@ -84,9 +98,9 @@ export class Loops {
     for (const loop of this.#loops) if (!loop.filter) loop.lastSent = message_id;
   }
 
-  /** Waits briefly for the entry of the last own message, so that a room's end does not overtake it. */
+  /** Waits briefly for the entry of the last own message and for early ones, so that a room's end does not overtake them. */
   async settle() {
-    const isDue = (loop) => loop.lastSent && loop.lastSent !== loop.lastOwn;
+    const isDue = (loop) => loop.early || (loop.lastSent && loop.lastSent !== loop.lastOwn);
     for (let ms = 0; ms < SETTLE_MS && [...this.#loops].some(isDue); ms += SETTLE_POLL_MS) {
       await new Promise((resolve) => setTimeout(resolve, SETTLE_POLL_MS));
     }
@@ -108,9 +122,10 @@ export class Loops {
     const isFirst = !fromNow && !this.#begun.has(kind);
     if (!fromNow) this.#begun.add(kind);
     const hasStart = past || after !== null;
-    const isBehind = !this.#room.isKeeper && (hasStart || filter !== null);
+    const rereads = !hasStart && early?.left > 0;
+    const isBehind = !this.#room.isKeeper && (hasStart || rereads || filter !== null);
     // The room's position does not move with private messages, so from there they would come again.
-    const present = filter && isFirst ? this.#joined : fromNow || kind === "private" ? null : this.#position;
+    const present = rereads || (filter && isFirst) ? this.#joined : fromNow || kind === "private" ? null : this.#position;
     const loop = {
       filter,
       accepts,
@@ -125,13 +140,17 @@ export class Loops {
       lastOwn: null,
       cursor: null,
       index: null, // in the name of its cursor
-      held: isBehind ? [] : null, // messages that wait until the loop has a position
+      held: isBehind && !rereads ? [] : null, // messages that wait until the loop has a position
+      early: rereads ? early : null, // until the loop has had all of it
+      keptIds: null, // the stored messages that it gets from there, and not from its cursor
+      onEarly,
     };
     loop.reader = new Reader((message) => this.#take(loop, message));
     this.#loops.add(loop);
-    for (const { message, stored } of early?.entries ?? []) if (!isBehind || !stored) this.#give(loop, message, stored);
-    for (const { message } of early?.entries ?? []) onEarly?.(message);
-    const count = isBehind ? early?.droppedUnstored : early?.dropped;
+    for (const { message } of early?.kept ?? []) onEarly?.(message);
+    if (rereads) this.#reread(loop);
+    else for (const { message, stored } of early?.kept ?? []) if (!isBehind || !stored) this.#give(loop, message, stored);
+    const count = isBehind && !rereads ? early?.droppedUnstored : early?.dropped;
     if (count) this.#room.emit("gap", { author: null, count, keep: true });
     if (this.#isOver) this.#end(loop);
     else if (isBehind) this.#catchUp(loop);
@@ -158,9 +177,13 @@ export class Loops {
     const { stored } = entry;
     const message = entry.kind === "retraction" ? this.#retract(entry) : this.#room.message(entry, this.#position);
     if (message && stored) this.#room.emit(STORED, message);
-    if (message && this.#early) this.#keepEarly(message, stored);
+    if (this.#early) this.#noteEarly(this.#early, entry, message);
     for (const loop of this.#loops) {
       if (loop.filter) continue;
+      if (loop.early) {
+        this.#passEarly(loop, entry, message && copyOf(message));
+        continue;
+      }
       // A history that forgets nothing can keep the messages for a full loop, while the other rooms go on.
       if (stored && this.isForever && loop.reader.bytes > MAX_UNREAD_BYTES && !loop.isBehind) loop.isBehind = loop.isPaused = true;
       if (!loop.isBehind) loop.position = this.#position;
@@ -185,9 +208,10 @@ export class Loops {
   }
 
   #hearOwn(loop, entry) {
-    loop.position = entry.position;
-    if (entry.kind === "retraction") this.#retract(entry);
-    else if (loop.accepts ? loop.accepts(entry) : entry.stored || loop.filter) this.#give(loop, this.#room.message(entry, entry.position), entry.stored);
+    if (loop.early || (entry.kind === "message" && loop.keptIds?.has(entry.message_id))) this.#hearEarly(loop, entry);
+    else if (entry.kind === "retraction") this.#retract(entry);
+    else if (loop.accepts ? loop.accepts(entry) : entry.stored || loop.filter) this.#give(loop, this.#room.message(entry, entry.position), entry.stored, entry.position);
+    if (loop.isBehind) loop.position = entry.position;
     this.#meet(loop);
     if (!loop.isBehind || loop.reader.bytes <= MAX_UNREAD_BYTES) return;
     if (loop.filter && !entry.stored) return loop.reader.hasRoom(); // A later cursor could not make up for these.
@@ -195,7 +219,7 @@ export class Loops {
     this.#stop(loop);
   }
 
-  #give(loop, message, stored) {
+  #give(loop, message, stored, position = loop.position) {
     if (message.changed) return void loop.reader.push(message);
     if (message.own && message.seq <= loop.sent?.get(message.session)) return;
     if (loop.lastSent === loop.lastOwn) loop.lastSent = null; // An edit or a reaction may follow it.
@@ -206,7 +230,7 @@ export class Loops {
       return void (loop.filter?.folded && loop.reader.push({ ...message, changed: true }));
     }
     // Whoever saves the room's position from a loop that is behind would skip the messages between.
-    loop.reader.push(loop.isBehind && !stored ? { ...message, position: loop.position } : message);
+    loop.reader.push(loop.isBehind && !stored ? { ...message, position } : message);
   }
 
   #take(loop, message) {
@@ -216,7 +240,12 @@ export class Loops {
 
   #meet(loop) {
     if (loop.filter || !loop.isBehind || loop.held || loop.position === null || loop.position !== this.#position) return;
-    loop.isBehind = loop.isPaused = false;
+    this.#goLive(loop);
+  }
+
+  #goLive(loop) {
+    this.#endEarly(loop, loop.early?.isExact ? loop.early.left : 0);
+    Object.assign(loop, { isBehind: false, isPaused: false, position: this.#position, keptIds: null });
     this.#stop(loop);
   }
 
@@ -230,15 +259,23 @@ export class Loops {
       loop.cursor = null;
       const start = loop.position === null ? { past: Boolean(loop.past) } : { after: loop.position };
       const { cursor, position } = await call(loop.index, { ...start, ...loop.filter }).catch(explainOlder);
-      Object.assign(loop, { cursor: { run, cursor }, position });
-      if (!this.#loops.has(loop)) return this.#stop(loop);
+      loop.cursor = { run, cursor };
+      if (!this.#loops.has(loop) || !loop.isBehind) return this.#stop(loop);
+      loop.position = position;
       this.#release(loop);
       this.#meet(loop);
     };
     // After a death, `resume` brings us here again.
-    const opening = this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || this.#end(loop, error));
+    const opening = this.#node.follow(follow).catch((error) => this.#node.isDeath(error) || this.#refused(loop, error));
     loop.opening = opening;
     void opening.then(() => loop.opening === opening && (loop.opening = null));
+  }
+
+  /** A first loop that gets no cursor has a gap, but goes on. */
+  #refused(loop, error) {
+    if (!loop.early) return this.#end(loop, error);
+    this.#endEarly(loop, loop.early.left);
+    this.#goLive(loop);
   }
 
   /** An older sidecar has no cursors, and stores at most 10,000 messages. */
@@ -266,6 +303,7 @@ export class Loops {
     this.#loops.delete(loop);
     this.#stop(loop);
     this.#release(loop);
+    this.#endEarly(loop, this.#isOver ? loop.early?.left : 0);
     loop.reader.end(error);
   }
 
@@ -277,13 +315,64 @@ export class Loops {
     this.#room.emit("retracted", { id, author, ...personOf({ person }) });
   }
 
-  #keepEarly(message, stored) {
-    const early = this.#early;
-    early.entries.push({ message, stored });
-    for (early.bytes += costOf(message); early.bytes > MAX_UNREAD_BYTES; early.dropped++) {
-      const oldest = early.entries.shift();
-      early.bytes -= costOf(oldest.message);
-      if (!oldest.stored) early.droppedUnstored++;
+  #noteEarly(early, entry, message) {
+    if (!message) early.retract(entry);
+    else if (entry.permanent && this.mayFollow) early.leave(entry, message.data);
+    else early.keep(message, entry.stored);
+  }
+
+  #reread(loop) {
+    loop.early.isOpen = true;
+    loop.keptIds = new Set(loop.early.kept.filter(({ stored }) => stored).map(({ message }) => message.id));
+    this.#advance(loop);
+  }
+
+  /** What comes while the first loop reads the history takes its place behind the early messages. */
+  #passEarly(loop, entry, message) {
+    const { early } = loop;
+    // Unless the runs are exact, the loop's own cursor may have given this one already.
+    if (early.isExact || !message || !entry.stored) {
+      this.#noteEarly(early, entry, message);
+      if (message && entry.stored && !entry.permanent) loop.keptIds.add(message.id);
     }
+    if (early.isFull) this.#endEarly(loop);
+    else this.#advance(loop);
+    this.#meet(loop);
+  }
+
+  /** Takes an entry of the first loop's own cursor. The room's tells of the retractions. */
+  #hearEarly(loop, entry) {
+    if (entry.kind === "retraction" || !entry.stored || loop.keptIds.has(entry.message_id)) return;
+    const { early } = loop;
+    const run = early.strike(entry);
+    if (run) this.#giveKept(loop, early.take(run.place), false);
+    else if (early.isExact) this.#endEarly(loop); // This cursor has overtaken the room's.
+    const message = this.#room.message({ ...entry, ...(run && { delivered_from: run.via, round: run.hops }) }, entry.position);
+    if (run?.isEarly ?? !early.isExact) loop.onEarly?.(message);
+    this.#give(loop, message, true);
+    loop.position = entry.position;
+    if (run) this.#advance(loop);
+  }
+
+  #advance(loop) {
+    const { early } = loop;
+    if (early.isExact) this.#giveKept(loop, early.take(), true);
+    if (early.hasRuns) return;
+    if (early.isExact) this.#goLive(loop);
+    else this.#endEarly(loop);
+  }
+
+  /** A message keeps its position only if `isInTurn`, which is that the loop has had all before it. */
+  #giveKept(loop, kept, isInTurn) {
+    for (const { message, stored } of kept) {
+      const { position } = isInTurn ? message : loop;
+      this.#give(loop, { ...message, position }, stored, position);
+    }
+  }
+
+  #endEarly(loop, missed = 0) {
+    if (loop.early) this.#giveKept(loop, loop.early.take(Infinity), false);
+    loop.early = null;
+    if (missed) this.#room.emit("gap", { author: null, count: missed, keep: true });
   }
 }

@@ -44,6 +44,7 @@ export class Rooms {
   #progress = new Set();
   #turn = Promise.resolve();
   #isClosed = false;
+  #mayFollow = false; // whether a page is known to be allowed `topic.follow`
   #run; // the process that is known to have every room
 
   /**
@@ -337,7 +338,8 @@ export class Rooms {
   }
 
   async #update(entry, { topic_id, presence, note, history, standing }) {
-    entry.inside.loops.isForever = history?.forever ?? false;
+    entry.inside.loops.limit(history);
+    if (history?.forever && !this.#host.Streams) entry.inside.loops.mayFollow = this.#mayFollow ||= await this.#tryFollow();
     this.#note(entry, note);
     if (standing) await entry.inside.group.read();
     await entry.inside.names.refresh();
@@ -352,6 +354,11 @@ export class Rooms {
     entry.inside.list({ me: presence?.state ?? {}, members });
     entry.hasHistory = Boolean(history);
     for (const loop of this.#notifications) loop.watch(entry);
+  }
+
+  /** The call names no topic, so the sidecar refuses it if the page's host lets it through. */
+  #tryFollow() {
+    return this.call("topic.follow", {}).catch((error) => error.kind === "invalid_params");
   }
 
   #note({ room, notes }, note) {

@@ -23,6 +23,7 @@ FORKED = {
     "account",
     "backlog",
     "diagnose",
+    "early",
     "feed",
     "files",
     "inspector",
@@ -42,6 +43,7 @@ FORKED = {
 # Of those, these get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
+    "early",
 }
 SUFFIX = ".test.mjs"
 

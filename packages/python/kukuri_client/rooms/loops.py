@@ -3,6 +3,7 @@
 The room's cursor runs from the join on and feeds every loop. A loop that is behind it reads the stored
 messages with a cursor of its own until both have the same position. That one stops while the loop is full,
 so it holds nobody up. A filtered loop keeps its own cursor for good, and gets nothing from the room's.
+The first loop begins behind, at the join, if ``Early`` has left messages in the history.
 """
 
 from __future__ import annotations
@@ -10,11 +11,13 @@ from __future__ import annotations
 import weakref
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from math import inf
 from typing import Protocol
 
 from kukuri_client.rooms.copies import copy_of
-from kukuri_client.rooms.reader import MAX_UNREAD_BYTES, Reader, cost_of
+from kukuri_client.rooms.early import Early
+from kukuri_client.rooms.reader import MAX_UNREAD_BYTES, Reader
 from kukuri_client.rooms.seen import Seen
 from kukuri_client.rooms.values import Gap, Message, Retracted, message_of
 from kukuri_client.session import Json
@@ -51,6 +54,8 @@ class Loop:
     cursor: Cursor | None = None
     last_sent: str | None = None  # the id of the last message that was sent during this loop
     last_own: str | None = None  # that of the last own one that it got
+    early: Early | None = None  # until the first loop has had all of it
+    kept_ids: set[str] = field(default_factory=set)  # the stored messages that it gets from there
 
     @property
     def has_ended(self) -> bool:
@@ -75,7 +80,7 @@ class Loops:
     """Hands the entries of a room's cursors to its loops. ``emit`` returns whether anybody listens."""
 
     def __init__(self, host: Host, emit: Callable[[str, object], bool], *, is_keeper: bool) -> None:
-        self.is_forever = False
+        self._forever_bytes = 0
         self.all: list[Loop] = []
         self._host, self._emit, self._is_keeper = host, emit, is_keeper
         self._cursor: Cursor | None = None  # the room's; None while it is being replaced
@@ -83,11 +88,15 @@ class Loops:
         self._position: str | None = None
         self._joined: str | None = None  # the position at the join
         self._begun: set[str] = set()  # whether "ordinary" and "private" messages have had their first loop
-        self._early: deque[tuple[Message, bool]] | None = deque()  # until the first loop begins
-        self._early_bytes = self._dropped = self._dropped_unstored = 0
+        self._early: Early | None = Early()  # until the first loop begins
         self._sent: dict[int | None, int] = {}  # the latest number of each own session
         self._retracted: dict[str, bool] = {}  # whether a listener was told, by id
         self._is_over = False
+
+    @property
+    def is_forever(self) -> bool:
+        """Whether the history has no age limit."""
+        return self._forever_bytes > 0
 
     @property
     def has_room(self) -> bool:
@@ -97,8 +106,18 @@ class Loops:
 
     @property
     def is_settled(self) -> bool:
-        """Whether every loop has got the last own message."""
-        return all(loop.has_ended or loop.last_sent in (None, loop.last_own) for loop in self.all)
+        """Whether every loop has got the last own message, and the early ones."""
+        return all(
+            loop.has_ended or (not loop.early and loop.last_sent in (None, loop.last_own))
+            for loop in self.all
+        )
+
+    def limit(self, history: Json) -> None:
+        """Take the history's limits. Lower ones may delete messages, so the first loop must not wait."""
+        size = history["max_bytes"] if history.get("forever") else 0
+        if self._early and size < self._forever_bytes:
+            self._early.forget()
+        self._forever_bytes = size
 
     def follows(self, run: int) -> bool:
         """Return whether the room has its cursor in the process ``run``."""
@@ -122,6 +141,14 @@ class Loops:
         self._meet(loop)
         if loop.has_ended or not loop.is_behind:
             self._stop(loop)
+
+    def refused(self, loop: Loop, error: Exception) -> None:
+        """End a loop that gets no cursor. A first loop has a gap instead, and goes on."""
+        if loop.early:
+            self._end_early(loop, loop.early.left)
+            self._go_live(loop)
+        else:
+            self.end_loop(loop, error)
 
     def read_pages(self, loop: Loop, stored: list[Message]) -> None:
         """Stand in for the cursor of a loop at an older sidecar."""
@@ -155,9 +182,11 @@ class Loops:
         is_first, has_start = kind not in self._begun, past or after is not None
         if accepts is None:
             self._begun.add(kind)
-        is_behind = not self._is_keeper and (has_start or bool(filters))
+        rereads = not has_start and early is not None and early.left > 0
+        is_behind = not self._is_keeper and (has_start or rereads or bool(filters))
         # The room's position does not move with private messages, so from there they would come again.
-        present = self._joined if filters and is_first else None if kind == "private" else self._position
+        from_join = rereads or (filters and is_first)
+        present = self._joined if from_join else None if kind == "private" else self._position
         reader = Reader(self._retracted)
         loop = Loop(
             reader=weakref.ref(reader),
@@ -168,14 +197,19 @@ class Loops:
             is_behind=is_behind,
             seen=None if self._host.has_profile and not self._host.is_older else Seen(),
             sent={} if early is not None or is_first or has_start else dict(self._sent),
-            held=[] if is_behind else None,
+            held=[] if is_behind and not rereads else None,
         )
         self._forget_ended()
         self.all.append(loop)
-        for message, is_stored in early or ():
-            if not (is_behind and is_stored):
-                self._give(loop, message, is_stored)
-        if early is not None and (count := self._dropped_unstored if is_behind else self._dropped):
+        if early and rereads:
+            early.is_open, loop.early = True, early
+            loop.kept_ids = {message.id for message, is_stored in early.kept if is_stored}
+            self._advance(loop, early)
+        elif early:
+            for message, is_stored in early.kept:
+                if not (is_behind and is_stored):
+                    self._give(loop, message, is_stored)
+        if early and (count := early.dropped_unstored if is_behind and not rereads else early.dropped):
             self._emit("gap", Gap(None, count))
         if self._is_over:
             self.end_loop(loop)
@@ -207,9 +241,15 @@ class Loops:
             self._retract(entry)
         else:
             message = message_of(entry, self._host.id, self._position)
-            self._keep_early(message, is_stored)
+        if self._early:
+            _note_early(self._early, entry, message)
         for loop in self.all:
             if loop.filters:
+                continue
+            if loop.early:
+                self._pass_early(
+                    loop, loop.early, entry, message and replace(message, data=copy_of(message.data))
+                )
                 continue
             # A history that forgets nothing can keep the messages for a full loop, while other rooms go on.
             if is_stored and self.is_forever and loop.bytes > MAX_UNREAD_BYTES and not loop.is_behind:
@@ -234,6 +274,7 @@ class Loops:
         self.all = [one for one in self.all if one is not loop]
         self._stop(loop)
         self._release(loop)
+        self._end_early(loop, loop.early.left if loop.early and self._is_over else 0)
         if reader := loop.reader():
             reader.end(error)
 
@@ -249,9 +290,14 @@ class Loops:
                 self.end_loop(loop)
 
     def _hear_own(self, loop: Loop, entry: Json) -> None:
-        loop.position = entry["position"]
+        before, loop.position = loop.position, entry["position"]
         if entry["kind"] == "retraction":
-            self._retract(entry)
+            if not loop.early:  # The room's cursor has told of those.
+                self._retract(entry)
+        elif entry["message_id"] in loop.kept_ids:
+            pass
+        elif loop.early:
+            self._hear_early(loop, loop.early, entry, before)
         elif loop.accepts(entry) if loop.accepts else entry["stored"] or loop.filters:
             self._give(loop, message_of(entry, self._host.id, loop.position), entry["stored"])
         self._meet(loop)
@@ -259,7 +305,7 @@ class Loops:
             loop.is_paused = True
             self._stop(loop)
 
-    def _give(self, loop: Loop, message: Message, is_stored: bool) -> None:
+    def _give(self, loop: Loop, message: Message, is_stored: bool, position: str | None = None) -> None:
         is_sent = message.seq is not None and message.seq <= loop.sent.get(message.session, 0)
         if message.own and is_sent and not message.changed:
             return
@@ -277,7 +323,7 @@ class Loops:
             # A sidecar that fetches a message anew may have other edits and reactions for it.
             message = replace(message, changed=True)
         if loop.is_behind and not is_stored:  # Whoever saved the room's position would skip those between.
-            message = replace(message, position=loop.position)
+            message = replace(message, position=position or loop.position)
         if reader := loop.reader():
             reader.push(message)
 
@@ -285,8 +331,13 @@ class Loops:
         if loop.filters:
             return
         if loop.is_behind and loop.held is None and loop.position and loop.position == self._position:
-            loop.is_behind = loop.is_paused = False
-            self._stop(loop)
+            self._go_live(loop)
+
+    def _go_live(self, loop: Loop) -> None:
+        self._end_early(loop, loop.early.left if loop.early and loop.early.is_exact else 0)
+        loop.is_behind = loop.is_paused = False
+        loop.position, loop.kept_ids = self._position, set()
+        self._stop(loop)
 
     def _release(self, loop: Loop) -> None:
         held, loop.held = loop.held or [], None
@@ -307,13 +358,61 @@ class Loops:
             if len(self._retracted) > MAX_RETRACTED:
                 del self._retracted[next(iter(self._retracted))]
 
-    def _keep_early(self, message: Message, is_stored: bool) -> None:
-        if self._early is None:
+    def _pass_early(self, loop: Loop, early: Early, entry: Json, message: Message | None) -> None:
+        """Put what comes while the first loop reads the history behind the early messages."""
+        is_stored = entry.get("stored", False)
+        # Unless the runs are exact, the loop's own cursor may have given this one already.
+        if early.is_exact or not message or not is_stored:
+            _note_early(early, entry, message)
+            if message and is_stored and not entry.get("permanent"):
+                loop.kept_ids.add(message.id)
+        if early.is_full:
+            self._end_early(loop)
+        else:
+            self._advance(loop, early)
+        self._meet(loop)
+
+    def _hear_early(self, loop: Loop, early: Early, entry: Json, before: str | None) -> None:
+        """Take a message of the first loop's own cursor, which was at ``before``."""
+        if not entry["stored"]:
             return
-        self._early.append((message, is_stored))
-        self._early_bytes += cost_of(message)
-        while self._early_bytes > MAX_UNREAD_BYTES:
-            oldest, was_stored = self._early.popleft()
-            self._early_bytes -= cost_of(oldest)
-            self._dropped += 1
-            self._dropped_unstored += not was_stored
+        if run := early.strike(entry):
+            self._give_kept(loop, early.take(run.place), before)
+        elif early.is_exact:  # This cursor has overtaken the room's.
+            self._give_kept(loop, early.take(inf), before)
+            loop.early = None
+        self._give(loop, message_of(entry, self._host.id, loop.position), is_stored=True)
+        if run:
+            self._advance(loop, early)
+
+    def _advance(self, loop: Loop, early: Early) -> None:
+        if early.is_exact:
+            self._give_kept(loop, early.take())
+        if early.runs:
+            return
+        if early.is_exact:
+            self._go_live(loop)
+        else:
+            self._end_early(loop)
+
+    def _give_kept(self, loop: Loop, kept: list[tuple[Message, bool]], position: str | None = None) -> None:
+        """Pass a ``position`` unless the loop has had all that came before these messages."""
+        for message, is_stored in kept:
+            placed = replace(message, position=position or message.position)
+            self._give(loop, placed, is_stored, placed.position)
+
+    def _end_early(self, loop: Loop, missed: int = 0) -> None:
+        if loop.early:
+            self._give_kept(loop, loop.early.take(inf), loop.position)
+        loop.early = None
+        if missed:
+            self._emit("gap", Gap(None, missed))
+
+
+def _note_early(early: Early, entry: Json, message: Message | None) -> None:
+    if message is None:
+        early.retract(entry)
+    elif entry.get("permanent"):
+        early.leave(entry, message.data)
+    else:
+        early.keep(message, entry.get("stored", False))

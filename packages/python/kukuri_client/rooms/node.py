@@ -484,7 +484,7 @@ class NodeState:
         except (SidecarExit, TimeoutError):
             return  # The loop still needs a cursor, so the next process is asked.
         except (RpcError, RuntimeError) as error:
-            room.loops.end_loop(loop, error)
+            room.loops.refused(loop, error)
 
     def _recover(self, room: RoomState, has_restarted: bool, missed: int) -> Steps[None]:
         room.loops.stop_loops()
@@ -523,7 +523,7 @@ def _check_remembered(options: JoinOptions) -> None:
 
 def _update(room: RoomState, params: Json, joined: Json) -> Steps[None]:
     room.joins.add(params, joined)
-    room.loops.is_forever = (joined.get("history") or {}).get("forever", False)
+    room.loops.limit(joined.get("history") or {})
     if joined.get("standing"):
         yield from room.group.read()
         yield from room.names.refresh()

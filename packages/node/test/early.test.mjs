@@ -1,0 +1,174 @@
+/** What a late first `messages()` gives, and what the host holds until then, with real sidecars. */
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { after, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+
+import { serve } from "../bridge.mjs";
+import { Kukuri } from "../client.mjs";
+import { Early, MAX_RUNS } from "../early.mjs";
+import { connect } from "../page.mjs";
+import { config, groupOf, range, startNodes } from "../testing/nodes.mjs";
+import { holds, until } from "../testing/ports.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
+
+const LIMIT = { timeout: 120_000 };
+const FOREVER = { history: "forever" };
+const { nodes, close } = await startNodes(2);
+const [node] = nodes;
+after(close);
+
+const when = (room, name) => new Promise((resolve) => room.on(name, resolve));
+const dataOf = (messages) => messages.map(({ data }) => data);
+
+async function take(messages, count) {
+  const taken = [];
+  while (taken.length < count) taken.push((await messages.next()).value);
+  return taken;
+}
+
+/** Returns a loop that sees what comes from now on, and does not count as the room's first. */
+const witness = (room) => room.messages({ notFrom: "00".repeat(32) });
+
+/** Sends each value, as a signal if it is a string, and waits until the host has heard of it. */
+async function send(from, to, values) {
+  const seen = witness(to);
+  await to.count();
+  const messages = [];
+  for (const value of values) {
+    await from.send(value, { keep: typeof value !== "string" });
+    messages.push(...(await take(seen, 1)));
+  }
+  await seen.return();
+  return messages;
+}
+
+function restart(of, room) {
+  killSidecar(of.sidecar.pid);
+  return when(room, "rejoin");
+}
+
+async function pageOf(t, host) {
+  const { port1, port2 } = new MessageChannel();
+  const served = serve(host, port1, { permissions: ["default", "talk"] });
+  t.after(() => served.close().then(() => port1.close()));
+  return port2;
+}
+
+test("the host holds no stored message, and the first loop gives more than 8 MiB", LIMIT, async () => {
+  setFlagsFromString("--expose-gc");
+  const collect = runInNewContext("gc");
+  const used = () => (collect(), collect(), process.memoryUsage().heapUsed + process.memoryUsage().external);
+  const room = await node.join("tray", FOREVER);
+  const before = used();
+  for (const number of range(45)) await send(room, room, [[number, "x".repeat(200_000)]]);
+  assert.ok(used() - before < 2 << 20, `${used() - before} bytes`);
+  const loop = room.messages();
+  await room.send([45]);
+  assert.deepEqual(dataOf(await take(loop, 46)).map(([number]) => number), range(46));
+  await room.leave();
+  await holds(node, 0, 1);
+});
+
+test("a late first loop gives what a live one has got, also after a restart", LIMIT, async () => {
+  const [ada, ben] = await groupOf(nodes);
+  await until(() => ada.members.length === 2 && ben.members.length === 2);
+  const live = await send(ben, ada, ["first", 1, 2, "between"]);
+  await ben.sendPrivate(ada.person, "private");
+  const [own, gone] = await send(ada, ada, [3, { text: "oops" }]);
+  live.push(own, ...(await send(ben, ada, [4, "last"])));
+  await ada.edit(gone.id, { text: "still" });
+  const told = when(ada, "retracted");
+  await ada.retract(gone.id);
+  await told;
+  await restart(node, ada);
+  const loop = ada.messages();
+  await ada.send(5);
+  const late = await take(loop, 8);
+  assert.deepEqual(dataOf(late), ["first", 1, 2, "between", 3, 4, "last", 5]);
+  const fields = ({ position: _position, delivery: _delivery, ...rest }) => rest;
+  assert.deepEqual(late.slice(0, 7).map(fields), live.map(fields));
+  assert.equal(late[1].via, nodes[1].id);
+  assert.deepEqual(dataOf(await take(ada.messages({ after: late[3].position }), 3)), [3, 4, 5]);
+  await ada.send(6);
+  assert.deepEqual(dataOf(await take(loop, 1)), [6]);
+});
+
+test("late arrivals come once, and the schema leaves out the same", LIMIT, async () => {
+  const ben = await nodes[1].join("late", { ...FOREVER, key: createHash("sha256").update("late").digest("hex") });
+  for (const value of [1, "invalid", 2]) await ben.send(value);
+  const messages = { "~standard": { version: 1, validate: (value) => (typeof value === "number" ? { value } : { issues: [{ message: "no number" }] }) } };
+  const ada = await node.join(await ben.invite(), { schema: { messages } });
+  const live = await take(witness(ada), 2);
+  const loop = ada.messages();
+  const late = await take(loop, 2);
+  await ben.send(3);
+  assert.deepEqual(dataOf([...late, ...(await take(loop, 1))]), [1, 2, 3]);
+  assert.deepEqual(late.map((one) => one.late), live.map((one) => one.late));
+});
+
+test("what a full history drops, or a node without a profile forgets, is still given", LIMIT, async (t) => {
+  const full = await node.join("full", { history: { forever: true, max_bytes: 1 << 20 } });
+  const ben = await nodes[1].join(await full.invite(), { history: { forever: true, max_bytes: 1 << 24 } });
+  await until(() => ben.members.length === 2);
+  await send(ben, full, range(30).map((number) => [number, "x".repeat(50_000)]));
+  assert.ok((await full.count()) < 30);
+  const loop = full.messages();
+  await ben.send([30]);
+  assert.deepEqual(dataOf(await take(loop, 31)).map(([number]) => number), range(31));
+
+  const ephemeral = await Kukuri.open({ app: "test", ephemeral: true, config, command, env, firstPauseMs: 10 });
+  t.after(() => ephemeral.close());
+  const room = await ephemeral.join("ephemeral", FOREVER);
+  await send(room, room, [1, 2]);
+  await restart(ephemeral, room);
+  assert.deepEqual(dataOf(await take(room.messages(), 2)), [1, 2]);
+});
+
+for (const isAllowed of [true, false]) {
+  test(`a page that may ${isAllowed ? "" : "not "}open a cursor gets the early messages`, LIMIT, async (t) => {
+    const call = node.sidecar.call.bind(node.sidecar);
+    let follows = 0;
+    // Only a Tauri capability can deny this one method.
+    t.mock.method(node.sidecar, "call", (method, params, ...rest) => {
+      if (method === "topic.follow" && !isAllowed) return Promise.reject(Object.assign(new Error("denied"), { kind: "not_allowed" }));
+      if (method === "topic.follow" && params.topic_id) follows++;
+      return call(method, params, ...rest);
+    });
+    const room = await (await connect(await pageOf(t, node))).join(`page ${isAllowed}`, FOREVER);
+    const told = when(room, "retracted");
+    for (const number of [1, 2]) await room.send(number);
+    await room.retract((await room.send(3)).id);
+    await told;
+    assert.deepEqual(dataOf(await take(room.messages(), 2)), [1, 2]);
+    assert.equal(follows, Number(isAllowed));
+  });
+}
+
+test("a room remembers so many runs", () => {
+  for (const over of [-1, 0, 1]) {
+    const early = new Early();
+    for (const number of range(MAX_RUNS + over)) early.leave({ author: "a", author_session: 1, author_seq: 2 * number });
+    assert.deepEqual([early.left, early.isExact], [MAX_RUNS + over, over <= 0]);
+  }
+});
+
+test("limits that were lowered meanwhile leave what the history still has", LIMIT, async () => {
+  const room = await node.join("lowered", FOREVER);
+  await send(room, room, [1, 2]);
+  await node.join("lowered", { history: { hours: 1 } });
+  await send(room, room, [3]);
+  const loop = room.messages();
+  await room.send(4);
+  assert.deepEqual(dataOf(await take(loop, 4)).sort(), [1, 2, 3, 4]);
+});
+
+test("a first loop after a leave is told of its gap", LIMIT, async () => {
+  const room = await node.join("left", FOREVER);
+  await send(room, room, [1, 2]);
+  await room.leave();
+  const gap = when(room, "gap");
+  assert.equal((await room.messages().next()).done, true);
+  assert.deepEqual(await gap, { author: null, count: 2, keep: true });
+});
