@@ -10,7 +10,7 @@ import re
 import shutil
 import stat
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -45,10 +45,12 @@ def of(data: Path) -> list[Path]:
     return list(filter(is_plain, possible)) if is_home(home) else []
 
 
-def all_in(store: Path) -> list[Path]:
-    """Return the copies of all blobs and folders."""
-    files = (store / SUBFOLDER).iterdir() if is_home(store / SUBFOLDER) else ()
-    named = [file for file in files if _NAME.fullmatch(file.name)]
+def all_in(store: Path, skips: Callable[[os.DirEntry[str]], bool] = lambda _entry: False) -> list[Path]:
+    """Return the copies of all blobs and folders, except those that the caller ``skips``."""
+    if not is_home(store / SUBFOLDER):
+        return []
+    with os.scandir(store / SUBFOLDER) as entries:
+        named = [Path(one) for one in entries if _NAME.fullmatch(one.name) and not skips(one)]
     return [file for file in named if is_plain(file) or (file.suffix == f".{OF_FOLDER}" and is_home(file))]
 
 

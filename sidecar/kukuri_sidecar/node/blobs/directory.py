@@ -7,11 +7,13 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from kukuri_sidecar.node.blobs import aliases
 from kukuri_sidecar.node.blobs.long_paths import extended
@@ -25,6 +27,8 @@ DATA_SUFFIX, TREE_SUFFIX, PARTIAL_SUFFIX = ".data", ".tree", ".part"
 PARTIALS = "partials.json"
 FOLDERS = "folders-1"
 _DATA_NAME_CHARS = 70  # of `/<hash>.data`
+_HEX_CHARS = 64
+_READ_BYTES = 4_096
 
 _log = logging.getLogger(__name__)
 
@@ -37,33 +41,49 @@ class Directory:
         self.is_temporary = folder is None
         self._held = held
 
-    def read_records(self) -> tuple[dict[BlobHash, Held], dict[str, Unfinished]]:
-        """Return the records of blobs, and those of partial files by their path."""
-        held, unfinished = {}, {}
-        for file in self.files():
-            try:
-                if file.name == PARTIALS and file.is_file():
-                    unfinished = _read_partials(file)
-                elif file.suffix == ".json" and BLOB_NAME.fullmatch(file.name) and file.is_file():
-                    held[BlobHash.from_hex(file.stem)] = _read_held(file).upgraded()
-            except (OSError, msgspec.DecodeError) as exc:
-                _log.warning("a file of the blob store is ignored: %s", type(exc).__name__)
-        return held, unfinished
+    def read_records(self) -> Iterator[tuple[BlobHash, Held]]:
+        """Yield the records of blobs, in the order of their hashes."""
+        # A Path for each of thousands of files would cost more than reading them.
+        names = [one.name for one in _entries(self._folder) if one.name.endswith(".json") and _is_file(one)]
+        folder, shared = f"{self._folder}{os.sep}", lru_cache(None)(lambda ids: ids)
+        names.sort(reverse=True)
+        while names:
+            if BLOB_NAME.fullmatch(name := names.pop()):
+                try:
+                    held = _read_held(folder + name).upgraded()
+                except (OSError, msgspec.DecodeError) as exc:
+                    _ignore(exc)
+                    continue
+                # The files of a room share one copy of its id.
+                audiences, topics, cached_in = map(shared, (held.audiences, held.topics, held.cached_in))
+                held = replace(held, audiences=audiences, topics=topics, cached_in=cached_in)
+                yield BlobHash(bytes.fromhex(name[:_HEX_CHARS])), held
+
+    def read_partials(self) -> dict[str, Unfinished]:
+        """Return the records of partial files by their path."""
+        try:
+            if self._folder and (file := self._folder / PARTIALS).is_file():
+                return _read_partials(file)
+        except (OSError, msgspec.DecodeError) as exc:
+            _ignore(exc)
+        return {}
 
     def tidy(self) -> None:
         """Delete what a crash has left without a record, and close the rest to others."""
-        files = self.files()
-        names = {file.name for file in files}
+        if (folder := self._folder) is None:
+            return
+        names = {one.name for one in _entries(folder) if not self._is_in_order(one)}
         with suppress(OSError):
-            found = aliases.all_in(self._folder) if self._folder else []
+            found = aliases.all_in(folder, self._is_sound_copy)
             aliases.delete([one for one in found if not self._has_record(one)])
             for alias in found:
                 self._cut_link(alias)
-        for file in files:
+        for file in map(folder.joinpath, sorted(names)):
             with suppress(OSError):  # Some file systems have no modes, and the next load tries again.
                 if not (is_plain(file) and self._is_ours(file)):
                     continue
-                has_record = file.suffix == ".json" or f"{file.stem}.json" in names
+                # A record that cannot be read is among the names, and keeps its data.
+                has_record = file.suffix == ".json" or self._holds(file.name) or f"{file.stem}.json" in names
                 if has_record or PARTIAL_NAME.fullmatch(file.name):
                     if file.stat().st_mode & 0o077:
                         file.chmod(FILE_MODE)
@@ -144,9 +164,34 @@ class Directory:
         finally:
             scratch.unlink(missing_ok=True)
 
-    def files(self) -> list[Path]:
-        """Return all that the folder holds."""
-        return sorted(self._folder.iterdir()) if self._folder and self._folder.exists() else []
+    def subfolder(self, name: str) -> Path | None:
+        """Return a folder in the store, if it exists."""
+        return self._folder / name if self._folder and (self._folder / name).is_dir() else None
+
+    def _holds(self, name: str) -> bool:
+        """Return whether a name begins with the hash of a blob whose record we have."""
+        try:
+            return bytes.fromhex(name[:_HEX_CHARS]) in self._held
+        except ValueError:
+            return False
+
+    def _is_in_order(self, entry: os.DirEntry[str]) -> bool:
+        """Return whether a file has a record and is closed to others. Windows has no such modes."""
+        try:
+            return self._holds(entry.name) and (
+                sys.platform == "win32" or not entry.stat(follow_symlinks=False).st_mode & 0o077
+            )
+        except OSError:
+            return False
+
+    def _is_sound_copy(self, entry: os.DirEntry[str]) -> bool:
+        """Return whether a copy has a record and is no hard link."""
+        if not self._holds(entry.name) or entry.name.endswith(aliases.OF_FOLDER):
+            return False
+        try:
+            return os.lstat(entry).st_nlink == 1  # On Windows, the entry does not know its links.
+        except OSError:
+            return False
 
     def _has_record(self, alias: Path) -> bool:
         is_folder = alias.suffix == f".{aliases.OF_FOLDER}"
@@ -202,8 +247,32 @@ def _stored_suffixes(held: Held) -> list[str]:
     return [*([] if held.path else [".data"]), *([TREE_SUFFIX] if held.size > GROUP_BYTES else [])]
 
 
-def _read_held(file: Path) -> Held:
-    return msgspec.json.decode(file.read_bytes(), type=Held)
+def _entries(folder: Path | None) -> Iterator[os.DirEntry[str]]:
+    if folder and folder.exists():
+        with os.scandir(folder) as entries:
+            yield from entries
+
+
+def _is_file(entry: os.DirEntry[str]) -> bool:
+    try:
+        return entry.is_file()
+    except OSError as exc:
+        _ignore(exc)
+        return False
+
+
+def _ignore(exc: Exception) -> None:
+    _log.warning("a file of the blob store is ignored: %s", type(exc).__name__)
+
+
+def _read_held(path: str) -> Held:
+    file, data = os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0)), b""
+    try:
+        while more := os.read(file, _READ_BYTES + len(data)):
+            data += more
+    finally:
+        os.close(file)
+    return msgspec.json.decode(data, type=Held)
 
 
 def _read_partials(file: Path) -> dict[str, Unfinished]:

@@ -79,8 +79,9 @@ class Held(Struct, frozen=True, omit_defaults=True):
 
     def upgraded(self) -> Held:
         """Return the record with the topics that a released sidecar's audiences imply."""
-        implied = tuple(NO_TOPIC if audience == EVERYBODY else audience for audience in self.audiences)
-        return self if self.all_topics else replace(self, topics=implied)
+        if self.topics or self.cached_in:
+            return self
+        return replace(self, topics=tuple(NO_TOPIC if one == EVERYBODY else one for one in self.audiences))
 
     def with_use(self, use: Use) -> Held:
         """Return the record with one more use."""

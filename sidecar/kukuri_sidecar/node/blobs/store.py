@@ -87,8 +87,8 @@ class Store:
     def load(self) -> None:
         """Read the records, and delete what a crash has left without one. A second call does nothing."""
         if not self.is_loaded:
-            held, self.unfinished = self.directory.read_records()
-            for blob_hash, record in held.items():
+            self.unfinished = self.directory.read_partials()
+            for blob_hash, record in self.directory.read_records():
                 self._note(blob_hash, record)
             self.folders.load()
             self.directory.tidy()

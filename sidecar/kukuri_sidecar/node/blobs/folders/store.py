@@ -53,8 +53,8 @@ class FolderStore:
 
     def load(self) -> None:
         """Read the records."""
-        homes = [one for one in self._directory.files() if one.name == SUBFOLDER and one.is_dir()]
-        for file in sorted(homes[0].iterdir()) if homes else ():
+        home = self._directory.subfolder(SUBFOLDER)
+        for file in sorted(home.iterdir()) if home else ():
             if not (_RECORD_NAME.fullmatch(file.name) and file.is_file()):
                 continue
             try:
