@@ -36,7 +36,7 @@ class Follower(Generic[_Row]):
         self.cursor = cursor
         self.is_at_end = False  # after the latest step
         self._copy, self._arrived, self._last = copy, arrived, last
-        self._is_doubted = False
+        self._is_doubted = self._owes_overlap = False
         self._imports = self._mark = 0
 
     @property
@@ -52,12 +52,13 @@ class Follower(Generic[_Row]):
     def compare(self, mark: int) -> None:
         """Before the first step, check the cursor against its saved ``mark``."""
         if mark and self._copy.is_whole and mark == self._mark_in(self._arrived(self.cursor - 1, 1)):
-            self.cursor = max(0, self.cursor - OVERLAP)
+            self._mark, self._owes_overlap = mark, True
         else:
             self._is_doubted = self.cursor > 0
 
     def verify(self) -> None:
-        """Begin anew if ``compare`` has found that unread rows may lie below the cursor."""
+        """Go back as far as ``compare`` has found that unread rows may lie below the cursor."""
+        self._go_back()
         if self._is_doubted:
             self._is_doubted, self.cursor = False, 0
 
@@ -66,6 +67,8 @@ class Follower(Generic[_Row]):
         copy, last, self.is_at_end = self._copy, self._last(), False
         if not copy.is_whole:
             return ()
+        if self.cursor != last or self._is_repaired:
+            self._go_back()
         if self._is_repaired or self.cursor > last:
             self._imports, self._is_doubted, self.cursor = copy.saver.imports if copy.saver else 0, False, 0
         rows = self._arrived(self.cursor, STEP_ROWS)
@@ -76,6 +79,11 @@ class Follower(Generic[_Row]):
             self.cursor, self.is_at_end = min(end, last), is_at_end
             self._mark = self._mark_in(rows) or self._mark
         return rows
+
+    def _go_back(self) -> None:
+        """The overlap can wait while the cursor stays, since the next start would then owe the same."""
+        if self._owes_overlap:
+            self._owes_overlap, self.cursor, self._mark = False, max(0, self.cursor - OVERLAP), 0
 
     def _mark_in(self, rows: Sequence[tuple[int, _Row]]) -> int:
         return next((crc32(row.position + at.to_bytes(8)) for at, row in rows if at == self.cursor), 0)
