@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import compress
@@ -45,10 +46,12 @@ class Freeing:
         self._index, self._history, self._states, self._groups = index, history, states, groups
         self._transfers, self._store = blobs.transfers, blobs.transfers.store
         self._rooms: dict[TopicId, Tracker] = {}
+        self._changed: set[TopicId] = set()  # The rooms that may have work; the others are not looked at.
+        self._has_mirror = False
         self._fetched_at: dict[BlobHash, float] = {}
         self._lock = anyio.Lock()
         self._news = anyio.Event()
-        history.disk.on_change.connect(self._wake)
+        history.disk.on_change_in.connect(self._wake)
         blobs.on_available.connect(self._obtained)
         self._transfers.on_added.connect(self._added)
         self._transfers.thread.make_room = self.make_room
@@ -58,15 +61,18 @@ class Freeing:
         topic_id = topic.topic_id
         if topic.access.name == "keeper":
             return
+        if topic.settings.mirror_bytes and not self._has_mirror:
+            self._has_mirror = True
+            self._wake(*self._rooms)
         if topic_id not in self._rooms:
             if topic_id not in self._history.open and topic_id not in self._states.open:
                 return
             mentions = Mentions(self._index, topic_id + topic.access.name.encode())
-            self._rooms[topic_id] = Tracker(topic, self._groups, mentions, self._wake)
+            self._rooms[topic_id] = Tracker(topic, self._groups, mentions, partial(self._wake, topic_id))
         room = self._rooms[topic_id]
         room.topic, room.is_due = topic, True
         room.attach(self._history.open.get(topic_id), self._states.open.get(topic_id))
-        self._wake()
+        self._wake(topic_id)
 
     def release(self, topic_id: TopicId) -> None:
         """Stop following a topic."""
@@ -77,7 +83,7 @@ class Freeing:
         """Wait for the work that is under way, and save the rooms' news."""
         with suppress(SidecarError):
             async with self._lock:
-                await self._step()
+                await self._step(self._rooms)
 
     async def run(self) -> None:
         """Follow the rooms, and free the files of retracted messages, until cancelled."""
@@ -91,7 +97,7 @@ class Freeing:
                     room.is_due = True
             try:
                 async with self._lock:
-                    await self._step()
+                    await self._step(topic_id for topic_id, one in self._rooms.items() if one.is_due)
                     is_erased = True
                     for room in [one for one in rooms if one.is_due]:
                         room.is_due = False
@@ -103,10 +109,9 @@ class Freeing:
                 recheck_at = 0.0
                 await anyio.sleep(RETRY_S)
                 continue
-            if any(one.has_work for one in rooms):
-                await anyio.sleep(
-                    STEP_PAUSE_S if any(one.is_lagging and one.has_work for one in rooms) else PAUSE_S
-                )
+            changed = (one for one in rooms if one.is_due or one.topic.topic_id in self._changed)
+            if busy := [one for one in changed if one.has_work]:
+                await anyio.sleep(STEP_PAUSE_S if any(one.is_lagging for one in busy) else PAUSE_S)
                 continue
             due = [one for one in rooms if one.is_due and one.copies and one.topic.is_open]
             is_due = not is_erased or any(self._has_freeable(one) for one in due)
@@ -120,7 +125,7 @@ class Freeing:
         with suppress(SidecarError):  # The caller reports the full store.
             while anyio.current_time() < deadline:
                 async with self._lock:
-                    await self._step()
+                    await self._step(self._rooms)
                     rooms = [
                         one for one in self._rooms.values() if one.is_sound and one.topic.settings.frees_files
                     ]
@@ -142,14 +147,31 @@ class Freeing:
         named = await mentions.run(mentions.elsewhere, hashes, not by_anybody)
         return {one for one, topics in named.items() if topics - self._store.topics_of(one)}
 
-    async def _step(self) -> None:
+    async def _step(self, also: Iterable[TopicId] = ()) -> None:
+        """Save the news of the changed rooms, and pass it on to the rooms that hold its files."""
+        self._changed.update(also)
         await self._transfers.loaded()
-        rooms = list(self._rooms.values())
-        retractions = [await room.step(self._store.has) for room in rooms if room.has_work]
+        changed, self._changed = self._changed, set()
+        rooms = dict.fromkeys(one for topic_id, one in self._rooms.items() if topic_id in changed)
+        try:
+            for room in list(rooms):
+                named = await room.step(self._store.has) if room.has_work else set()
+                if self._has_mirror:  # It deletes by what ``forwarded`` says, without a last look.
+                    room.verify()
+                ended = room.mentions.take_ended()
+                for holder in [room, *self._holders(ended)] if ended else ():
+                    holder.is_due = True
+                rooms |= dict.fromkeys(self._holders(named | ended))
+        finally:
+            self._changed.update(one.topic.topic_id for one in rooms if one.has_work)
         for room in rooms:
-            room.is_due |= any(retractions)
-            if room.trash is None or (room.trash and (retractions or room.is_due)):
+            if room.trash is None or room.trash:
                 await self._show_trash(room)
+
+    def _holders(self, hashes: Iterable[BlobHash]) -> list[Tracker]:
+        """Return the rooms that hold these files, which they may be keeping only for another room."""
+        topics = {topic for one in hashes for topic in self._store.topics_of(one)}
+        return [one for topic_id, one in self._rooms.items() if topic_id.hex() in topics] if topics else []
 
     async def _show_trash(self, room: Tracker) -> None:
         """Have the store hide what is in the trash, and offer what is named again."""
@@ -173,7 +195,7 @@ class Freeing:
         if not room.is_read():
             return False
         if room.has_work:
-            await self._step()
+            await self._step([room.topic.topic_id])
         unnamed = await room.mentions.run(room.mentions.unnamed, held)
         for one in unnamed:
             if not (one in self._fetched_at or room.has_news_of(one)):
@@ -193,7 +215,7 @@ class Freeing:
         if need and with_expired:
             await room.expire_all()
         rows = await room.mentions.run(room.mentions.spare, need is None, with_expired)
-        held = self._store.releasable(room.topic.topic_id.hex(), need)
+        held = self._store.releasable(room.topic.topic_id.hex(), need) if rows else set()
         rows = [one for one in rows if one.hash in held and (need or one.retracted or trash.get(one.hash))]
         if need is None:
             rows = [one for one in rows if self._is_freed_at_once(room, one)]
@@ -207,7 +229,7 @@ class Freeing:
         return [one for one in rows if one.hash not in kept]
 
     async def _begin_freeing(self, rooms: list[Tracker], need: Need) -> bool:
-        await self._step()
+        await self._step(self._rooms)
         spare: dict[BlobHash, set[str]] = {}
         for room in rooms:
             for one in await self._spare(room, need):
@@ -222,10 +244,12 @@ class Freeing:
         if not room.is_current() or (need is None and room.is_cut_short):
             return False
         if room.has_work:
-            await self._step()
+            await self._step([room.topic.topic_id])
         spare = [one for one in await self._spare(room, need) if with_added or not one.is_added]
         if not spare:
             return True
+        if all(room.grace.is_waiting(one.hash, anyio.current_time()) for one in spare):
+            return False
         for other in self._rooms.values():
             other.verify()
         is_done = True
@@ -246,6 +270,7 @@ class Freeing:
                 is_done &= await self._transfers.thread.run(release, one.hash, topic, may_go)
                 if not (is_done or room.is_current()):
                     break
+        self._wake(*(topic_id for topic_id, one in self._rooms.items() if one.has_work))
         if room.trash is None:
             await self._show_trash(room)
         return is_done
@@ -271,14 +296,17 @@ class Freeing:
     def _added(self, topic_id: TopicId, blob_hash: BlobHash) -> None:
         if room := self._rooms.get(topic_id):
             room.added(blob_hash)
+            self._wake(topic_id)
             self._fetched_at.pop(blob_hash, None)
 
     def _obtained(self, topic_id: TopicId, blob_hash: BlobHash) -> None:
-        if topic_id in self._rooms:
-            self._fetched_at[blob_hash], holders = anyio.current_time(), self._store.topics_of(blob_hash)
-            for room in self._rooms.values():  # Another may have kept the file only for this room.
-                room.is_due |= room.topic.topic_id == topic_id or room.topic.topic_id.hex() in holders
-            self._wake()
+        if room := self._rooms.get(topic_id):
+            self._fetched_at[blob_hash] = anyio.current_time()
+            for one in (room, *self._holders([blob_hash])):
+                one.is_due = True
+            self._wake(topic_id)
 
-    def _wake(self) -> None:
-        self._news.set()
+    def _wake(self, *topic_ids: TopicId) -> None:
+        if topic_ids:
+            self._changed.update(topic_ids)
+            self._news.set()

@@ -92,6 +92,7 @@ class Mentions:
         self._index, self._sql = index, index.execute
         self._room = room
         self._unpruned = PRUNED_EVERY
+        self._ended: set[BlobHash] = set()
 
     async def run(self, action: Callable[..., _T], *arguments: object) -> _T:
         """Call a method in the storage thread and in a transaction. Raises StorageError."""
@@ -120,6 +121,11 @@ class Mentions:
         for cursor in after.items():
             self._sql("REPLACE INTO scans VALUES (?, ?, ?)", self._room, *cursor)
         return True
+
+    def take_ended(self) -> set[BlobHash]:
+        """Return the files that have lost a mention since the last call. This does not block."""
+        ended, self._ended = self._ended, set()
+        return ended
 
     def spare(self, only_retracted: bool, with_expired: bool) -> list[Spare]:
         """Return the files that are no longer named, oldest first. The trash counts as retracted."""
@@ -219,6 +225,7 @@ class Mentions:
         for one, position in self._sql(read, room, anchor):
             if below is None or position < below:
                 self._unpruned += 1
+                self._ended.add(BlobHash(one))
                 self._sql(
                     "DELETE FROM mentions WHERE room = ? AND anchor = ? AND hash = ?", room, anchor, one
                 )

@@ -79,8 +79,8 @@ class Tracker(Scanner):
             self._saved = None  # What we drop here is read again.
         self._news.append(Draft(last, [blob_hash]))
 
-    async def step(self, is_held: Callable[[BlobHash], bool]) -> bool:
-        """Read the next rows, and save the news. Return whether there was a retraction."""
+    async def step(self, is_held: Callable[[BlobHash], bool]) -> set[BlobHash]:
+        """Read the next rows, and save the news. Return the files that it names."""
         mentions = self.mentions
         if self._saved is None:
             self._saved = await mentions.run(mentions.cursors)
@@ -95,16 +95,17 @@ class Tracker(Scanner):
 
         if not await mentions.run(save) or line is not self._news:
             self._saved = None
-            return False
+            return set()
         del line[: len(news)]
         self._saved = after
         messages = [one for one in news if isinstance(one, Mention) and one.anchor[:1] == MESSAGE]
-        self.grace.cancel(blob_hash for one in news for blob_hash in one.hashes)
+        named = {blob_hash for one in news for blob_hash in one.hashes}
+        self.grace.cancel(named)
         self._unchecked += 2 * len(messages)  # So rows of expired messages go faster than new ones come.
         while self._unchecked >= STEP_ROWS:
             self._unchecked -= STEP_ROWS
             await self._expire_some()
-        return any(not one.hashes for one in messages)
+        return named
 
     async def expire_all(self) -> None:
         """Note every message that the history has dropped."""
