@@ -1325,7 +1325,7 @@ export interface HistoryMessage {
   person: string | null;
   /** The receiver of a private message; null for any other message. */
   to_person: string | null;
-  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
+  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it, and while the disk cannot be read. */
   delivery: "acked" | "queued" | null;
   /** The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message. */
   other_person: string | null;
@@ -2725,7 +2725,7 @@ export interface TopicEntryEvent {
   cursor_name: string | null;
   /** The receiver of a private message; null for any other message. */
   to_person: string | null;
-  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it. */
+  /** `queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it, and while the disk cannot be read. */
   delivery: "acked" | "queued" | null;
   /** The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message. */
   other_person: string | null;

@@ -1225,7 +1225,7 @@ class HistoryMessage(TypedDict, total=False):
     to_person: Required[str | None]
     """The receiver of a private message; null for any other message."""
     delivery: Required[Literal["acked", "queued"] | None]
-    """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
+    """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it, and while the disk cannot be read."""
     other_person: Required[str | None]
     """The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message."""
     edited: str | None
@@ -2513,7 +2513,7 @@ class TopicEntryEvent(EventHeader, total=False):
     to_person: Required[str | None]
     """The receiver of a private message; null for any other message."""
     delivery: Required[Literal["acked", "queued"] | None]
-    """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it."""
+    """`queued` until a neighbour or keeper is known to have it, then `acked`, which `topic.published` reports. Null unless this device wrote it and stores it, and while the disk cannot be read."""
     other_person: Required[str | None]
     """The one of a private message's two people who is not us, as `with_person` names its conversation; null for any other message."""
     edited: str | None

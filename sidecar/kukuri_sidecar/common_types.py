@@ -183,7 +183,8 @@ DeliveryMark = Annotated[
     Literal["queued", "acked"] | None,
     Meta(
         description="`queued` until a neighbour or keeper is known to have it, then `acked`, which "
-        "`topic.published` reports. Null unless this device wrote it and stores it."
+        "`topic.published` reports. Null unless this device wrote it and stores it, and while the disk "
+        "cannot be read."
     ),
 ]
 ToPerson = Annotated[

@@ -132,7 +132,7 @@ async def test_what_is_evicted_undelivered_expires(village: Village, monkeypatch
 
 
 def test_runs_of_numbers_equal_a_set(rng: Random) -> None:
-    acked, model = Acked(), set()
+    acked, model = Acked(lambda *_: []), set()
     for seq in rng.choices(range(1, 40), k=80):
         acked.add(b"s" + seq.to_bytes(4))
         model.add(seq)

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import astuple
 
-from kukuri_sidecar.node.history.acked import Acked
+from kukuri_sidecar.node.history.acked import Acked, Edges
 from kukuri_sidecar.node.replication.sums import Query, update_blocks
 from kukuri_sidecar.node.storage.database import Values, execute_in_bulk
 from kukuri_sidecar.proto.history.store import Row
@@ -119,9 +119,12 @@ def checksum(kind: int, position: bytes, content: bytes) -> bytes:
 class Ledger:
     """The changes of one transaction. Call ``settle`` before reading a summary table, and ``close`` last."""
 
-    def __init__(self, sql: Connection, totals: Totals, acked: Acked | None = None) -> None:
+    def __init__(
+        self, sql: Connection, totals: Totals, unsaved_marks: dict[bytes, Edges] | None = None
+    ) -> None:
         self.sql = sql
-        self._acked = acked or Acked()
+        self._acked = Acked(lambda statement, values: sql.execute(statement, values).fetchall())
+        self._acked.unsaved = unsaved_marks or {}
         self.totals = totals
         self.sources: dict[bytes, Source] = {}  # Those that have changed.
         self.lost: dict[bytes, bytes] = {}  # Our deleted messages that nobody else has, by number.

@@ -54,10 +54,13 @@ class Marks:
         return len(self._in_flight)
 
     def of(self, author: bytes, session: int, seq: int) -> Literal["queued", "acked"] | None:
-        """Return the mark of a stored message; None if another device wrote it."""
+        """Return the mark of a stored message; None if another device wrote it, or it cannot be read now."""
         if author != self._context.secret.endpoint_id:
             return None
-        return "acked" if author + session.to_bytes(4) + seq.to_bytes(4) in self._store.acked else "queued"
+        store, source = self._store, author + session.to_bytes(4)
+        if (number := source + seq.to_bytes(4)) in store.acked:
+            return "acked"
+        return "queued" if number in store.unsaved or store.acked.knows(source) else None
 
     def sent(self, name: MessageId, envelope: Envelope) -> None:
         """Ask for verdicts on a stored message that is on its way."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from itertools import islice
 
 import anyio
@@ -12,7 +14,7 @@ from kukuri_sidecar.node.history.ledger import SORTED
 from kukuri_sidecar.node.history.side_table import SideTable
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.replication.saver import IMPORT_ROWS, Saver
-from kukuri_sidecar.node.storage.database import ERRORS, classify
+from kukuri_sidecar.node.storage.database import ERRORS, Values, classify
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.sqlite_damage import readable_rows
 from kukuri_sidecar.node.storage.trouble import Trouble
@@ -31,7 +33,9 @@ class HistorySaver(Saver):
 
     async def _import_file(self, name: str) -> bool:
         if name == self._damaged:
-            imported = [await self._import_table(name, table) for table in self._store.side_tables]
+            tables = [(one.name, "key", partial(_take_values, one)) for one in self._store.side_tables]
+            imported = [await self._import_table(name, *one) for one in tables]
+            imported.append(await self._import_table(name, "acked", "source", self._store.acked.salvage))
             return all(imported) and await super()._import_file(name)
         old = await self._writer.call(old_files.read, self._profile.path / name)
         if old.damage:
@@ -40,15 +44,16 @@ class HistorySaver(Saver):
         await self._add_old(old)
         return True
 
-    async def _import_table(self, name: str, table: SideTable) -> bool:
+    async def _import_table(
+        self, name: str, table: str, key: str, take: Callable[[list[Values]], None]
+    ) -> bool:
         """No neighbour has these rows."""
         if not (path := self._profile.path / name).is_file():
             return True
-        found = readable_rows(path, table.name, "key")
+        found = readable_rows(path, table, key)
         try:
             while rows := await self._writer.call(lambda: list(islice(found, IMPORT_ROWS))):
-                intact = (row for row in rows if list(map(type, row)) == [bytes, bytes])
-                table.unsaved = dict(intact) | table.unsaved
+                take([row for row in rows if list(map(type, row)) == [bytes, bytes]])
                 if not await self._store.settle():
                     return False
         finally:
@@ -79,3 +84,7 @@ class HistorySaver(Saver):
         except ERRORS as exc:
             return classify(exc)
         return Trouble.BYPASSED
+
+
+def _take_values(table: SideTable, rows: list[Values]) -> None:
+    table.unsaved = dict(rows) | table.unsaved

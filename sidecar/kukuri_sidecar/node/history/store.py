@@ -75,7 +75,7 @@ class HistoryStore(SqlStore):
         self.unsaved: dict[bytes, Row] = {}  # Key: source and number.
         self.unsaved_bytes = 0
         self.lost: list[bytes] = []  # Deleted messages of ours that nobody else has, for the owner to report.
-        self.acked = Acked()
+        self.acked = Acked(self._query, lambda: self.is_readable)
         # The secrets of private messages that have no box for this device, and what the timeline remembers.
         self.side_tables = self.secrets, self.notes = tuple(
             SideTable(self._query, one) for one in ("secrets", "notes")
@@ -97,7 +97,7 @@ class HistoryStore(SqlStore):
         self.looked_up = {}
         self.is_readable = True
         self.totals = self._read_totals(Totals) or self.totals
-        self.acked.load(self._query)
+        self.acked.load()
         for table in self.side_tables:
             table.load()
         self.tried = max(self.tried, self.totals.last)
@@ -337,7 +337,8 @@ class HistoryStore(SqlStore):
 
     def unacked(self, author: bytes) -> Iterator[list[Row]]:
         """Yield an author's visible, saved messages that have no mark, in batches that may be empty."""
-        read = "SELECT source, low, high FROM sources WHERE source BETWEEN ? AND ? AND count ORDER BY -time"
+        read = "SELECT source, low, high FROM sources WHERE source BETWEEN ? AND ? AND count"
+        read += f" AND {self.acked.may_lack()} ORDER BY -time"
         for source, low, high in self._query(read, (author, author + b"\xff" * 4)):
             for first, last in self.acked.runs(source, low, high, is_acked=False):
                 while rows := self._rows(
@@ -452,7 +453,7 @@ class HistoryStore(SqlStore):
         overfills = may_overfill and self._can_put_off_evictions()
 
         def change(sql: sqlite3.Connection) -> tuple[Ledger, int, bool, list[Chore]]:
-            ledger = Ledger(sql, totals, self.acked)
+            ledger = Ledger(sql, totals, marks)
             retention = Retention(ledger, limits, wall_ms)
             rolling_below = 0 if rebalance_from is None else retention.rebalance(rebalance_from)
             ledger.insert(rows, limits.permanent_bytes, wall_ms)
