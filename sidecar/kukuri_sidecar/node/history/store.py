@@ -235,16 +235,17 @@ class HistoryStore(SqlStore):
             (row.arrival, row.flags, row.position) for row in unsaved
         ]
 
-    def search(self, message_id: bytes, before: int, limit: int) -> tuple[list[Row], int]:
+    def search(self, kind: int, message_id: bytes, before: int, limit: int) -> tuple[list[int], int]:
         """Look among the ``limit`` latest entries that arrived ``before``; also return where to go on, or 0.
 
-        The result has the message with this id, if any, and all retractions.
+        The result has the arrival numbers of the message with this id, or of all retractions, latest first.
         """
-        read = "SELECT arrival, kind, checksum FROM entries WHERE arrival < ? ORDER BY 1 DESC LIMIT ?"
-        found = self._query(read, (before, limit))
-        hits = [arrival for arrival, kind, mark in found if kind or mark[:8] == message_id[:8]]
-        rows = [row for arrival in hits for row in self.arrived(arrival - 1, arrival, 1)]
-        return rows, found[-1][0] if len(found) == limit else 0
+        read = "SELECT arrival FROM entries WHERE arrival < ? ORDER BY 1 DESC LIMIT 1 OFFSET ?"
+        edge = next((one for (one,) in self._query(read, (before, limit - 1))), 0)
+        read = """SELECT arrival FROM entries WHERE arrival >= ? AND arrival < ? AND +kind = ?
+            AND (kind OR substr(checksum, 1, 8) = ?) ORDER BY 1 DESC"""
+        self.work += limit
+        return [one for (one,) in self._query(read, (edge, before, kind, message_id[:8]))], edge
 
     def message(self, number: bytes) -> Row | None:
         """Return the saved message that has this source and number."""

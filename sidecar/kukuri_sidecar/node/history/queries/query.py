@@ -98,10 +98,10 @@ class Query:
         row = yield from self.find(name)
         return (yield from self.page(beside(row.position, 1), limit, max_bytes, older=True, newer=True))
 
-    def find(self, name: bytes) -> Steps[Row]:
+    def find(self, name: bytes, *, likely: Kind = Kind.MESSAGE) -> Steps[Row]:
         """Return the row of a message, or else that of its retraction. Raises UnknownMessage."""
         claim = None
-        for rows in self._may_have_id(name):
+        for rows in self._may_have_id(name, likely):
             for row in rows:
                 if id_of(self._access, row) != name:
                     continue
@@ -180,15 +180,20 @@ class Query:
                 return b""
         return min(times).to_bytes(TIME_BYTES) if times else END
 
-    def _may_have_id(self, name: bytes) -> Iterator[list[Row]]:
-        store, before = self._store, self._store.last + 1
+    def _may_have_id(self, name: bytes, likely: Kind) -> Iterator[list[Row]]:
+        """Look at one kind after the other, as a retraction must be opened to see which id it names."""
+        store, kinds = self._store, sorted(Kind, key=lambda kind: kind != likely)
+        before = end = store.last + 1
         yield list(store.unsaved.values())
-        while before:
+        while kinds:
             if lookup := self.look():
                 yield from self.each(lookup.with_id(name))
                 break
-            rows, before = store.search(name, before, SEARCHED_ROWS)
-            yield rows
+            arrivals, before = store.search(kinds[0], name, before, SEARCHED_ROWS)
+            yield from (store.arrived(one - 1, one, 1) for one in arrivals)
+            yield []
+            if not before:
+                kinds, before = kinds[1:], end
         after, last = self._last, store.last
         while rows := store.arrived(after, last, STEP_ROWS):  # It may have been retracted meanwhile.
             after = rows[-1].arrival

@@ -55,7 +55,7 @@ def _sweep(history: TopicHistory) -> Steps[None]:
     while due := notes.below(DUE, 1):
         try:
             with suppress(UnknownMessage):
-                row = yield from Query(history, Filter()).find(due[0])
+                row = yield from Query(history, Filter()).find(due[0], likely=Kind.RETRACTION)
                 # A retraction can name anybody's id. Only one in a place of our own is about our message.
                 if row.kind == Kind.RETRACTION and (envelope := parse_envelope(row.content)):
                     devices = history.own_devices[:1] if history.ours.wrote(envelope) else ()
