@@ -29,7 +29,7 @@ def test_a_retraction_holds_while_one_record_counts(history, valid):
     history.forget_retraction.return_value = True
     work = Retractions(history.topic, group, Mock(), Mock(open={history.topic.topic_id: history}), Mock())
     for counted, applied, undone in [(valid, 1, 0), (valid, 1, 0), ([], 1, 1), (valid, 2, 1)]:
-        group.roster.counted = [entries[at] for at in counted]
+        group.roster = Mock(log=log, counted=[entries[at] for at in counted])
         work.start()
         take_steps(history)
         assert history.replace.call_count == applied

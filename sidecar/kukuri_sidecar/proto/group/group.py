@@ -99,7 +99,8 @@ class Group:
     def roster(self) -> Roster:
         """Who is in the group, by the records that the log has now."""
         if self._roster.size != len(self.log.entries):
-            self._roster = Roster(self.log)
+            if not self._roster.extend():
+                self._roster = Roster(self.log)
             self.keyring.update()
         return self._roster
 

@@ -14,7 +14,7 @@ class Receipts:
         self.fresh: list[tuple[bytes, Entry]] = []  # The first receipts for those, until they are saved.
         self._group = group
         self._held: dict[bytes, int] = {}  # By device, a bit for each record.
-        self._awaited = self._size = 0
+        self._awaited = self._worthy = self._size = 0
 
     def note(self, peer: bytes, records: int) -> None:
         """Note that a peer holds the records with these bits."""
@@ -32,11 +32,9 @@ class Receipts:
         """Return a bit for each invitation and End that nobody else is known to hold."""
         log = self._group.log
         if self._size != len(log.entries):
-            self._size = len(log.entries)
-            unheard = log.select((1 << self._size) - 1 & ~self._heard())
-            self._awaited = sum(
-                1 << one.index for one in unheard if isinstance(one.record.body, Invite | End)
-            )
+            fresh, self._size = log.entries[self._size :], len(log.entries)
+            self._worthy |= sum(1 << one.index for one in fresh if isinstance(one.record.body, Invite | End))
+            self._awaited = self._worthy & ~self._heard()
         return self._awaited
 
     def _heard(self) -> int:

@@ -10,7 +10,7 @@ from functools import cached_property
 from kukuri_sidecar.common_types import GroupRole
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, terms_of
 from kukuri_sidecar.proto.group.returns import missed_removals, overrules
-from kukuri_sidecar.wire.group_log import Admit, Confirm, Create, End, Epoch
+from kukuri_sidecar.wire.group_log import Admit, Confirm, Create, End, Epoch, Retract
 
 
 class Roster:
@@ -25,6 +25,19 @@ class Roster:
         self._count_records()
         self.active = self._active_devices()  # The grant of each device and keeper, by endpoint id.
         self.usable = self._usable_epochs()
+
+    def extend(self) -> bool:
+        """Take in the new records if all are retractions, on which nothing depends, or return False."""
+        fresh = self.log.entries[self.size :]
+        if not all(isinstance(one.record.body, Retract) and not self._follows_an_end(one) for one in fresh):
+            return False
+        self.counted.update(filter(self._does_count, fresh))
+        self.size += len(fresh)
+        return True
+
+    def _follows_an_end(self, entry: Entry) -> bool:
+        """Such a record is one of the ``landmarks``."""
+        return any(isinstance(self.log.by_id[one].record.body, End) for one in entry.record.parents)
 
     # --- which records count -------------------------------------------------------------------------------
 
