@@ -43,7 +43,7 @@ class MarkSharing:
         self._whole_at = -inf if self._moved else anyio.current_time()
         self._flushes = 0
         if self._state:
-            self._state.on_hidden = changed
+            self._state.on_hidden, history.on_neighbor = changed, self._sending.wake
             self.resume()
 
     @property
@@ -91,12 +91,8 @@ class MarkSharing:
 
     def _send(self, state: HiddenState) -> Steps[None]:
         while self._notes.below(UNSENT, 1):
-            now, (changes_at, whole_at) = anyio.current_time(), self._due_at(state)
-            # After a restore, a neighbour may have a later value of our own key, which we must not overwrite.
-            if now < min(changes_at, whole_at) or not (state.is_caught_up and self._history.is_whole):
-                yield REST_S if self._moved else RETRY_S
-                continue
-            is_whole = now >= whole_at
+            is_whole = yield from self._wait(state)
+            now = anyio.current_time()
             marks = self._notes.below(UNSENT, MAX_READ_MARKS) if is_whole else sorted(self._moved)
             try:
                 for at in range(0, len(marks), WRITE_MARKS):
@@ -109,6 +105,15 @@ class MarkSharing:
                 yield RETRY_S
             else:
                 self._sent_at, self._whole_at = now, now if is_whole else self._whole_at
+
+    def _wait(self, state: HiddenState) -> Steps[bool]:
+        """Wait until a write is due and possible, and return whether it is one of whole marks."""
+        while True:
+            now, (changes_at, whole_at) = anyio.current_time(), self._due_at(state)
+            # After a restore, a neighbour may have a later value of our own key, which we must not overwrite.
+            if now >= min(changes_at, whole_at) and state.is_caught_up and self._history.is_whole:
+                return now >= whole_at
+            yield REST_S if self._moved and self._history.topic.join.neighbors else RETRY_S
 
     def _due_at(self, state: HiddenState) -> tuple[float, float]:
         """Return when to write the changes, and when the whole marks."""
