@@ -265,6 +265,14 @@ class HistoryStore(SqlStore):
         read = "SELECT time, source, high FROM sources WHERE (time, source) < (?, ?) ORDER BY 1 DESC, 2 DESC"
         return self._query(f"{read} LIMIT ?", (*after, limit))
 
+    def sessions_since(self, arrival: int, limit: int) -> tuple[list[tuple[int, bytes, int]], int]:
+        """Return the ``sessions`` of the next ``limit`` saved entries, and where to go on, or 0."""
+        read = "SELECT arrival FROM entries WHERE arrival > ? ORDER BY 1 LIMIT 1 OFFSET ?"
+        edge = next((one for (one,) in self._query(read, (arrival, limit - 1))), 0)
+        read = """SELECT time, source, high FROM sources WHERE source IN
+            (SELECT substr(position, 7, 36) FROM entries WHERE arrival > ? AND arrival <= ?)"""
+        return self._query(read, (arrival, edge or self._last)), edge
+
     def first_arrival_after(self, position: bytes) -> int | None:
         """Return the lowest arrival number among the saved messages that are sorted after a position."""
         read = "SELECT min(+arrival) FROM entries INDEXED BY by_position WHERE kind = ? AND position > ?"

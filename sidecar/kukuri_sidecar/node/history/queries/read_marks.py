@@ -78,19 +78,24 @@ class ReadMarks:
         covered = (self._store.first_arrival_after(up_to) or self._store.totals.last + 1) - 1
         seen = yield from self._seen(up_to, self._get(name, person))
         before = self._load(key, is_shared=not person)
-        if (after := before.merged(seen).trimmed(self._context.wall_ms())) != before:
+        after = before.merged(seen).trimmed(self._context.wall_ms())
+        # Later calls look only beyond this number, so it also moves if another device has marked first.
+        has_grown = self._history.is_whole and covered.to_bytes(8) > (notes.get(COVERED + key) or bytes(8))
+        if has_grown:
+            notes.unsaved[COVERED + key] = covered.to_bytes(8)
+        if (has_grown or after != before) and (stale := self._cached.pop((name, person), None)):
+            self._cached_bytes -= stale.size_bytes
+        if after != before:
             self._save(key, after)
-            notes.unsaved[COVERED + key] = max(covered.to_bytes(8), notes.get(COVERED + key) or b"")
             if not person:
                 self.sharing.send(key)
-            if stale := self._cached.pop((name, person), None):
-                self._cached_bytes -= stale.size_bytes
             self._tell_host()
 
     def _seen(self, up_to: bytes, known: PackedMark) -> Steps[ReadMark]:
         """A session's dates need not rise, as its author's clock may have been corrected."""
         mark, until_ms = ReadMark(), time_of(up_to) if up_to != END else _LATEST[0]
-        for sessions in self._sessions():
+        batches = (yield from self._sessions_since(known.covered)) if known.covered else self._sessions()
+        for sessions in batches:
             found = {}
             for time_ms, source, high in sessions:
                 if not known.is_unread(source, high, time_ms):
@@ -123,6 +128,17 @@ class ReadMarks:
         while sessions := self._store.sessions(after, STEP_SESSIONS):
             yield sessions
             after = sessions[-1][:2]
+
+    def _sessions_since(self, arrival: int) -> Steps[Iterator[list[Session]]]:
+        """Return those of ``_sessions`` that have an entry with a higher arrival number."""
+        found: dict[bytes, Session] = {}
+        while arrival:
+            sessions, arrival = self._store.sessions_since(arrival, STEP_ROWS)
+            found |= {one[1]: one for one in sessions}
+            if arrival:
+                yield 0
+        latest = sorted(found.values(), reverse=True)
+        return (latest[at : at + STEP_SESSIONS] for at in range(0, len(latest), STEP_SESSIONS))
 
     def _applying(self, name: str, person: bytes | bool) -> list[PackedMark]:
         return [self._get(name, one) for one in ((person, True) if isinstance(person, bytes) else (person,))]
