@@ -54,6 +54,10 @@ bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS
 bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on 0.5.0
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
 
+bench-sixty: $(CAN_TEST) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside 0.7.0
+	@build/need.sh unshare nsenter ip
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty.py $(ARGS)
+
 bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/groups.py $(ARGS)
 
@@ -61,7 +65,7 @@ bench-presence: $(CAN_TEST) $(BINARY) ## [ARGS="--count 50"]: member lists, thei
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/members.py $(ARGS)
 
 ##@ Benchmarks of the program and its clients
-bench-check: $(CAN_PLOT) $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (15 minutes; needs cargo)
+bench-check: $(CAN_PLOT) $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (20 minutes; needs cargo)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)

@@ -56,14 +56,18 @@ def put_store(folder: Path, topic: int, count: int, lacks: Lacks) -> None:
 
 
 def add_to_store(folder: Path, name: str, contents: Iterable[bytes]) -> None:
+    add_entries(folder, name, ((Kind.MESSAGE, one) for one in contents))
+
+
+def add_entries(folder: Path, name: str, entries: Iterable[tuple[Kind, bytes]]) -> None:
     profile = Profile.open(folder)
     store = HistoryStore(Database(inline_writer(profile), name, SCHEMA), HistoryLimits.forever(), wall_ms)
     store.database.file.create()
     store.load()
-    for content in contents:
+    for kind, content in entries:
         envelope = parse_envelope(content)
         assert envelope is not None
-        assert store.add(Kind.MESSAGE, position_of(envelope), content, 0)
+        assert store.add(kind, position_of(envelope), content, 0)
         if len(store.unsaved) == FLUSHED_ROWS:
             _save(store)
     _save(store)

@@ -60,6 +60,14 @@ def _idle(binary: Path, is_quick: bool, between: Between) -> list[Row]:
     return open_rooms.measure(binary, is_quick, between)
 
 
+def _sixty(binary: Path, is_quick: bool, _between: Between) -> Iterator[Row]:
+    import sixty
+    from sixty_host import Version
+
+    frozen = Version("frozen", [str(binary)], binary.parent)
+    return sixty.measure([frozen], ["small"], sixty.USES, 1 if is_quick else 5)
+
+
 PARTS: dict[str, Callable[[Path, bool, Between], Iterable[Row]]] = {
     "start": _start,
     "size": lambda binary, *_: [folder_size(binary.parent)],
@@ -68,6 +76,7 @@ PARTS: dict[str, Callable[[Path, bool, Between], Iterable[Row]]] = {
     "hosts": compare.hosts,
     "signed": _signed,
     "idle": _idle,
+    "sixty": _sixty,
     "lookups": _lookups,
 }
 
@@ -93,7 +102,8 @@ def measure(part: str, binary: Path, is_quick: bool) -> Iterator[Row]:
 def missing(parts: Collection[str], binary: Path) -> Iterator[str]:
     """Yield each program that the parts need and this machine lacks, with the remedy."""
     needs = [
-        ("the frozen program: run make binary", binary.exists(), "start size hosts signed idle"),
+        ("the frozen program: run make binary", binary.exists(), "start size hosts signed idle sixty"),
+        ("unshare, nsenter and ip", all(map(shutil.which, ("unshare", "nsenter", "ip"))), "sixty"),
         (
             "the native Rust peer: run tests/peers/build_rust_peers.sh --release",
             compare.rust_peer(),

@@ -1,0 +1,157 @@
+"""`make bench-sixty`: a sealed profile with an account, a keeper and 60 groups, beside 0.7.0. Linux.
+
+    make bench-sixty [ARGS="--sizes small --only start search --without-release"]
+
+Both run from their sources. A row has the CPU seconds since the start, and the peak memory.
+"""
+
+from __future__ import annotations
+
+import argparse
+import compileall
+import hashlib
+import shutil
+import sys
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+
+import sixty_growth
+import sixty_uses
+from compare import ROOT, machine
+from host import files
+from rows import Row
+from sixty_hashing import ARGON_MB
+from sixty_host import Cost, Version, own_network
+from sixty_profiles import SIZES, filled, nearly_empty
+from sixty_uses import Costs
+
+from peers import released
+from peers.launcher import from_source
+
+RELEASE = "0.7.0"
+MOST_MB = 100
+MOST_START, MOST_NEARLY_EMPTY_START = 3.5, 2.0  # times the CPU time of an empty profile
+MOST_SCREEN = 2 / 3  # of the release's CPU time, on the large profile
+USES = ("indexing", "start", "search", "backup", "connected")
+# The last figure is the most that late may cost beside early. Half as much again is noise, not yet growth.
+GROWTH = {
+    "likes": ("a like taken back: alone, beside 59 groups", sixty_growth.likes, 1.5),
+    "marks": ("mark_read: after 400, 4,400 sessions", sixty_growth.marks, 1.5),
+    "retractions": ("800 retractions: first, last", sixty_growth.retractions, 2.0),
+}
+PARTS = ("empty", *USES, *GROWTH)
+
+
+def measure(
+    versions: Sequence[Version], sizes: Sequence[str], parts: Collection[str], turns: int
+) -> Iterator[Row]:
+    """Yield the rows of the first version. A second one is the release."""
+    with own_network() as prefix:
+        versions = [one._replace(command=[*prefix, *one.command]) for one in versions]
+        empty = []
+        if {"empty", "start"} & set(parts):
+            empty = [sixty_uses.bare_start(one, None, turns) for one in versions]
+            yield _memory_row("empty: initialize", empty)
+        if "empty" in parts:
+            costs = [sixty_uses.bare_start(one, nearly_empty() / "ada", turns) for one in versions]
+            yield _memory_row("nearly empty: initialize", costs)
+            yield _start_row("nearly empty", costs, empty, MOST_NEARLY_EMPTY_START)
+        for size in sizes:
+            for use in (one for one in USES if one in parts):
+                results = [_use(use, one, filled(size), turns) for one in versions]
+                yield from _rows(size, results, empty)
+        for name, work, most in (GROWTH[one] for one in GROWTH if one in parts):
+            pairs = [work(one) for one in versions]
+            texts = [f"{early:.1f}, {late:.1f} ms" for early, late in pairs]
+            yield _ratio_row(name, texts, [late / early for early, late in pairs], most)
+
+
+def _use(use: str, version: Version, made: Path, turns: int) -> Costs:
+    """Each version keeps its own indexed copy, which is settled again when its code changes."""
+    ready = made / "ready" / version.name
+    profile, stamp, code = ready / "ada", ready / "stamp", _fingerprint(version.folder)
+    if use == "indexing" or not stamp.exists():
+        shutil.rmtree(ready, ignore_errors=True)
+        costs = sixty_uses.index(version, shutil.copytree(made / "ada", profile))
+        stamp.write_text(code)
+        if use == "indexing":
+            return costs
+    if stamp.read_text() != code:
+        sixty_uses.settle(version, profile)
+        stamp.write_text(code)
+    if use == "start":
+        return sixty_uses.start(version, profile, turns)
+    if use == "connected":
+        return sixty_uses.connected(version, profile, made)
+    return (sixty_uses.search if use == "search" else sixty_uses.backup)(version, profile)
+
+
+def _fingerprint(folder: Path) -> str:
+    found = sorted((str(one), one.stat().st_mtime_ns) for one in files(folder) if one.suffix != ".pyc")
+    return hashlib.sha256(repr(found).encode()).hexdigest()
+
+
+def _rows(size: str, results: list[Costs], empty: list[Cost]) -> Iterator[Row]:
+    for name in results[0]:
+        costs = [one[name] for one in results]
+        yield _memory_row(f"{size}: {name}", costs, MOST_MB + ARGON_MB * name.startswith("hashing"))
+        if name == "initialize":
+            yield _start_row(size, costs, empty, MOST_START)
+        elif name == "first screen" and size == "large" and len(costs) > 1:
+            ratio = _cpu_ratio(*costs)
+            yield _ratio_row(f"{size}: first screen / {RELEASE}", ["CPU"], [ratio], MOST_SCREEN)
+
+
+def _memory_row(name: str, costs: list[Cost], most_mb: float = MOST_MB) -> Row:
+    texts = [("" if one.cpu_s is None else f"{one.cpu_s:.2f} s, ") + f"{one.mb:.1f} MB" for one in costs]
+    ours = costs[0]
+    return Row(name, _beside(texts), f"under {most_mb:.1f} MB", ours.mb < most_mb, {**ours._asdict()})
+
+
+def _start_row(size: str, costs: list[Cost], empty: list[Cost], most: float) -> Row:
+    ratios = [*map(_cpu_ratio, costs, empty)]
+    return _ratio_row(f"{size}: initialize / empty", ["CPU"] * len(costs), ratios, most)
+
+
+def _ratio_row(name: str, texts: list[str], ratios: list[float], most: float) -> Row:
+    value = _beside([f"{text}: {ratio:.2f}x" for text, ratio in zip(texts, ratios, strict=True)])
+    return Row(name, value, f"at most {most:.2f}x", ratios[0] <= most, {"ratio": ratios[0]})
+
+
+def _cpu_ratio(cost: Cost, other: Cost) -> float:
+    assert cost.cpu_s
+    assert other.cpu_s
+    return cost.cpu_s / other.cpu_s
+
+
+def _beside(texts: list[str]) -> str:
+    return " | ".join(f"{one:21}" for one in texts)
+
+
+def _from_sources(name: str, checkout: Path) -> Version:
+    compileall.compile_dir(checkout / "sidecar", quiet=1)  # or else the first start would pay for that
+    command = ["env", f"PYTHONPATH={released.python_path(checkout)}", *from_source()]
+    return Version(name, command, checkout / "sidecar")
+
+
+def main() -> int:
+    """Return 1 if a goal is missed."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
+    parser.add_argument("--sizes", nargs="+", choices=SIZES, default=["small", "large"])
+    parser.add_argument("--turns", type=int, default=3, help="starts, of which the median counts")
+    parser.add_argument("--without-release", action="store_true")
+    arguments = parser.parse_args()
+    versions = [_from_sources("ours", ROOT)]
+    if not arguments.without_release:
+        versions.append(_from_sources(RELEASE, released.folder_of(released.NINTH)))
+    print(machine(), Row("", _beside([one.name for one in versions]), "goal"), sep="\n", flush=True)
+    fails = False
+    for row in measure(versions, arguments.sizes, arguments.only, arguments.turns):
+        print(row, flush=True)
+        fails |= row.fails
+    return int(fails)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

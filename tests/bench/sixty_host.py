@@ -1,0 +1,111 @@
+"""The sidecars of `make bench-sixty`: how they are started, asked and watched. Linux."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from host import Host, Program, cpu_seconds, memory, peak_rss_mb, request
+
+from peers.sidecar import LOOPBACK, Json
+
+PATIENCE_S = 900.0
+QUIET_S, QUIET_SHARE = 1.0, 0.05
+
+
+class Version(NamedTuple):
+    """A sidecar's command, and the folder with its code."""
+
+    name: str
+    command: Sequence[str]
+    folder: Path
+
+
+class Cost(NamedTuple):
+    cpu_s: float | None
+    mb: float
+
+
+@contextmanager
+def own_network() -> Iterator[list[str]]:
+    """Yield the prefix for a network with only a loopback, as profiles remember the town's addresses."""
+    hold = ["unshare", "--map-root-user", "--net", "sh", "-c", "ip link set lo up && echo up && read _"]
+    with subprocess.Popen(hold, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout is not None
+        if not holder.stdout.readline():
+            raise RuntimeError("this benchmark needs network namespaces: run it as root")
+        yield ["nsenter", f"--target={holder.pid}", "--user", "--net", "--preserve-credentials"]
+
+
+def require(is_true: object, what: str) -> None:
+    """Refuse a figure whose calls have not done their work."""
+    if not is_true:
+        raise RuntimeError(f"the benchmark expected {what}")
+
+
+class Sidecar(Host):
+    """A running sidecar. Its events are read and dropped."""
+
+    def __init__(self, version: Version, *arguments: str) -> None:
+        super().__init__(Program([*version.command, *arguments], b""))
+        self._last_id = 0
+
+    def __enter__(self) -> Sidecar:
+        return self
+
+    def initialize(self, profile: Path, storage_key: bytes | None = None) -> Json:
+        sealed = {"storage_key_hex": storage_key.hex()} if storage_key else {}
+        return self.ask("initialize", api_version=1, data_dir=str(profile), config=LOOPBACK, **sealed)
+
+    def ask(self, method: str, **params: Any) -> Json:
+        return self.ask_all([(method, params)])[0]
+
+    def ask_all(self, calls: Iterable[tuple[str, Json]]) -> list[Json]:
+        """Send all calls at once, and return their results."""
+        waiting = {}
+        for method, params in calls:
+            self._last_id += 1
+            waiting[self._last_id] = method
+            self.write(request(method, params, self._last_id))
+        results = {}
+        while waiting:
+            answer = json.loads(self.read_line(PATIENCE_S))
+            if method := waiting.pop(answer.get("id"), ""):
+                require("result" in answer, f"a result of {method}, not {answer.get('error')}")
+                results[answer["id"]] = answer["result"]
+        return [results[one] for one in sorted(results)]
+
+    def address(self) -> str:
+        return address_in(self.ask("node.info"))
+
+    def rest(self, quiet_s: float = QUIET_S) -> None:
+        """Wait until the work in the background is done."""
+        deadline = time.monotonic() + PATIENCE_S
+        while True:
+            before, until = self.cpu_s(), time.monotonic() + quiet_s
+            with suppress(TimeoutError):
+                while (left_s := until - time.monotonic()) > 0:
+                    self.read_line(left_s)
+            if self.cpu_s() - before < QUIET_SHARE * quiet_s:
+                return
+            require(time.monotonic() < deadline, "the sidecar to come to rest")
+
+    def cpu_s(self) -> float:
+        return cpu_seconds(self.pid)
+
+    def cost(self) -> Cost:
+        """Return the CPU time and the peak memory since the start."""
+        return Cost(self.cpu_s(), peak_rss_mb(self.pid))
+
+    def resident_mb(self) -> float:
+        return memory(self.pid).rss * 2**20 / 1e6
+
+
+def address_in(info: Json) -> str:
+    first = info["addresses"][0]
+    return f"{info['endpoint_id']}@{first if isinstance(first, str) else first['address']}"

@@ -1,0 +1,182 @@
+"""What `make bench-sixty` does with the profiles. Each use starts a new sidecar on a copy."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import tempfile
+import time
+from base64 import b64decode
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from rows import median
+from sixty_groups import GROUPS, NAME_KEY, STORAGE_KEY
+from sixty_hashing import peaks, watched
+from sixty_host import Cost, Sidecar, Version, address_in, require
+from sixty_profiles import CACHE, RARE_WORD
+
+from peers.sidecar import LOOPBACK, Json
+
+Costs = dict[str, Cost]  # by row
+EVENTS = ["topic.member", "topic.entry", "topic.synced", "topic.syncing", "topic.marked", "topic.state"]
+EVENTS += ["blob.*", "state.changed", "state.synced", "group.*", "account.*"]
+UNREAD_ENTRIES, MEETING_S = 10, 120
+
+
+@contextmanager
+def scratch() -> Iterator[Path]:
+    """Yield a folder on the profiles' disk, as the system's temporary one may be in memory."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=CACHE) as folder:
+        yield Path(folder)
+
+
+@contextmanager
+def started(version: Version, profile: Path, groups: int = GROUPS) -> Iterator[Sidecar]:
+    with Sidecar(version) as ada:
+        answer = ada.initialize(profile, STORAGE_KEY)
+        require(len(answer["restored_topics"]) >= groups, f"{groups} groups, not {answer}")
+        require(not answer["warnings"], f"no warnings, not {answer['warnings']}")
+        yield ada
+
+
+@contextmanager
+def on_a_copy(version: Version, profile: Path, groups: int = GROUPS) -> Iterator[Sidecar]:
+    with scratch() as folder, started(version, shutil.copytree(profile, folder / "ada"), groups) as ada:
+        yield ada
+
+
+def open_rooms(ada: Sidecar, bootstrap: Sequence[str] = ()) -> list[str]:
+    """Make the calls of the Node client's `remembered({ names: true })`, and return the groups' ids."""
+    ada.ask("events.subscribe", types=EVENTS, cursor_prefix="bench ")
+    listed = [one for one in ada.ask("topic.list")["topics"] if one["remember"]]
+    ada.ask("state.get", topic_id=ada.ask("account.get")["store"], key=NAME_KEY)
+    names = set()
+    for topic in listed:
+        room = {"topic_id": topic["topic_id"]}
+        how = {"mode": "signed", "presence": {}, "access": topic["access"], "follow": {"name": "bench 0"}}
+        ada.ask("topic.join", **room, **how, bootstrap=bootstrap)
+        people = ada.ask("group.members", **room)["people"]
+        names.add(json.loads(b64decode(ada.ask("state.get", **room, key=NAME_KEY)["value_b64"])))
+        for one in people:
+            require(ada.ask("state.get", **room, key=f"~{one['person']}/{NAME_KEY}")["value_b64"], "a name")
+        ada.ask("topic.list", topic_ids=[topic["topic_id"]])
+        ada.ask("topic.handle", **room, owner="bench", names=[], messages=True)
+        ada.ask("topic.members", **room)
+    require(names == {f"group {number}" for number in range(GROUPS)}, f"{GROUPS} names, not {names}")
+    return [one["topic_id"] for one in listed]
+
+
+def in_all(ada: Sidecar, rooms: list[str], method: str, **params: object) -> list[Json]:
+    return ada.ask_all((method, {"topic_id": one, **params}) for one in rooms)
+
+
+def show_last_messages(ada: Sidecar, rooms: list[str]) -> None:
+    pages = in_all(ada, rooms, "topic.history", folded=True, limit=1)
+    require(all(len(page["messages"]) == 1 for page in pages), "a last message in each group")
+
+
+def first_screen(ada: Sidecar, bootstrap: Sequence[str] = ()) -> list[str]:
+    rooms = open_rooms(ada, bootstrap)
+    show_last_messages(ada, rooms)
+    badges = [one["count"] for one in in_all(ada, rooms, "topic.count", folded=True, unread="")]
+    require(0 < max(badges) <= UNREAD_ENTRIES, f"a few unread messages, not {badges}")
+    return rooms
+
+
+def index(version: Version, profile: Path) -> Costs:
+    """Have a profile indexed in place. Then mark all but its newest messages as read."""
+    with started(version, profile) as ada:
+        rooms = open_rooms(ada)
+        show_last_messages(ada, rooms)
+        ada.rest()
+        cost = ada.cost()
+        pages = in_all(ada, rooms, "topic.history", folded=True, limit=UNREAD_ENTRIES)
+        posts = [one for page in pages for one in page["messages"]]
+        require(all(any(one.get(what) for one in posts) for what in ("edited", "reactions")), "folded posts")
+        for topic_id, page in zip(rooms, pages, strict=True):
+            ada.ask("topic.mark_read", topic_id=topic_id, up_to=page["messages"][0]["message_id"])
+        ada.rest()
+    return {"first indexing": cost}
+
+
+def settle(version: Version, profile: Path) -> None:
+    """Let a version do in place what it does only once to a profile."""
+    with started(version, profile) as ada:
+        first_screen(ada)
+        ada.rest()
+
+
+def bare_start(version: Version, profile: Path | None, turns: int) -> Cost:
+    """Return the cost of `initialize`. Without a profile, use an empty one that has been opened before."""
+    costs = []
+    with scratch() as empty:
+        with started(version, empty, groups=0):
+            pass
+        for _ in range(turns):
+            with on_a_copy(version, profile or empty, GROUPS if profile else 0) as ada:
+                costs.append(ada.cost())
+    return _median(costs)
+
+
+def start(version: Version, profile: Path, turns: int) -> Costs:
+    starts, screens = [], []
+    for _ in range(turns):
+        with on_a_copy(version, profile) as ada:
+            starts.append(ada.cost())
+            first_screen(ada)
+            screens.append(ada.cost())
+    return {"initialize": _median(starts), "first screen": _median(screens)}
+
+
+def search(version: Version, profile: Path) -> Costs:
+    with on_a_copy(version, profile) as ada:
+        pages = in_all(ada, first_screen(ada), "topic.history", search=RARE_WORD, search_fields=["text"])
+        require([len(page["messages"]) for page in pages] == [1] * GROUPS, "one hit in each group")
+        return {"search in all groups at once": ada.cost()}
+
+
+def backup(version: Version, profile: Path) -> Costs:
+    with scratch() as folder, on_a_copy(version, profile) as ada:
+        first_screen(ada)
+        path = folder / "backup"
+        samples = watched(ada.pid, lambda: ada.ask("profile.backup", path=str(path), password=RARE_WORD))
+        least_bytes = sum(one.stat().st_size for one in profile.glob("history*")) // 4
+        require(path.stat().st_size > least_bytes > 0, "the histories in the backup")
+        outside, within = peaks(samples)
+        return {
+            "backup with a password": Cost(ada.cpu_s(), outside),
+            "hashing its password": Cost(None, within),
+        }
+
+
+def connected(version: Version, profile: Path, others: Path) -> Costs:
+    """Meet the phone and the keeper, whose profiles are in ``others``."""
+    with scratch() as folder:
+        (config := folder / "config.json").write_text(json.dumps(LOOPBACK))
+        options = ["--data-dir", str(shutil.copytree(others / "keeper", folder / "keeper"))]
+        options += ["--invitations", str(others / "invitations"), "--config", str(config)]
+        with Sidecar(version, "serve", "keeper", *options) as keeper, Sidecar(version) as phone:
+            phone.initialize(shutil.copytree(others / "phone", folder / "phone"))
+            addresses = [address_in(json.loads(keeper.read_line(MEETING_S))), phone.address()]
+            with on_a_copy(version, profile) as ada:
+                rooms = first_screen(ada, addresses)
+                _meet(ada, {one.partition("@")[0] for one in addresses})
+                states = {one["state"] for one in in_all(ada, rooms, "topic.sync")}
+                require(states == {"synced"}, f"all groups to be synced, not {states}")
+                ada.rest()
+                _meet(ada, {one.partition("@")[0] for one in addresses})
+                return {"connected, peak": ada.cost(), "connected, idle": Cost(None, ada.resident_mb())}
+
+
+def _meet(ada: Sidecar, endpoint_ids: set[str]) -> None:
+    deadline = time.monotonic() + MEETING_S
+    while sum(endpoint_ids <= set(one["neighbors"]) for one in ada.ask("topic.list")["topics"]) < GROUPS:
+        require(time.monotonic() < deadline, "the keeper and the phone as neighbours in each group")
+        ada.rest()
+
+
+def _median(costs: list[Cost]) -> Cost:
+    return Cost(median(one.cpu_s or 0 for one in costs), median(one.mb for one in costs))
