@@ -37,7 +37,7 @@ def scratch() -> Iterator[Path]:
 def started(version: Version, profile: Path, groups: int = GROUPS) -> Iterator[Sidecar]:
     with Sidecar(version) as ada:
         answer = ada.initialize(profile, STORAGE_KEY)
-        require(len(answer["restored_topics"]) >= groups, f"{groups} groups, not {answer}")
+        require(answer["restored_topics"] >= groups, f"{groups} groups, not {answer}")
         require(not answer["warnings"], f"no warnings, not {answer['warnings']}")
         yield ada
 
@@ -97,7 +97,8 @@ def index(version: Version, profile: Path) -> Costs:
         posts = [one for page in pages for one in page["messages"]]
         require(all(any(one.get(what) for one in posts) for what in ("edited", "reactions")), "folded posts")
         for topic_id, page in zip(rooms, pages, strict=True):
-            ada.ask("topic.mark_read", topic_id=topic_id, up_to=page["messages"][0]["message_id"])
+            oldest = min(page["messages"], key=lambda one: one["author_time_ms"])
+            ada.ask("topic.mark_read", topic_id=topic_id, up_to=oldest["message_id"])
         ada.rest()
     return {"first indexing": cost}
 
