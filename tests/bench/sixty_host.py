@@ -15,7 +15,7 @@ from host import Host, Program, cpu_seconds, memory, peak_rss_mb, request
 from peers.sidecar import LOOPBACK, Json
 
 PATIENCE_S = 900.0
-QUIET_S, QUIET_SHARE = 1.0, 0.05
+QUIET_S, QUIET_SHARE = 1.0, 0.25
 
 
 class Version(NamedTuple):
@@ -87,13 +87,17 @@ class Sidecar(Host):
         """Wait until the work in the background is done."""
         deadline = time.monotonic() + PATIENCE_S
         while True:
-            before, until = self.cpu_s(), time.monotonic() + quiet_s
+            before, until = self._busy_s(), time.monotonic() + quiet_s
             with suppress(TimeoutError):
                 while (left_s := until - time.monotonic()) > 0:
                     self.read_line(left_s)
-            if self.cpu_s() - before < QUIET_SHARE * quiet_s:
+            if self._busy_s() - before < QUIET_SHARE * quiet_s:
                 return
             require(time.monotonic() < deadline, "the sidecar to come to rest")
+
+    def _busy_s(self) -> float:
+        """Count the wait for a core too, or else a crowded machine would make any work look like rest."""
+        return self.cpu_s() + int(Path(f"/proc/{self.pid}/schedstat").read_text().split()[1]) / 1e9
 
     def cpu_s(self) -> float:
         return cpu_seconds(self.pid)

@@ -111,13 +111,15 @@ def settle(version: Version, profile: Path) -> None:
 
 
 def bare_start(version: Version, profile: Path | None, turns: int) -> Cost:
-    """Return the cost of `initialize`. Without a profile, use an empty one that has been opened before."""
-    costs = []
-    with scratch() as empty:
-        with started(version, empty, groups=0):
-            pass
+    """Return the cost of `initialize` for a profile, or an empty one, that has been opened before."""
+    costs, groups = [], GROUPS if profile else 0
+    with scratch() as opened:
+        if profile:
+            shutil.copytree(profile, opened, dirs_exist_ok=True)
+        with started(version, opened, groups) as ada:
+            ada.rest()
         for _ in range(turns):
-            with on_a_copy(version, profile or empty, GROUPS if profile else 0) as ada:
+            with on_a_copy(version, opened, groups) as ada:
                 costs.append(ada.cost())
     return _median(costs)
 
