@@ -73,7 +73,9 @@ def _mark_ms(version: Version, sessions: int) -> float:
         add_to_store(folder, file_name(keys.topic_id, True), _one_message_a_session(sessions))
         with Sidecar(version) as ada:
             ada.initialize(folder)
-            joined = ada.ask("topic.join", key_hex=keys.secret.hex(), history={"forever": True}, remember=True)
+            joined = ada.ask(
+                "topic.join", key_hex=keys.secret.hex(), history={"forever": True}, remember=True
+            )
             room = {"topic_id": joined["topic_id"]}
             require(ada.ask("topic.count", **room, unread="")["count"] == sessions, "unread messages")
             ada.ask("topic.mark_read", **room)
