@@ -5,7 +5,8 @@ import re
 import shutil
 import sqlite3
 import stat
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import PurePosixPath, PureWindowsPath
 from random import Random
@@ -14,8 +15,9 @@ import pytest
 
 from disk.kit import check_files, replace_by_copies
 from kukuri_sidecar.node.storage import sqlite_file, sqlite_scrub
+from kukuri_sidecar.node.storage.open_files import BUSY_OPENINGS, QUIET_FILES
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
+from kukuri_sidecar.node.storage.sqlite_file import CACHED_FILES, SqliteFile
 from kukuri_sidecar.node.storage.writer import MAX_OPEN_FILES, Writer
 
 SCHEMA = "CREATE TABLE rows (key BLOB UNIQUE, value BLOB); PRAGMA user_version = 1"
@@ -49,7 +51,7 @@ def settle(file):
 
 
 @pytest.mark.repeated
-@pytest.mark.parametrize("number", [MAX_OPEN_FILES + 1, MAX_OPEN_FILES, MAX_OPEN_FILES - 1])
+@pytest.mark.parametrize("number", [QUIET_FILES + 1, QUIET_FILES, QUIET_FILES - 1])
 def test_only_one_connection_of_a_file_can_write_or_checkpoint(writer, monkeypatch, number):
     writable, connect = {}, sqlite3.connect
 
@@ -71,7 +73,91 @@ def test_only_one_connection_of_a_file_can_write_or_checkpoint(writer, monkeypat
                 file.reader().execute(statement)
         settle(file)
         assert count(file) == 1
-    assert len(writable) == min(number, MAX_OPEN_FILES)
+    assert len(writable) == min(number, QUIET_FILES)
+
+
+@pytest.fixture
+def opened(monkeypatch):
+    """Each connection that was made, open or not."""
+    found, connect = [], sqlite3.connect
+    monkeypatch.setattr(sqlite3, "connect", lambda *a, **k: found.append(connect(*a, **k)) or found[-1])
+    return found
+
+
+def still_open(connections):
+    def is_open(sql):
+        with suppress(sqlite3.ProgrammingError):
+            return sql.total_changes >= 0
+
+    return sum(1 for sql in connections if is_open(sql))
+
+
+def closed_files(writer, number):
+    settle(first := made(writer, 0))
+    first.close()
+    for name in range(1, number):
+        shutil.copy(writer.profile.path / first.name, writer.profile.path / f"{name}.sqlite")
+    return [SqliteFile(writer, f"{name}.sqlite", SCHEMA) for name in range(number)]
+
+
+def test_sixty_quiet_rooms_keep_few_connections(writer, opened):
+    files = closed_files(writer, 120)
+    for use in (SqliteFile.create, count, add):
+        for file in files:
+            use(file)
+            assert len(writer.writing) <= QUIET_FILES
+        assert still_open(opened) <= 3 * QUIET_FILES
+    assert [count(file) for file in files] == [1] * 120
+
+
+@pytest.mark.parametrize("use", [add, count])
+@pytest.mark.parametrize("number", [MAX_OPEN_FILES - 1, MAX_OPEN_FILES, MAX_OPEN_FILES + 1])
+def test_files_that_are_used_in_turn_come_to_stay_open(writer, opened, use, number):
+    files, pool = closed_files(writer, number), writer.writing if use is add else writer.reading
+    for file in files * BUSY_OPENINGS:
+        use(file)
+    assert len(pool) == min(number, MAX_OPEN_FILES)
+    pool.age()
+    opened.clear()
+    for file in files:
+        use(file)
+    assert bool(opened) == (number > MAX_OPEN_FILES)
+
+
+def test_openings_that_are_far_apart_make_no_file_busy(writer):
+    files = closed_files(writer, 2 * QUIET_FILES)
+    for _ in range(2):
+        for file in files * (BUSY_OPENINGS - 1):
+            count(file)
+        writer.reading.age()
+    assert len(writer.reading) == QUIET_FILES
+
+
+def test_a_keeper_leaves_quiet_files_open(writer):
+    writer.serve_keeper()
+    for file in closed_files(writer, 2 * QUIET_FILES):
+        file.create()
+        count(file)
+    assert len(writer.writing) == len(writer.reading) == 2 * QUIET_FILES
+
+
+@pytest.mark.parametrize("others", [CACHED_FILES - 1, CACHED_FILES, CACHED_FILES + 1])
+def test_only_the_files_that_were_read_last_keep_their_cache(writer, others):
+    first, *rest = closed_files(writer, 1 + others)
+    first.reader().set_trace_callback((statements := []).append)
+    for file in rest:
+        count(file)
+    assert statements == ["PRAGMA shrink_memory"] * (others >= CACHED_FILES)
+
+
+def test_a_read_does_not_wait_for_a_file_that_it_would_close(writer):
+    first, *rest, last = closed_files(writer, QUIET_FILES + 2)
+    count(first)
+    with ThreadPoolExecutor(1) as thread, first.read_lock:
+        assert thread.submit(lambda: sum(map(count, rest))).result(60) == 0
+    assert first in writer.reading
+    count(last)
+    assert (first in writer.reading, len(writer.reading)) == (False, QUIET_FILES)
 
 
 def test_checkpoints_empty_the_drives_cache_on_macos(writer):

@@ -53,6 +53,8 @@ class Disk(Service):
                     if not file.was_used:
                         writer.submit(file.close)
                     file.was_used = False
+                writer.writing.age()
+                writer.reading.age()
 
     async def stop(self, deadline: float) -> None:
         """Flush and close the files, now that all services have committed what they had."""

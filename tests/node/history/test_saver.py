@@ -13,9 +13,9 @@ from kukuri_sidecar.node.history.saver import IMPORT_ROWS, HistorySaver
 from kukuri_sidecar.node.history.store import HistoryStore
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.storage.database import Database
+from kukuri_sidecar.node.storage.open_files import QUIET_FILES
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.trouble import Trouble
-from kukuri_sidecar.node.storage.writer import MAX_OPEN_FILES
 from kukuri_sidecar.proto.history.store import END, Row
 from kukuri_sidecar.wire.history import position_at
 from kukuri_sidecar.wire.reconcile import Kind
@@ -182,14 +182,12 @@ async def test_a_damaged_file_keeps_its_intact_rows_under_their_numbers(profile,
 
 
 async def test_only_so_many_files_are_open_and_each_opens_again(start):
-    stores = [
-        (await start(f"history-{number}.sqlite2", kills=False))[0] for number in range(MAX_OPEN_FILES + 1)
-    ]
+    stores = [(await start(f"history-{number}.sqlite2", kills=False))[0] for number in range(QUIET_FILES + 1)]
     for store in stores:
         add(store, 1, 1)
     assert [store.database.file in store.database.writer.writing for store in stores] == [False] + [
         True
-    ] * MAX_OPEN_FILES
+    ] * QUIET_FILES
     assert kept(stores[0]) == [(1, 1)]
 
 

@@ -32,7 +32,7 @@ PAGE_BYTES, HISTORY_PAGE_BYTES = 4_096, 2_048
 LOG_PAGES = 1_000  # A longer log is checkpointed at once, which keeps each checkpoint short.
 # A log of additions waits for its checkpoint until it has this size, or so many saves have found nothing new.
 WAITING_LOG_BYTES, IDLE_SAVES = 3 << 20, 10
-CACHED_FILES = 8  # Only the files that were written last keep their cache, so that many can be open.
+CACHED_FILES = 8  # Only the files that were written last, or read last, keep their cache.
 SPARE_PAGES, FREED_PAGES = 256, 4_096  # A file with more free pages gives back so many at each checkpoint.
 # Our two connections lock each other for moments. Another program's reader can hold up a checkpoint for long.
 BUSY_MS, CHECKPOINT_BUSY_MS = 250, 20
@@ -51,7 +51,7 @@ class SqliteFile:
         self.is_dirty = False  # Whether a checkpoint has something to do.
         self.was_used = False
         self._pool, self._profile = writer, writer.profile
-        self._name, self._schema = name, schema
+        self.name, self._schema = name, schema
         self._path = writer.profile.path / name if writer.profile else Path()
         self._writing: sqlite3.Connection | None = None
         self._reading: sqlite3.Connection | None = None
@@ -79,8 +79,8 @@ class SqliteFile:
                 if not _lacks_shared_memory(exc):
                     raise
                 self._connect(is_shared=True)
-        files.pop(self, None)
-        files[self] = None
+        files.use(self)
+        self._make_room_to_cache(self._pool.read_cached, lambda other: other._reading)
         return self._reading or self._open()
 
     def create(self) -> None:
@@ -90,7 +90,7 @@ class SqliteFile:
         if self._profile and not self._writing:
             self._take_rescued()
             if not os.path.lexists(self._path):
-                self._profile.write(self._name, b"")  # SQLite would make it readable by other users.
+                self._profile.write(self.name, b"")  # SQLite would make it readable by other users.
             with suppress(FileNotFoundError):
                 if self._log.stat().st_size:
                     self._take_over_log()
@@ -181,15 +181,14 @@ class SqliteFile:
     @contextmanager
     def _connection(self) -> Iterator[sqlite3.Connection]:
         files, self.was_used = self._pool.writing, True
-        if self._writing is None and len(files) >= self._pool.max_files:
-            for other in list(files)[: len(files) + 1 - self._pool.max_files]:
+        if self._writing is None:
+            for other in files.surplus(self._pool.max_files):
                 with suppress(*ERRORS):  # It stays open, and its own next use reports the failure.
                     other.close()
         sql = self._open()
         if self._profile:
-            files.pop(self, None)
-            files[self] = None
-            self._make_room_to_cache()
+            files.use(self)
+            self._make_room_to_cache(self._pool.write_cached, lambda other: other._writing)
         with self.read_lock if self._is_shared else nullcontext():
             yield sql
 
@@ -216,7 +215,7 @@ class SqliteFile:
         )
         try:
             if not _value(sql, "PRAGMA user_version"):
-                page_bytes = HISTORY_PAGE_BYTES if self._name.startswith("history-") else PAGE_BYTES
+                page_bytes = HISTORY_PAGE_BYTES if self.name.startswith("history-") else PAGE_BYTES
                 sql.executescript(
                     f"PRAGMA page_size = {page_bytes if self._profile else PAGE_BYTES};"
                     f"PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; {self._schema}"
@@ -249,32 +248,47 @@ class SqliteFile:
             self._is_shared = self._is_log_named = False
             self._may_wait = False  # Each opening reads the whole log, and nobody guards a closed file.
             self._scrubber.close()
-            self._pool.cached.pop(self, None)
+            self._pool.write_cached.pop(self, None)
+            self._pool.read_cached.pop(self, None)
             self._pool.writing.pop(self, None)
             self._pool.reading.pop(self, None)
 
-    def _make_room_to_cache(self) -> None:
-        files = self._pool.cached
+    def _make_room_to_cache(
+        self, files: dict[SqliteFile, None], connection_of: Callable[[SqliteFile], sqlite3.Connection | None]
+    ) -> None:
         files.pop(self, None)
         files[self] = None
-        if len(files) > CACHED_FILES:
-            del files[other := next(iter(files))]
-            with other.read_lock, suppress(*ERRORS):
-                for sql in filter(None, (other._writing, other._reading)):
-                    sql.execute("PRAGMA shrink_memory")
+        for other in list(files)[:-CACHED_FILES]:
+            with other._if_idle() as is_idle, suppress(*ERRORS):
+                if is_idle:
+                    files.pop(other, None)
+                    if sql := connection_of(other):
+                        sql.execute("PRAGMA shrink_memory")
 
     def _make_room_to_read(self) -> None:
         files = self._pool.reading
-        for other in list(files)[: max(0, len(files) + 1 - self._pool.max_files)]:
-            files.pop(other, None)
+        for other in files.surplus(self._pool.max_files):
             # On Windows even a read-only connection flushes the log, if it is the last to close.
             if other._is_shared or (sys.platform == "win32" and other.is_dirty):
+                files.pop(other, None)
                 self._pool.submit(other.close)
                 continue
-            with other.read_lock:
-                if other._reading and not other._writing:
-                    other._reading.close()
-                    other._reading = None
+            with other._if_idle() as is_idle:
+                if is_idle:
+                    files.pop(other, None)
+                    if other._reading and not other._writing:
+                        other._reading.close()
+                        other._reading = None
+
+    @contextmanager
+    def _if_idle(self) -> Iterator[bool]:
+        """Hold ``read_lock`` if it is free. The other thread may hold it for as long as a flush takes."""
+        is_idle = self.read_lock.acquire(blocking=False)
+        try:
+            yield is_idle
+        finally:
+            if is_idle:
+                self.read_lock.release()
 
     # --- what SQLite does not do ---------------------------------------------------------------------------
 
@@ -300,7 +314,7 @@ class SqliteFile:
             return
         profile.report("replaced files", Trouble.REPLACED)
         with self.read_lock if self._is_shared else nullcontext():
-            _copy(sql, profile, self._name + RESCUED_SUFFIX)
+            _copy(sql, profile, self.name + RESCUED_SUFFIX)
         with self.read_lock:
             self.disconnect()
             self.erased()
@@ -322,7 +336,7 @@ class SqliteFile:
         return inodes
 
     def _beside(self, suffix: str) -> Path:
-        return self._path.with_name(self._name + suffix)
+        return self._path.with_name(self.name + suffix)
 
 
 def connect_to(path: Path, mode: str, pragmas: str) -> sqlite3.Connection:

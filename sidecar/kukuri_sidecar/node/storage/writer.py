@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import anyio
 
 from kukuri_sidecar.net.worker_thread import Job, WorkerThread
+from kukuri_sidecar.node.storage.open_files import OpenFiles
 from kukuri_sidecar.node.storage.profile import Profile
 
 # For writing, and as many for reading. Each takes about 0.2 MB, and with 128 an app would pass 100 MB.
@@ -26,10 +27,10 @@ class Writer:
 
     def __init__(self, profile: Profile | None) -> None:
         self.profile = profile
-        # Each ``SqliteFile`` that is open, the most recently used last.
-        self.writing: dict[Any, None] = {}
-        self.reading: dict[Any, None] = {}
-        self.cached: dict[Any, None] = {}
+        self.writing, self.reading = OpenFiles(), OpenFiles()
+        # The files whose connections keep their page cache, the most recently used last.
+        self.write_cached: dict[Any, None] = {}
+        self.read_cached: dict[Any, None] = {}
         self.max_files = _affordable(MAX_OPEN_FILES) if profile else MAX_OPEN_FILES
         self.put: Callable[[Job], None] = WorkerThread("storage").put if profile else lambda job: job()()
         self.put_beside = WorkerThread("flush").put if profile else self.put
@@ -38,6 +39,7 @@ class Writer:
     def serve_keeper(self) -> None:
         """Keep more files open than an app has memory for."""
         self.max_files = _affordable(KEEPER_OPEN_FILES)
+        self.writing.max_quiet = self.reading.max_quiet = self.max_files
 
     def submit(
         self,
