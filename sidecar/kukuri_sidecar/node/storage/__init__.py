@@ -11,7 +11,7 @@ Each SQLite file (``sqlite_file``) has exactly one connection that writes or che
 that thread. So a checkpoint never overlaps a write, which loses data in SQLite up to 3.51.2. The event loop
 reads through a second connection, which is read-only and never waits for a flush. It can see a commit a
 moment before it is told of it, so a read of several statements takes a ``snapshot``. ``database`` is the
-event loop's handle of such a file. Only so many files are open at once; closing one does not flush it.
+event loop's handle of such a file. ``open_files`` chooses which stay open; closing one does not flush it.
 
 What is durable when
 --------------------
