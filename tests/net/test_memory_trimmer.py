@@ -1,5 +1,9 @@
 from __future__ import annotations
 
+import platform
+import subprocess
+import sys
+
 import pytest
 
 from kukuri_sidecar.net.memory_trimmer import LOOK_S, MAX_PAUSE_S, SPARE_BYTES, MemoryTrimmer
@@ -62,3 +66,15 @@ def test_where_nobody_knows_the_memory_nothing_is_done() -> None:
     memory = MemoryTrimmer(lambda: None, lambda: pytest.fail("searched"))
     for second in range(100):
         memory.look(float(second))
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has these arenas")
+@pytest.mark.parametrize(("call", "arenas"), [("pass", 2), ("share_one_heap()", 1)])
+def test_threads_share_one_heap(call: str, arenas: int) -> None:
+    code = (
+        "import ctypes, threading; from kukuri_sidecar.net.memory_trimmer import share_one_heap\n"
+        f"{call}; thread = threading.Thread(target=bytearray, args=(9_999,)); thread.start(); thread.join()\n"
+        "ctypes.CDLL(None).malloc_stats()"
+    )
+    stats = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stderr
+    assert stats.count(b"Arena ") == arenas

@@ -15,6 +15,7 @@ SPARE_BYTES = 4 << 20
 LOOK_S = 15.0
 # The interval between garbage collections doubles after each one that frees little, up to this maximum.
 MAX_PAUSE_S = 960.0
+M_ARENA_MAX = -8  # from glibc's malloc.h
 
 
 class MemoryTrimmer:
@@ -68,10 +69,21 @@ def _release(is_thorough: bool) -> None:
 
 def trim() -> None:
     """Return the heap's free memory to the system. Only glibc can do that; elsewhere nothing happens."""
+    _call_glibc("malloc_trim", 0)
+
+
+def share_one_heap() -> None:
+    """Let each thread reuse what another has freed. Call it before the first thread starts.
+
+    glibc's arena for each thread spares few waits, as Python and SQLite allocate under locks of their own.
+    """
+    _call_glibc("mallopt", M_ARENA_MAX, 1)
+
+
+def _call_glibc(name: str, *arguments: int) -> None:
     if sys.platform != "linux":
         return
     import ctypes
 
-    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if malloc_trim is not None:
-        malloc_trim(0)
+    if function := getattr(ctypes.CDLL(None), name, None):
+        function(*arguments)
