@@ -61,6 +61,7 @@ class Groups(Service):
         self.founded: dict[TopicId, list[bytes]] = {}  # The first records of a group that is being created.
         self.former_keys: list[SecretKey] = []
         self.follower: Follower | None = None
+        self.is_prepared = False
         self._is_restored: bool | None = None
         topics.parts[Place.GROUP] = partial(GroupPart, service=self)
 
@@ -70,6 +71,7 @@ class Groups(Service):
         if self._is_restored is None and (profile := self.history.disk.profile):
             self.former_keys = identity.former_keys(profile)
             self._is_restored = os.path.lexists(profile.path / identity.RESTORED_FILE)
+        self.is_prepared = True
 
     async def create(
         self, name: str, index: tuple[str, ...] | None = None, *, enrols: bool = False
@@ -156,7 +158,8 @@ class GroupPart(Part):
         if not isinstance(settings.keys, GroupKeys):
             return
         if self._membership is None:
-            await anyio.to_thread.run_sync(self._service.prepare)
+            if not self._service.is_prepared:
+                await anyio.to_thread.run_sync(self._service.prepare)
             from kukuri_sidecar.node.groups.membership import Membership
 
             self._membership = await Membership.load(self._service, self.topic, settings.keys)
@@ -167,7 +170,9 @@ class GroupPart(Part):
         if self._membership:
             self._service.open[self.topic.topic_id] = self._membership
             self._membership.apply()
-            self._service.changed()
+            # A client joins each remembered room again, and an account surveys all groups when it is told.
+            if before is None or _followed(before) != _followed(self.topic.settings):
+                self._service.changed()
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Have an account note one more member to dial."""
@@ -210,6 +215,11 @@ class GroupPart(Part):
         if profile and self.topic.keys:
             profile.report(name, None)
             await self._service.history.disk.writer.call(profile.remove, name, *backup_names(name))
+
+
+def _followed(settings: TopicSettings) -> tuple[object, ...]:
+    """Return the settings that an account reads. Keys count by their identity, as they can be changed."""
+    return id(settings.keys), settings.name, settings.rendezvous
 
 
 def _import_modules() -> None:

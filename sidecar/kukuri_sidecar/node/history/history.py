@@ -130,7 +130,8 @@ class History(Replication["TopicHistory", "HistoryStore"]):
     ) -> tuple[HistoryStore, Saver | None] | None:
         if settings.history is None:
             return None
-        await anyio.to_thread.run_sync(self._prepare)
+        if self._former_devices is None:
+            await anyio.to_thread.run_sync(self._prepare)
         from kukuri_sidecar.node.history.ledger import SCHEMA
         from kukuri_sidecar.node.history.saver import HistorySaver
         from kukuri_sidecar.node.history.store import HistoryStore
@@ -142,8 +143,8 @@ class History(Replication["TopicHistory", "HistoryStore"]):
 
     def _prepare(self) -> None:
         _import_modules()
-        if self._former_devices is None and self._profile:
-            self._former_devices = tuple(one.endpoint_id for one in identity.former_keys(self._profile))
+        keys = identity.former_keys(self._profile) if self._profile else ()
+        self._former_devices = tuple(one.endpoint_id for one in keys)
 
     def _within_memory(self, limits: HistoryLimits) -> HistoryLimits:
         """Return the limits that this node can keep: without a profile, a history is in memory."""

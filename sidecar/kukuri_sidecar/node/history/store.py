@@ -97,6 +97,7 @@ class HistoryStore(SqlStore):
         self.looked_up = {}
         self.is_readable = True
         self.totals = self._read_totals(Totals) or self.totals
+        self.is_untrimmed &= not self.fits(self.limits)
         self.acked.load()
         for table in self.side_tables:
             table.load()
@@ -145,6 +146,13 @@ class HistoryStore(SqlStore):
     def is_over_limits(self) -> bool:
         """Whether the next commit will evict rows."""
         return self._exceeds(0, 0)
+
+    def fits(self, limits: HistoryLimits) -> bool:
+        """Return whether the totals alone show that a commit under these limits would change no row."""
+        totals = self.totals
+        is_permanent = not (totals.rolling_count or self.has_evicted) and self.is_readable
+        has_room = totals.size_bytes <= limits.permanent_bytes
+        return is_permanent and has_room and 0 < limits.forever_bytes == totals.forever_bytes
 
     def start(self) -> bytes:
         """Return the bound below which entries are too old to be shown or served."""

@@ -75,7 +75,9 @@ class _SavingHints(Part):
             self._keeper.hurry()
 
     async def save(self) -> None:
-        if self.topic.settings.remember and self.topic.join.named:
+        topic = self.topic
+        # The hints come from all topics, and a client joins each remembered one again.
+        if topic.settings.remember and topic.join.named and not (topic.is_open and topic.is_rejoined):
             await self._keeper.save_hints()
 
 

@@ -425,6 +425,10 @@ class Replica(LocalCopy):
             self._context.timer_queue.set(self.store, anyio.current_time() + wait_s, self._tidy)
 
     def _tidy(self, _: float) -> None:
+        counted = self.store.totals.gone
+        is_clean = counted and not (counted.size_bytes or any(counted.kept_bytes))
+        if is_clean and not (self.topic.access.gone() or self.store.database.is_committing):
+            return
         now_ms = self._context.wall_ms()
         self.forget([number for number, at in self.store.expiring(GROUP_WRITES) if at <= now_ms])
 

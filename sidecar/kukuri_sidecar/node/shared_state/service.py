@@ -97,7 +97,8 @@ class SharedStates(Replication["Replica", "StateStore"]):
         """A member takes over what it has stored as a keeper."""
         if not settings.state_bytes:
             return None
-        await anyio.to_thread.run_sync(_import_modules)
+        if self._layouts is None:
+            await anyio.to_thread.run_sync(_import_modules)
         from kukuri_sidecar.node.replication.saver import Saver
         from kukuri_sidecar.node.shared_state.layouts import Layouts
         from kukuri_sidecar.node.shared_state.merge import SCHEMA

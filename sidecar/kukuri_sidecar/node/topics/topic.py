@@ -167,6 +167,7 @@ class Topic:
         self.is_leaving = False  # True while we hand over what we have written, and so write no more.
         self.is_left = False  # True once the topic is being left for good, which a pause is not.
         self.is_forgotten = False  # True if the latest join has said ``remember: false``.
+        self.is_rejoined = False  # True if the latest join has found it open and saved, and named no peer.
         self.is_visitor = False  # True if the latest join has said that its settings differ on purpose.
         self.join = JoinSupervisor(context.secret.endpoint_id, context.rng)
         self.queue = Queue(self.topic_id, context.timer_queue, context.emit)

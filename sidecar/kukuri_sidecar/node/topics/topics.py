@@ -211,6 +211,7 @@ class Topics(Service):
             if known is None:
                 topic.is_passive = request.is_passive
             topic.is_forgotten = request.remember is False
+            topic.is_rejoined = is_running and bool(before and before.remember) and not request.bootstrap
             self._open(topic, settings, request.bootstrap, is_new_plan=request.rendezvous is not None)
             if on_open:
                 on_open(topic)
