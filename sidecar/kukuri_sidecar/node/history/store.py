@@ -97,11 +97,11 @@ class HistoryStore(SqlStore):
         self.looked_up = {}
         self.is_readable = True
         self.totals = self._read_totals(Totals) or self.totals
-        self.is_untrimmed &= not self.fits(self.limits)
         self.acked.load()
         for table in self.side_tables:
             table.load()
         self.tried = max(self.tried, self.totals.last)
+        self.is_untrimmed &= not self.fits(self.limits)
         self._last = max(self._last, self.totals.last)
         self.number_after(self._last)
 

@@ -48,8 +48,13 @@ class Restorer(Service):
         peers.on_opinion()
         peers.keep(state.kept, persist=True)
         peers.keep(state.wanted, persist=False)
-        for topic in state.topics:
-            await self._topics.restore(topic, remember=topic.topic_id not in state.transient_topics)
+        # Opened one by one, topics would call the members that they share again and again.
+        loaded = [
+            await self._topics.load_saved(one, remember=one.topic_id not in state.transient_topics)
+            for one in state.topics
+        ]
+        for one, topic in zip(loaded, state.topics, strict=True):
+            self._topics.open_saved(one, topic)
             if topic.is_left and topic.is_paused:  # An older version may have resumed it since.
                 with suppress(StorageError):  # A failing disk must not prevent the start.
                     await self._topics.leave(topic.id)

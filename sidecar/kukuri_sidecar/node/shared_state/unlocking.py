@@ -27,7 +27,9 @@ class Unlocking:
 
     def start(self) -> None:
         """Begin a pass."""
-        if self._topic.access.has_persons and self._topic.access.name != "keeper":
+        access, store = self._topic.access, self._store
+        is_empty = store.is_readable and not store.size_bytes
+        if access.has_persons and access.name != "keeper" and not is_empty:
             self._after = b""
             self._book(0.0)
 

@@ -424,8 +424,14 @@ class Topics(Service):
 
     async def restore(self, remembered: RememberedTopic, *, remember: bool = True) -> None:
         """Restore a saved topic as joined or paused. Its saved members become join candidates."""
-        settings = remembered.settings(remember=remember)
-        topic = await self._load(None, settings)
+        self.open_saved(await self.load_saved(remembered, remember=remember), remembered)
+
+    async def load_saved(self, remembered: RememberedTopic, *, remember: bool) -> Topic:
+        """Do the first half of ``restore``, which reads the disk."""
+        return await self._load(None, remembered.settings(remember=remember))
+
+    def open_saved(self, topic: Topic, remembered: RememberedTopic) -> None:
+        """Do the second half of ``restore``."""
         topic.expected_ms = remembered.expected_ms or 0
         topic.lineup = remembered.lineup or None
         topic.part(Joining).recall(remembered.member_ids, remembered.named_ids)
@@ -434,7 +440,7 @@ class Topics(Service):
             for part in topic.parts:
                 part.apply(None)
         else:
-            self._open(topic, settings, (), is_new_plan=True)
+            self._open(topic, topic.settings, (), is_new_plan=True)
 
     # --- callbacks from the gossip layer and from the search for topic members -------------------------
 

@@ -1,0 +1,83 @@
+"""A start and a client's joins of the remembered groups do no work that changes nothing."""
+
+from asyncio import gather, sleep
+from base64 import b64decode
+
+import pytest
+
+from kits.account_kit import events, group, start, until
+from kukuri_sidecar.node.persistence.memory import Keeper
+from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
+from kukuri_sidecar.proto.group.account.core import Account
+from sim.town.town import in_town
+
+
+def count_calls(patch, owner, name):
+    calls, original = [], getattr(owner, name)
+
+    def counted(*arguments):
+        calls.append(arguments)
+        return original(*arguments)
+
+    patch.setattr(owner, name, counted)
+    return calls
+
+
+async def texts(laptop, topic):
+    page = await laptop.call("topic.history", topic_id=topic)
+    return sorted(b64decode(one["payload_b64"]) for one in page["messages"])
+
+
+@in_town
+async def test_a_start_of_unchanged_groups_begins_no_transaction(town):
+    ada = await start(town)
+    topics = [await group(ada, name) for name in "abc"]
+    await ada.say(topics[0], b"hello", if_isolated="queue")
+    await ada.call("state.set", topic_id=topics[0], key="key", value_b64="AA==")
+    await sleep(5)
+    await ada.quit()
+    with pytest.MonkeyPatch.context() as patch:
+        transactions = count_calls(patch, SqliteFile, "transact")
+        await ada.start()
+        await sleep(5)
+    assert transactions == []
+    assert await texts(ada, topics[0]) == [b"hello"]
+
+
+@in_town
+async def test_joining_open_groups_again_visits_no_other_group(town):
+    ada, ben = await gather(start(town), start(town))
+    topics = [await group(ben, name, ada) for name in "abc"]
+    await ada.call("account.create")
+    await sleep(30)
+    with pytest.MonkeyPatch.context() as patch:
+        surveys, hints = count_calls(patch, Account, "work"), count_calls(patch, Keeper, "save_hints")
+        for topic in topics:
+            await ada.call("topic.join", topic_id=topic, presence={})
+            await sleep(0.5)
+        assert (surveys, hints) == ([], [])
+        await ada.call("topic.leave", topic_id=topics[0], forget=False)
+        await ada.call("topic.join", topic_id=topics[0])
+        await sleep(0.5)
+        assert surveys
+        hints.clear()
+        await ada.call("topic.join", topic_id=topics[1], bootstrap=[ben.id])
+        assert hints
+
+
+@in_town
+async def test_a_remembered_group_connects_stores_notifies_and_serves_without_a_call(town):
+    ada, ben, cem = await gather(start(town), start(town), start(town))
+    await group(ada, "quiet")
+    topic = await group(ada, "club", ben, cem)
+    await sleep(5)
+    await gather(ada.quit(), cem.quit())
+    await ada.start()
+    await sleep(30)
+    ada.events.clear()
+    await ben.say(topic, b"hello")
+    await sleep(5)
+    assert [one["topic_id"] for one in events(ada, "topic.message")] == [topic]
+    await gather(ben.quit(), ada.quit())
+    await gather(ada.start(), cem.start())
+    await until(lambda: texts(cem, topic), [b"hello"])
