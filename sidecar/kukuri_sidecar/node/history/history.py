@@ -21,6 +21,7 @@ from kukuri_sidecar.node.history.files import (
     other_names,
 )
 from kukuri_sidecar.node.history.timeline.following import MAX_CURSORS, Following
+from kukuri_sidecar.node.history.turns import Turns
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.replication.service import Replication
 from kukuri_sidecar.node.replication.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
@@ -60,7 +61,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
         super().__init__(context, peers, topics, disk, sender)
         self.following = Following()
         self.states: Mapping[TopicId, HiddenState] = {}
-        self.turn = anyio.Lock()  # Queries take turns, so many delay the network no more than one.
+        self.turn = Turns(context.timer_queue)
         self._profile = disk.profile
         self._former_devices: tuple[bytes, ...] | None = None
 
@@ -99,7 +100,7 @@ class History(Replication["TopicHistory", "HistoryStore"]):
             def ahead_s() -> Sequence[float]:
                 return self._peers.hellos.ahead_s(topic.join.neighbors if topic.is_passive else None)
 
-            new = TopicHistory(topic, *loaded, self.sender, self.disk, ahead_s)
+            new = TopicHistory(topic, *loaded, self.sender, self.disk, ahead_s, self.turn)
             new.exchange.own_devices += self._former_devices or ()
             topic.recorder = self.open[topic.topic_id] = new
             new.states, new.on_due = self.states, partial(_resume, new)

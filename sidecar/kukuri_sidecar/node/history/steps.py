@@ -7,6 +7,7 @@ from typing import Any, TypeVar, cast
 
 import anyio
 
+from kukuri_sidecar.node.history.turns import Turns
 from kukuri_sidecar.node.replication.local_copy import LocalCopy
 
 PAUSE_S, RETRY_S = 0.001, 1.0
@@ -16,25 +17,27 @@ Steps = Generator[float, None, _T]
 """Work that yields the seconds for which it wants to pause."""
 
 
-def run(steps: Steps[_T], turn: anyio.Lock) -> _T | Awaitable[_T]:
+def run(steps: Steps[_T], turn: Turns) -> _T | Awaitable[_T]:
     """Return the result at once if it takes only one step."""
     try:
         next(steps)
     except StopIteration as end:
         return cast("_T", end.value)
-    return finish(steps, turn)
+    return finish(steps, turn, 1)
 
 
-async def finish(steps: Steps[_T], turn: anyio.Lock) -> _T:
-    """Take the steps. Of all work that shares ``turn``, one step runs in each pass of the event loop."""
+async def finish(steps: Steps[_T], turn: Turns, steps_taken: int = 0) -> _T:
+    """Take the steps, in turns with the other queries of the node."""
     while True:
-        async with turn:
+        async with turn.for_step(steps_taken):
             try:
                 pause_s = next(steps)
             except StopIteration as end:
                 return cast("_T", end.value)
         if pause_s:
             await anyio.sleep(pause_s)
+        else:  # Waiting for the index or the disk does not make a query a long one.
+            steps_taken += 1
 
 
 class Background:

@@ -9,7 +9,7 @@ from kukuri_sidecar.node.history.content import term_of
 from kukuri_sidecar.node.history.opening import Found
 from kukuri_sidecar.node.history.queries.index_lookup import Lookup
 from kukuri_sidecar.node.history.queries.matching import Filter
-from kukuri_sidecar.node.history.queries.query import STEP_ROWS, Query
+from kukuri_sidecar.node.history.queries.query import STEP_ROWS, Hit, Query
 from kukuri_sidecar.node.history.queries.read_marks import ReadMarks
 from kukuri_sidecar.node.history.steps import Steps
 from kukuri_sidecar.node.history.topic_history import TopicHistory
@@ -37,13 +37,18 @@ class Counting:
         while lookup := (yield from query.indexed()):
             if (counts := (yield from self._by_index(lookup))) is not None:
                 return counts
-        counts, ours = Counts(), self._history.ours
+        counts = Counts()
         for one in query.matches(self._history.store.start(), END, STEP_ROWS, ascending=False):
-            if not isinstance(one, Found):
+            if isinstance(one, Hit):
+                self._add(one, counts)
+            else:
                 yield one
-            elif one.envelope.ts_ms > self._read.get(one.envelope.author, -1):
-                counts[self._term(one)] += not (self._others_only and ours.wrote(one.envelope))
         return counts
+
+    def _add(self, hit: Hit, counts: Counts) -> None:
+        for one in self._query.opened([hit]):
+            if one.envelope.ts_ms > self._read.get(one.envelope.author, -1):
+                counts[self._term(one)] += not (self._others_only and self._history.ours.wrote(one.envelope))
 
     def _by_index(self, lookup: Lookup) -> Steps[Counts | None]:
         """Return None if the index was replaced meanwhile."""
@@ -53,7 +58,7 @@ class Counting:
                 if lookup.is_exact:
                     counts[term] += len(arrivals)
                 for rows in () if lookup.is_exact else query.each(arrivals):
-                    counts.update(map(self._term, (yield from query.matching(rows))))
+                    counts.update(map(self._term, query.opened((yield from query.matching(rows)))))
                     yield from query.breathe()
                 yield from query.breathe()
                 if not query.still_has(lookup):

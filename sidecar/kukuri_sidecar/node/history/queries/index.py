@@ -15,6 +15,7 @@ from kukuri_sidecar.node.history.queries import index_tables
 from kukuri_sidecar.node.history.queries.fold_tables import Link
 from kukuri_sidecar.node.history.queries.index_keys import Keys, id_column
 from kukuri_sidecar.node.history.queries.index_tables import State
+from kukuri_sidecar.node.history.turns import LARGE_BATCH_ROWS, SMALL_BATCH_ROWS
 from kukuri_sidecar.node.storage.database import Values
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.reconcile import Kind
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.history.topic_history import TopicHistory
 
 STEP_ROWS = 256
-COMMIT_ROWS = 4_096  # Rows that are written together share most of their pages.
 LAG_ROWS = 256  # Fewer new rows wait for the next query, so that a message costs no writes of its own.
 RETRY_S = 60.0  # After a failed write, the disk's room is left to the messages for this long.
 
@@ -52,7 +52,8 @@ class Index:
         self._is_writing = history.index is not None and history.store.has_chores
         self._is_settled = history.index is None  # False while a commit may drop the tables under a reader.
         self._retry_at = -inf
-        self._book()
+        self._changes: list[Callable[[Ledger], None]] = []  # Our write, until the storage thread takes it.
+        self.wake()
 
     @property
     def is_working(self) -> bool:
@@ -61,12 +62,17 @@ class Index:
         can_write = history.is_whole and self._store.is_writable and anyio.current_time() >= self._retry_at
         return can_write and history.index is self and not history.is_closed and bool(self._keys(b""))
 
+    @property
+    def is_awaited(self) -> bool:
+        """Whether a query has asked for entries that are not read yet."""
+        return self._next.until < self._awaited
+
     def keep(self, *, is_timeline: bool) -> None:
         """Keep the index, and rebuild it in its larger form if the timeline needs that."""
         self.is_kept = True
         if is_timeline and not self.is_timeline:
             self.is_timeline, self._parts = True, index_tables.definitions(len(self.fields), True)
-            self._book()
+            self.wake()
 
     def covering(self, arrival: int) -> Keys | None:
         """Return the keys if the index has all entries up to ``arrival``; otherwise have it catch up."""
@@ -79,23 +85,26 @@ class Index:
         until, keys = (self._unlocked(opened[0]).until, opened[1]) if opened else (-1, None)
         if until < wanted:
             self._awaited = max(self._awaited, wanted)
-            self._book()
+            self.wake()
         return until, keys
 
     def committed(self) -> None:
         """Go on after our own write, or once enough is new."""
         if self._is_writing and not self._store.is_writable:
             self._retry_at = anyio.current_time() + RETRY_S
+        if self._is_writing and not self._changes:
+            self._history.turn.give_back(self)
         if self._is_writing or self._is_due:
             self._is_writing = self._is_writing and self._store.has_chores
-            self._book()
+            self.wake()
 
     @property
     def _is_due(self) -> bool:
-        until, lag = self._next.until, COMMIT_ROWS if self._history.exchange.expected else LAG_ROWS
-        return until < self._awaited or self._store.last - until >= lag
+        lag = LARGE_BATCH_ROWS if self._history.exchange.expected else LAG_ROWS
+        return self.is_awaited or self._store.last - self._next.until >= lag
 
-    def _book(self) -> None:
+    def wake(self) -> None:
+        """Take a step soon."""
         if not self._is_writing:
             self._context.timer_queue.set(self, anyio.current_time(), self._step)
 
@@ -123,23 +132,33 @@ class Index:
         return state._replace(until=until, secrets=secrets, locked=0)
 
     def _step(self, _: float) -> None:
-        if self._is_writing or not self.is_working:
-            return
+        if not self._is_writing and not (self.is_working and self._advance()):
+            self._rows, self._links, self._base = [], [], None
+            self._history.turn.give_back(self)
+
+    def _advance(self) -> bool:
+        """Return whether we have a batch, or wait for our turn to gather one."""
         if (opened := self._open()) is None:
             if self._store.is_readable:
                 self._start_anew()
-            return
+            return False
         base, keys = opened
         self._is_settled = True
-        if base != self._base or self._unlocked(self._next) != self._next:
+        turn = self._history.turn
+        batch_rows = turn.batch_rows(self)
+        if not batch_rows or base != self._base or self._unlocked(self._next) != self._next:
             self._rows, self._links, self._base, self._next = [], [], base, self._unlocked(base)
         if not (self._rows or self._is_due):
-            return
-        self._read(keys)
+            return False
+        if batch_rows is None:
+            batch_rows = turn.ask(self, self._lacking_rows())
+        if not batch_rows:
+            return True
+        self._read(keys, min(STEP_ROWS, batch_rows - len(self._rows)))
         if not self._store.is_readable:
-            self._base = None
-        elif len(self._rows) < COMMIT_ROWS and self._next.until < self._store.last:
-            self._book()
+            return False
+        if len(self._rows) < batch_rows and self._next.until < self._store.last:
+            self.wake()
         else:
             rows, state, part_count = self._rows, self._next, len(self._parts)
             links = self._links if self.is_timeline else None
@@ -149,10 +168,19 @@ class Index:
                     index_tables.add(ledger.sql, rows, links, state, ledger.totals.last)
 
             self._write(add)
+        return True
 
-    def _read(self, keys: Keys) -> None:
+    def _lacking_rows(self) -> int:
+        """Count up to a large batch. Arrival numbers leap at each start, so they give only an upper bound."""
+        store, until = self._store, self._next.until
+        if store.last - until <= SMALL_BATCH_ROWS:
+            return store.last - until
+        read = "SELECT count(*) FROM (SELECT 1 FROM entries WHERE arrival > ? LIMIT ?)"
+        return len(store.unsaved) + sum(count for (count,) in store.query(read, (until, LARGE_BATCH_ROWS)))
+
+    def _read(self, keys: Keys, limit: int) -> None:
         store, access, state = self._store, self._history.topic.access, self._next
-        rows, locked = store.arrived(state.until, store.last, STEP_ROWS), state.locked
+        rows, locked = store.arrived(state.until, store.last, limit), state.locked
         for row in rows:
             if (envelope := parse_envelope(row.content)) is None:
                 continue
@@ -187,7 +215,7 @@ class Index:
 
     def _write(self, change: Callable[[Ledger], None]) -> None:
         """Try a change only once, as the messages in the same commit would fail with it again."""
-        changes = [change]
+        changes = self._changes = [change]
         self._rows, self._links, self._base, self._is_writing = [], [], None, True
         self._store.add_chore(lambda ledger, _: changes.pop()(ledger) if changes else None)
         self._history.save()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from kukuri_sidecar.errors import DecodeError, StorageError, UnknownMessage, UnknownTopic
@@ -39,8 +39,21 @@ class Page(NamedTuple):
     folds: list[Fold] | None  # One for each message, if they were asked for.
 
 
+class Hit:
+    """A message that has passed. A pause takes ``found`` away, and ``Query.opened`` reads it again."""
+
+    __slots__ = ("found", "position", "size_bytes")
+
+    def __init__(self, found: Found) -> None:
+        self.found: Found | None = found
+        self.position, self.size_bytes = found.row.position, len(found.row.content)
+
+
 class Query:
-    """One question. It covers all that was stored when it was made, or raises StorageError."""
+    """One question. It covers all that was stored when it was made, or raises StorageError.
+
+    It holds no rows while it pauses, as all rooms may be searched at once.
+    """
 
     def __init__(
         self, history: TopicHistory, wanted: Filter, *, allows_holes: bool = False, until: int | None = None
@@ -57,6 +70,7 @@ class Query:
         self._lookup: Lookup | None = None  # It holds until the next pause.
         self._work = history.store.work
         self._scanned: Folds | None = None
+        self._opened: list[Hit] = []  # since the last pause
         self._keep_index()
 
     def page(self, pivot: bytes, limit: int, max_bytes: int, *, older: bool, newer: bool) -> Steps[Page]:
@@ -71,23 +85,21 @@ class Query:
             self.matches(max(start, pivot), END, share if newer else 1, ascending=True),
         )
         heads = [(yield from _next(sides[0])), (yield from _next(sides[1]))]
-        taken: tuple[list[Found], list[Found]] = ([], [])
+        taken: tuple[list[Hit], list[Hit]] = ([], [])
         side = 1
         for _ in range(limit):
             side = 1 - side if (older, newer)[1 - side] and heads[1 - side] else side
             head = heads[side] if (older, newer)[side] else None
-            if head is None or (max_bytes := max_bytes - len(head.row.content)) < 0:
+            if head is None or (max_bytes := max_bytes - head.size_bytes) < 0:
                 break
             taken[side].append(head)
             heads[side] = yield from _next(sides[side])
-        found = taken[1][::-1] + taken[0]
-        before = (found[-1].row.position if found else pivot) if heads[0] else None
-        after = (found[0].row.position if found else beside(pivot, -1)) if heads[1] else None
-        folds = (yield from self.folds()) if self._wanted.folded and found else None
-        if self._store.last != self._last:  # A message may have been retracted since we read it.
-            found = [
-                one for one in found if self._store.kind_of(one.row.position[TIME_BYTES:]) == Kind.MESSAGE
-            ]
+        hits = taken[1][::-1] + taken[0]
+        before = (hits[-1].position if hits else pivot) if heads[0] else None
+        after = (hits[0].position if hits else beside(pivot, -1)) if heads[1] else None
+        folds = (yield from self.folds()) if self._wanted.folded and hits else None
+        found = self.opened(hits)
+        if self._store.last != self._last:  # The target of an edit may have been retracted since we read it.
             found = [one for one in found if not self._history.part(Orphans).has(one.content)]
         page = Page(found, before, after, folds.of(found) if folds else None)
         self._require_whole()
@@ -109,6 +121,7 @@ class Query:
                     return row
                 # Anybody can name any id in a retraction of a message that we never had.
                 claim = min(claim or row, row)
+            rows.clear()
             yield from self.breathe()
         self._require_whole()
         if claim is None:
@@ -131,29 +144,45 @@ class Query:
         if self._scanned is None:
             if lookup := (yield from self.indexed()):
                 return Folds(self._history, self._store.query, lookup.keys)
+            self._drop_rows()
             self._scanned = yield from scan(self._history, self._all_rows())
             self._lookup = None
             self._require_whole()
         return self._scanned
 
-    def matching(self, rows: Iterable[Row]) -> Steps[Iterable[Found]]:
-        """Return the messages among these rows that pass."""
-        found = filter(None, map(self._match, rows))
+    def matching(self, rows: list[Row]) -> Steps[list[Hit]]:
+        """Return the messages among these rows that pass. It empties the list."""
+        hits = [Hit(found) for found in map(self._match, rows) if found]
+        self._opened += hits
+        rows.clear()
         if not self._wanted.folded:
-            return (yield from self._without_orphans(list(found)))
-        if not self._wanted.search:
-            return found
-        selected = list(found)
-        contents = (yield from self.folds()).contents(selected) if selected else []
-        return [one for one, now in zip(selected, contents, strict=True) if self._wanted.finds(now)]
+            return (yield from self._without_orphans(hits))
+        if not (self._wanted.search and hits):
+            return hits
+        contents = (yield from self.folds()).contents(self.opened(hits))
+        hits = [one for one in hits if one.found]
+        return [one for one, now in zip(hits, contents, strict=True) if self._wanted.finds(now)]
 
-    def _without_orphans(self, found: list[Found]) -> Steps[list[Found]]:
-        if not any(edited_id(one.content) for one in found):
-            return found
+    def opened(self, hits: list[Hit]) -> list[Found]:
+        """Return the messages, except those that have been retracted or deleted during a pause."""
+        for hit in hits:
+            if hit.found is None:
+                number = hit.position[TIME_BYTES:]
+                row = self._store.unsaved.get(number) or self._store.message(number)
+                if row and row.kind == Kind.MESSAGE and row.position == hit.position:
+                    hit.found = self._match(row)
+                    self._opened.append(hit)
+                self._require_whole()
+        return [hit.found for hit in hits if hit.found]
+
+    def _without_orphans(self, hits: list[Hit]) -> Steps[list[Hit]]:
+        if not any(edited_id(one.content) for one in self.opened(hits)):
+            return hits
         orphans = self._history.part(Orphans)
         while orphans.read_on():
             yield from self._pause(0)
-        return [one for one in found if not orphans.has(one.content)]
+        self.opened(hits)
+        return [one for one in hits if one.found and not orphans.has(one.found.content)]
 
     def each(self, arrivals: list[int]) -> Iterator[list[Row]]:
         """Yield the entries with these arrival numbers, in batches."""
@@ -199,7 +228,7 @@ class Query:
             after = rows[-1].arrival
             yield rows
 
-    def matches(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> Iterator[Found | float]:
+    def matches(self, low: bytes, high: bytes, size: int, *, ascending: bool) -> Iterator[Hit | float]:
         """Yield the messages of a range, and pauses. The caller expects to take ``size``."""
         needed = size
         while low < high and not self._is_impossible:
@@ -207,9 +236,9 @@ class Query:
             rows, edge = self.step(low, high, size, ascending=ascending)
             self._require_whole()
             hits = 0
-            for found in (yield from self.matching(rows)):
+            for hit in (yield from self.matching(rows)):
                 hits += 1
-                yield found
+                yield hit
             low, high = (edge, high) if ascending else (low, edge)
             needed -= hits
             size = min(STEP_ROWS, needed * size // hits + 1 if hits and needed > 0 else 2 * size)
@@ -279,9 +308,15 @@ class Query:
             yield from self._pause(0)
 
     def _pause(self, pause_s: float) -> Steps[None]:
+        self._drop_rows()
         yield pause_s
         self._lookup, self._work = None, self._store.work
         self._require_whole()
+
+    def _drop_rows(self) -> None:
+        for hit in self._opened:
+            hit.found = None
+        self._opened = []
 
     def _may_match(self, content: bytes) -> bool:
         """Rule out an envelope whose checksum has not been compared. What may be damaged passes."""
@@ -330,9 +365,9 @@ def beside(position: bytes, by: int) -> bytes:
     return min(max(0, int.from_bytes(position) + by), (1 << 8 * len(position)) - 1).to_bytes(len(position))
 
 
-def _next(matches: Iterator[Found | float]) -> Steps[Found | None]:
+def _next(matches: Iterator[Hit | float]) -> Steps[Hit | None]:
     for one in matches:
-        if isinstance(one, Found):
+        if isinstance(one, Hit):
             return one
         yield one
     return None

@@ -6,8 +6,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from itertools import chain
 
-import anyio
-
 from kukuri_sidecar.errors import SidecarError, UnknownMessage
 from kukuri_sidecar.node.history.files import DUE, HAS_EDITED
 from kukuri_sidecar.node.history.opening import Found, writer_of
@@ -28,7 +26,7 @@ RetractOther = Callable[[Envelope, MessageId], Awaitable[None]]
 
 async def retract(history: TopicHistory, name: MessageId, of_other: RetractOther | None) -> None:
     """Replace a stored message and its edits by retractions, and offer those. Raises UnknownMessage."""
-    found = run(_doomed(history, name, may_be_other=of_other is not None), anyio.Lock())
+    found = run(_doomed(history, name, may_be_other=of_other is not None), history.turn)
     for message, its_name in found if isinstance(found, list) else await found:
         await retract_one(history, message, its_name, of_other)
 
