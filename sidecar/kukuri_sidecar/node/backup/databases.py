@@ -21,10 +21,11 @@ from kukuri_sidecar.node.blobs.files import Stamp, stamp_of
 from kukuri_sidecar.node.blobs.long_paths import shown
 from kukuri_sidecar.node.storage.profile import write_private
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage, result_code
-from kukuri_sidecar.node.storage.sqlite_file import LOG_PAGES, connect_to
+from kukuri_sidecar.node.storage.sqlite_file import LOG_PAGES, WRITE_CACHE_KIB, connect_to
 
 BUSY_MS = 10_000
 IN_MEMORY_BYTES = 1 << 20  # Most databases are smaller, and need no file for their copy.
+_SMALL_CACHE = f"PRAGMA cache_size = -{WRITE_CACHE_KIB}"  # SQLite's own would take 2 MB for each connection.
 _UNWRITABLE = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL)
 _UNREADABLE = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_IOERR)
 _WITHOUT_LOCKS = "win32-none" if sys.platform == "win32" else "unix-none"
@@ -42,6 +43,7 @@ def reading(path: Path) -> Iterator[sqlite3.Connection | None]:
         sql: sqlite3.Connection | None = None
         try:
             connection = stack.enter_context(_connected(_for_sqlite(path)))
+            connection.execute(_SMALL_CACHE)
             connection.execute("BEGIN")
             connection.execute("SELECT count(*) FROM sqlite_master").fetchall()
             sql = connection
@@ -96,7 +98,7 @@ def _copied(
             return size, [sql.serialize() if size else b""]
         if shutil.disk_usage(scratch).free >= 3 * size:  # The backup and the node need room too.
             write_private(path := attempt.enter_context(temporary(scratch)), (), "copy")
-            pragmas = "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF"
+            pragmas = f"PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; {_SMALL_CACHE}"
             with closing(connect_to(_for_sqlite(path), "rw", pragmas)) as copy:
                 sql.backup(copy, pages=LOG_PAGES, progress=lambda *_: on_step())
             file = attempt.enter_context(path.open("rb"))

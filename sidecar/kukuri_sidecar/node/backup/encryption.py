@@ -8,6 +8,7 @@ from threading import Lock
 from typing import BinaryIO
 
 from kukuri_sidecar.errors import BackupDamaged, BackupTooNew, WrongPassword
+from kukuri_sidecar.net.memory_trimmer import trim
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.keys import STREAM_HEADER_BYTES, STREAM_TAG_BYTES, SecretStream, stretch
 from kukuri_sidecar.wire.topic_names import nfc
@@ -63,4 +64,5 @@ def decrypted(file: BinaryIO, password: str | None) -> Iterator[bytes]:
 
 def _key(password: str, salt: bytes) -> bytes:
     with _stretching:
+        trim()  # Argon2 maps memory of its own, so it would come on top of what the heap has free.
         return stretch(nfc(password).encode(), salt)

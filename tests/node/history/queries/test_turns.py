@@ -79,6 +79,13 @@ async def test_rooms_that_index_at_once_share_one_budget_and_the_small_ones_come
     assert LARGE <= max(held) <= BUDGET
 
 
+async def test_a_long_first_build_leaves_no_connection_for_writing_behind(village, tmp_path):
+    rooms = await rooms_of(village, 2 * LARGE, SMALL, folder=tmp_path)
+    await badges(rooms)
+    databases = [room.history.store.database for room in rooms]
+    assert [one.file in one.writer.writing for one in databases] == [False, True]
+
+
 async def test_a_room_that_is_left_while_it_indexes_holds_up_no_other(village, tmp_path):
     first, second = await rooms_of(village, 4 * LARGE, 4 * LARGE, folder=tmp_path)
     first.member.job_s = 1

@@ -52,6 +52,7 @@ class Index:
         self._is_writing = history.index is not None and history.store.has_chores
         self._is_settled = history.index is None  # False while a commit may drop the tables under a reader.
         self._retry_at = -inf
+        self._is_building = False  # Whether it has begun with a long history, and has not caught up since.
         self._changes: list[Callable[[Ledger], None]] = []  # Our write, until the storage thread takes it.
         self.wake()
 
@@ -94,6 +95,10 @@ class Index:
             self._retry_at = anyio.current_time() + RETRY_S
         if self._is_writing and not self._changes:
             self._history.turn.give_back(self)
+            if self._is_building and not self._is_due:
+                # The connection keeps the build's statements, and all rooms may be built in a row.
+                self._is_building = False
+                self._store.database.writer.submit(self._store.database.file.close)
         if self._is_writing or self._is_due:
             self._is_writing = self._is_writing and self._store.has_chores
             self.wake()
@@ -167,16 +172,18 @@ class Index:
                 if index_tables.read_state(ledger.query, part_count) == base:
                     index_tables.add(ledger.sql, rows, links, state, ledger.totals.last)
 
+            self._is_building |= not base.added and batch_rows == LARGE_BATCH_ROWS
             self._write(add)
         return True
 
     def _lacking_rows(self) -> int:
-        """Count up to a large batch. Arrival numbers leap at each start, so they give only an upper bound."""
+        """Count up to a large batch, and estimate beyond. Arrival numbers leap, so they give only a bound."""
         store, until = self._store, self._next.until
         if store.last - until <= SMALL_BATCH_ROWS:
             return store.last - until
         read = "SELECT count(*) FROM (SELECT 1 FROM entries WHERE arrival > ? LIMIT ?)"
-        return len(store.unsaved) + sum(count for (count,) in store.query(read, (until, LARGE_BATCH_ROWS)))
+        rows = len(store.unsaved) + sum(count for (count,) in store.query(read, (until, LARGE_BATCH_ROWS)))
+        return rows if rows < LARGE_BATCH_ROWS else max(rows, len(store) - self._next.added)
 
     def _read(self, keys: Keys, limit: int) -> None:
         store, access, state = self._store, self._history.topic.access, self._next

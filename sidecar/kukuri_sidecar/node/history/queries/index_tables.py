@@ -28,7 +28,7 @@ RUNS = f"""runs(run) AS (SELECT min(id) >> {8 * ID_BYTES} FROM terms
     UNION ALL SELECT run + 1 FROM runs WHERE run < (SELECT max(id) >> {8 * ID_BYTES} FROM terms)
     LIMIT 1 << 20)"""  # noqa: S608
 CLEARED_ROWS = 4_096  # Dropping a full table would keep all its pages in memory.
-BUILD_CACHE_KIB = 4_096
+BUILD_CACHE_KIB = 2_048
 
 
 class State(NamedTuple):
