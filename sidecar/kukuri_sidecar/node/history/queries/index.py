@@ -182,7 +182,7 @@ class Index:
         if store.last - until <= SMALL_BATCH_ROWS:
             return store.last - until
         read = "SELECT count(*) FROM (SELECT 1 FROM entries WHERE arrival > ? LIMIT ?)"
-        rows = len(store.unsaved) + sum(count for (count,) in store.query(read, (until, LARGE_BATCH_ROWS)))
+        rows = len(store.unsaved) + sum(int(one) for (one,) in store.query(read, (until, LARGE_BATCH_ROWS)))
         return rows if rows < LARGE_BATCH_ROWS else max(rows, len(store) - self._next.added)
 
     def _read(self, keys: Keys, limit: int) -> None:
