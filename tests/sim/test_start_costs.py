@@ -1,13 +1,18 @@
 """A start and a client's joins of the remembered groups do no work that changes nothing."""
 
-from asyncio import gather, sleep
+from asyncio import current_task, gather, sleep
 from base64 import b64decode
+from types import SimpleNamespace
 
+import anyio
 import pytest
 
 from kits.account_kit import events, group, start, until
+from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.persistence.memory import Keeper
+from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
+from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.group.account.core import Account
 from sim.town.town import in_town
 
@@ -81,3 +86,42 @@ async def test_a_remembered_group_connects_stores_notifies_and_serves_without_a_
     await gather(ben.quit(), ada.quit())
     await gather(ada.start(), cem.start())
     await until(lambda: texts(cem, topic), [b"hello"])
+
+
+@in_town
+async def test_a_start_waits_for_no_thread_once_callers_can_keep_it_busy(town):
+    ada, ben = await gather(start(town), start(town))
+    for name in "abc":
+        await group(ben, name, ada)
+    await ada.call("account.create")
+    await sleep(30)
+    await ada.quit()
+    with pytest.MonkeyPatch.context() as patch:
+        opened, hops = count_calls(patch, Topics, "open_saved"), []
+        run_sync = anyio.to_thread.run_sync
+
+        def hop(job, *arguments, **options):
+            if current_task() in starting:
+                hops.append(len(opened))
+            return run_sync(job, *arguments, **options)
+
+        def watched(run):
+            async def running(service, *, task_status):
+                task = current_task()
+                starting.add(task)
+
+                def started():
+                    starting.discard(task)
+                    task_status.started()
+
+                await run(service, task_status=SimpleNamespace(started=started))
+
+            return running
+
+        starting = set()
+        for owner in (Node, *(one for one in Service.__subclasses__() if "run" in vars(one))):
+            patch.setattr(owner, "run", watched(owner.run))
+        patch.setattr(anyio.to_thread, "run_sync", hop)
+        await ada.start()
+    assert len(opened) == 4
+    assert set(hops) == {0}

@@ -173,6 +173,8 @@ class Node:
         Raises InvalidConfig when an address cannot be bound.
         """
         try:
+            # Once the topics are open, a wait for a thread would last as long as callers keep the loop busy.
+            await self.accounts.prepare()
             async with anyio.create_task_group() as tasks:
                 await tasks.start(self.context.timer_queue.run)
                 for service in self.context.services:

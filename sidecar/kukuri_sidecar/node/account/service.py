@@ -62,13 +62,17 @@ class Accounts(Service):
         self._lock = anyio.Lock()
         self._hide(next((one.id for one in saved if one.account), None))
 
+    async def prepare(self) -> None:
+        """Import what a saved account needs. Call it before ``run``."""
+        if self._groups.topics.hidden:
+            await anyio.to_thread.run_sync(_import_modules)
+
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Run the account of the profile, or one that comes later."""
         async with anyio.create_task_group() as self._tasks:
             if (home := self._groups.topics.hidden) and not self._groups.topics.find(home):
                 self._hide(None)  # This start has finished a leave.
             if home := self._groups.topics.hidden:
-                await anyio.to_thread.run_sync(_import_modules)
                 self._start(home)
             task_status.started()
             await anyio.sleep_forever()
