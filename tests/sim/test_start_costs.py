@@ -11,6 +11,7 @@ from kits.account_kit import events, group, start, until
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.persistence.memory import Keeper
 from kukuri_sidecar.node.service import Service
+from kukuri_sidecar.node.shared_state import store as state_store
 from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.group.account.core import Account
@@ -125,3 +126,19 @@ async def test_a_start_waits_for_no_thread_once_callers_can_keep_it_busy(town):
         await ada.start()
     assert len(opened) == 4
     assert set(hops) == {0}
+
+
+@pytest.mark.parametrize(("keys", "is_visited"), [(3, False), (4, True), (5, True)])
+@in_town
+async def test_a_start_returns_only_to_a_state_too_large_to_check_at_once(town, keys, is_visited):
+    ada = await start(town)
+    topic = await group(ada, "club")
+    for key in range(keys):
+        await ada.call("state.set", topic_id=topic, key=str(key), value_b64="AA==")
+    await ada.quit()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(state_store, "INDEX_SLOTS", 4)
+        steps = count_calls(patch, state_store.StateStore, "index_keys")
+        await ada.start()
+        await sleep(5)
+    assert bool(steps) == is_visited

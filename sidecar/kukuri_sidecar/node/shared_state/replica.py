@@ -90,7 +90,8 @@ class Replica(LocalCopy):
         # The least growth for which a neighbour's write was refused, by whether its author has gone.
         self._refused_bytes: dict[bool, int] = {}
         self._unlocking = Unlocking(topic, store, self._unlocked)
-        self._unlocking.start()
+        if not store.was_indexed:
+            self._unlocking.start()
 
     @property
     def is_full(self) -> bool:

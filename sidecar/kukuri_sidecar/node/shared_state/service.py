@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import anyio
 
@@ -25,6 +25,7 @@ from kukuri_sidecar.wire.ids import TopicId
 if TYPE_CHECKING:
     from kukuri_sidecar.node.replication.local_copy import LocalCopy
     from kukuri_sidecar.node.replication.saver import Saver
+    from kukuri_sidecar.node.replication.sql_store import SqlStore
     from kukuri_sidecar.node.shared_state.layouts import Layouts
     from kukuri_sidecar.node.shared_state.replica import Replica
     from kukuri_sidecar.node.shared_state.store import StateStore
@@ -90,6 +91,13 @@ class SharedStates(Replication["Replica", "StateStore"]):
                 new.neighbor_up(peer)
         if (state := self.open.get(topic.topic_id)) and (most := topic.settings.state_bytes):
             state.limit(most if self.disk.profile else min(most, MEMORY_STATE_BYTES))
+
+    async def load(self, topic: Topic, settings: TopicSettings) -> tuple[SqlStore, Saver | None] | None:
+        """Check a group's index while the file is open, as a start of many topics soon closes it."""
+        loaded = await super().load(topic, settings)
+        if loaded and topic.access.has_persons:
+            cast("StateStore", loaded[0]).check_index()
+        return loaded
 
     async def _new_store(
         self, topic: Topic, settings: TopicSettings

@@ -95,6 +95,7 @@ class StateStore(SqlStore):
         self.totals = Totals()
         self.version = 0  # Counts the events that have told the host of changes.
         self.is_merging = False
+        self.was_indexed = False  # Whether ``check_index`` has found a key for every value.
         self.sent = 0  # The next commit saves it in the totals.
         self.on_locked: Callable[[], None] = lambda: None  # A read has left out what we lack the secret of.
         self._access = access
@@ -173,6 +174,15 @@ class StateStore(SqlStore):
             if len(rows) < step and size <= PAGE_BYTES:
                 return
             low, high = (low, rows[-1][0]) if reverse else (rows[-1][0] + b"\0", high)
+
+    def check_index(self) -> None:
+        """Set ``was_indexed``, if one step can tell. A failure is left to ``index_keys``."""
+        read = "SELECT count(*), total(key IS NULL AND size) FROM (SELECT key, size FROM slots LIMIT ?)"
+        self.was_indexed = False
+        if self.is_writable and not self.database.is_committing:
+            with suppress(*ERRORS):
+                ((slots, keyless),) = self.database.query(read, (INDEX_SLOTS,))
+                self.was_indexed = slots < INDEX_SLOTS and not keyless
 
     def index_keys(self, after: bytes, done: Callable[[bool | None], None]) -> bytes | None:
         """Index the next values that were locked when they were stored; return where to go on, if anywhere.
