@@ -1,7 +1,9 @@
 """A start and a client's joins of the remembered groups do no work that changes nothing."""
 
+import sqlite3
 from asyncio import current_task, gather, sleep
 from base64 import b64decode
+from contextlib import closing
 from types import SimpleNamespace
 
 import anyio
@@ -12,6 +14,7 @@ from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.persistence.memory import Keeper
 from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.node.shared_state import store as state_store
+from kukuri_sidecar.node.storage import open_files
 from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.group.account.core import Account
@@ -142,3 +145,56 @@ async def test_a_start_returns_only_to_a_state_too_large_to_check_at_once(town, 
         await ada.start()
         await sleep(5)
     assert bool(steps) == is_visited
+
+
+def state_file(laptop, topic):
+    (path,) = laptop.sidecar.node.profile.path.glob(f"state-{topic}.*.sqlite")
+    return path
+
+
+@in_town
+async def test_a_start_indexes_a_value_that_lacks_its_key(town):
+    ada = await start(town)
+    topic = await group(ada, "club")
+    await ada.call("state.set", topic_id=topic, key="key", value_b64="AA==")
+    path = state_file(ada, topic)
+    await ada.quit()
+    with closing(sqlite3.connect(path)) as sql, sql:
+        assert sql.execute("UPDATE slots SET key = NULL").rowcount
+    await ada.start()
+    await sleep(5)
+    assert [one["key"] for one in (await ada.call("state.list", topic_id=topic))["entries"]] == ["key"]
+
+
+@pytest.mark.parametrize("fate", ["sound", "damaged", "missing", "killed", "copied"])
+@in_town
+async def test_beyond_the_open_files_a_start_opens_for_writing_only_what_needs_it(town, fate):
+    ada = await start(town)
+    *_, topic = [await group(ada, name) for name in "abc"]
+    await sleep(30)
+    await ada.call("state.set", topic_id=topic, key="key", value_b64="AA==")
+    path = state_file(ada, topic)
+    left = {one: one.read_bytes() for one in path.parent.glob(f"{path.name}*")}
+    await ada.quit()
+    if fate == "damaged":
+        path.write_bytes(b"not a database" * 100)
+    elif fate == "missing":
+        path.unlink()
+    elif fate == "killed":
+        for one, data in left.items():
+            one.write_bytes(data)
+    elif fate == "copied":
+        with closing(sqlite3.connect(path)) as sql:
+            sql.execute("PRAGMA journal_mode = DELETE")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(open_files, "QUIET_FILES", 2)
+        created = count_calls(patch, SqliteFile, "create")
+        await ada.start()
+    assert {file.name for (file,) in created[2:]} == (set() if fate == "sound" else {path.name})
+    assert bool(ada.sidecar.node.shared_states.warnings) == (fate == "damaged")
+    kept = (await ada.call("state.get", topic_id=topic, key="key"))["value_b64"]
+    assert kept == (None if fate in ("damaged", "missing") else "AA==")
+    await ada.call("state.set", topic_id=topic, key="key", value_b64="AQ==")
+    await ada.quit()
+    await ada.start()
+    assert (await ada.call("state.get", topic_id=topic, key="key"))["value_b64"] == "AQ=="

@@ -9,6 +9,8 @@ from functools import partial
 from itertools import chain
 from typing import Any, TypeVar
 
+from anyio.lowlevel import checkpoint
+
 from kukuri_sidecar.node.storage.sqlite_damage import is_damage, result_code
 from kukuri_sidecar.node.storage.sqlite_file import ERRORS as ERRORS
 from kukuri_sidecar.node.storage.sqlite_file import SqliteFile
@@ -83,7 +85,9 @@ class Database:
 
     async def open(self) -> None:
         """Make the file if it is missing, and end the ``trouble`` if it opens."""
-        if await self._attempt(self.file.create) and not self.damage:
+        if not (self.trouble or self.file.needs_create()):
+            await checkpoint()
+        elif await self._attempt(self.file.create) and not self.damage:
             self.trouble = None
 
     async def checkpoint(self) -> None:

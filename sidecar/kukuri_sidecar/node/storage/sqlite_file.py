@@ -41,9 +41,10 @@ _T = TypeVar("_T")
 
 
 class SqliteFile:
-    """The event loop calls ``reader`` while it holds ``read_lock``. All else is for the storage thread.
+    """The event loop calls ``reader`` while it holds ``read_lock``, and ``needs_create``.
 
-    Every method raises ``ERRORS``. Connections open on demand; without a profile there is one, in memory.
+    All else is for the storage thread. Every method raises ``ERRORS``. Connections open on demand; without a
+    profile there is one, in memory.
     """
 
     def __init__(self, writer: Writer, name: str, schema: str) -> None:
@@ -82,6 +83,23 @@ class SqliteFile:
         files.use(self)
         self._make_room_to_cache(self._pool.read_cached, lambda other: other._reading)
         return self._reading or self._open()
+
+    def needs_create(self) -> bool:
+        """Return False if ``create`` would only close another file for nothing. The event loop calls it."""
+        files = self._pool.writing
+        if self._profile is None or self._writing or len(files) < min(files.max_quiet, self._pool.max_files):
+            return True
+        if os.path.lexists(self._beside(RESCUED_SUFFIX)) or not os.access(self._path, os.W_OK):
+            return True
+        with self.read_lock:
+            with suppress(*ERRORS):
+                if not (os.path.lexists(self._log) and self._log.lstat().st_size):
+                    sql = self.reader()
+                    is_logged = sql.execute("PRAGMA journal_mode").fetchall() == [("wal",)]
+                    if is_logged and _value(sql, "PRAGMA user_version") and not _can_shrink(sql):
+                        return False
+            self.disconnect()
+        return True
 
     def create(self) -> None:
         """Make the file if it is missing, and see whether it opens."""
