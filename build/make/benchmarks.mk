@@ -55,7 +55,7 @@ bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS=
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
 
 bench-sixty: $(CAN_TEST) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside 0.7.0
-	@build/need.sh unshare nsenter ip
+	@build/need.sh programs
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty.py $(ARGS)
 
 bench-groups: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--devices 200 --turns 0"]: opening a group and removing a member as it grows; messages beside a private topic (4 minutes)
