@@ -61,7 +61,8 @@ def new(groups: Groups) -> tuple[str, Entrance]:
 def read(groups: Groups, text: str, bootstrap: tuple[PeerHint, ...]) -> Entrance:
     """Read a link or a secret. Raises InvalidParams."""
     if not invitation.has_invitation(text):
-        bootstrap += tuple(map(parse_peer, groups.context.config.keepers))
+        config = groups.context.config
+        bootstrap += tuple(map(parse_peer, (*config.keepers, *config.former_keepers)))
         return _by_secret(groups, "secret", read_secret(text, "secret"), bootstrap)
     try:
         request = accept(invitation.decode_account_link(text), groups.context.config)

@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 
 MAX_KEEPERS = 16
 MAX_BOOTSTRAP_PEERS = 64
+PEER_LISTS = ("bootstrap_peers", "keepers", "former_keepers")
 # Setting a bind address to this value disables IPv4 or IPv6. We cannot use null for this purpose, because
 # null in a configuration update means "unset the field".
 OFF = "off"
@@ -548,9 +549,26 @@ class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             max_length=MAX_KEEPERS,
             description="Tickets of keepers that run with `--enrol`. Each group that this node creates, and "
-            "its account, gets one of them. A web page cannot set this.",
+            "its account, gets `keeper_copies` of them. A web page cannot set this.",
         ),
     ] = []
+    former_keepers: Annotated[
+        list[str],
+        Meta(
+            max_length=MAX_KEEPERS,
+            description="Tickets of keepers that are being replaced. `account.join` still asks them, but "
+            "they get no new groups, and their groups are enrolled at `keepers`. A web page cannot set this.",
+        ),
+    ] = []
+    keeper_copies: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=MAX_KEEPERS,
+            description="How many of `keepers` each enrolled group and the account want. Lowering it removes "
+            "no keeper. A web page cannot set this.",
+        ),
+    ] = 1
     offline: Annotated[
         bool,
         Meta(

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kukuri_sidecar.errors import DecodeError, InvalidConfig
 from kukuri_sidecar.net.proxies import is_proxy_url
-from kukuri_sidecar.node.config.fields import LEAST_CAP_BYTES_PER_S, OFF, Config
+from kukuri_sidecar.node.config.fields import LEAST_CAP_BYTES_PER_S, OFF, PEER_LISTS, Config
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_relay_url
 from kukuri_sidecar.wire.pasted import clean_address
 from kukuri_sidecar.wire.ticket import parse_peer
@@ -21,12 +21,12 @@ _TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)
 
 def validate_config(config: Config) -> None:
     """Raise InvalidConfig if a value is invalid. The error names the field and, for a list, the item."""
-    for field in ("bootstrap_peers", "keepers"):
+    for field in PEER_LISTS:
         for index, text in enumerate(getattr(config, field)):
             try:
                 parse_peer(text)
             except DecodeError as exc:
-                advice = "; use only the `ticket` that `serve keeper` prints" if field == "keepers" else ""
+                advice = "; use only the `ticket` that `serve keeper` prints" if "keepers" in field else ""
                 raise InvalidConfig(
                     f"{field}[{index}]: not an endpoint id, address or ticket ({exc.reason}){advice}",
                     field=field,

@@ -15,6 +15,7 @@ def with_clean_addresses(config: Config) -> Config:
         config,
         bootstrap_peers=list(map(clean_peer, config.bootstrap_peers)),
         keepers=list(map(clean_peer, config.keepers)),
+        former_keepers=list(map(clean_peer, config.former_keepers)),
         net=replace(
             net,
             bind_v4=net.bind_v4 and clean_address(net.bind_v4),

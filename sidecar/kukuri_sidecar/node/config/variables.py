@@ -6,7 +6,7 @@ import re
 from typing import Any, Literal, get_args, get_origin
 
 from kukuri_sidecar.node.config.field_types import bare, leaves
-from kukuri_sidecar.node.config.fields import OFF
+from kukuri_sidecar.node.config.fields import OFF, PEER_LISTS
 
 BOOLEANS = {
     **dict.fromkeys(("true", "yes", "on", "1"), True),
@@ -27,7 +27,7 @@ def parse_value(field: str, text: str) -> object:
         text = text[1:-1]
     # Split at spaces too, because PowerShell joins array items with spaces. The two fields below are exempt,
     # because their items may contain spaces.
-    separator = r"[,;]" if field in ("local.interfaces", "bootstrap_peers", "keepers") else r"[,;\s]"
+    separator = r"[,;]" if field in ("local.interfaces", *PEER_LISTS) else r"[,;\s]"
     items = map(_unquote, re.split(separator, text))
     return [_scalar(item, get_args(annotation)[0]) for item in items if item]
 
@@ -37,7 +37,7 @@ def redact(field: str, text: str) -> str:
     if field == "relay.token":
         return "***"
     _, at, host = text.rpartition("@")
-    return f"***@{host}" if at and field not in ("bootstrap_peers", "keepers") else text
+    return f"***@{host}" if at and field not in PEER_LISTS else text
 
 
 def _unquote(text: str) -> str:
