@@ -2647,6 +2647,8 @@ export interface TopicDiagnoseResult {
   searches: Array<MemberSearch>;
   /** Number of peers that have proved to know a private topic's secret. */
   proven: number;
+  /** What is worth knowing but is no fault, such as `no_keeper`. */
+  notes: Array<Finding>;
 }
 
 /** A member has sent a message to this node alone. Confirm it with `topic.respond`. */

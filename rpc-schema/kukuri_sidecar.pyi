@@ -2438,6 +2438,8 @@ class TopicDiagnoseResult(TypedDict, total=False):
     """The ways of meeting that are in use."""
     proven: Required[int]
     """Number of peers that have proved to know a private topic's secret."""
+    notes: Required[list[Finding]]
+    """What is worth knowing but is no fault, such as `no_keeper`."""
 
 class TopicDirectEvent(EventHeader, total=False):
     """A member has sent a message to this node alone. Confirm it with `topic.respond`."""

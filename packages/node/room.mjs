@@ -353,7 +353,8 @@ export class Room {
   async diagnose(options = {}) {
     checkOptions("diagnose", options, ["timeoutMs"]);
     const timeout_ms = Math.min(Math.ceil(options?.timeoutMs ?? 12_000), LONGEST_SYNC_MS);
-    return await this.#node.inTopic("topic.diagnose", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
+    const told = await this.#node.inTopic("topic.diagnose", { timeout_ms }, { timeoutMs: timeout_ms + ANSWER_MS });
+    return { ...told, notes: told.notes ?? [] }; // Older sidecars have no notes.
   }
 
   async retract(id) {

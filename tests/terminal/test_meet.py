@@ -131,3 +131,10 @@ def test_a_missed_goal_is_a_warning(id_, goal_ms):
     rows = [passed(id_, goal_ms + more, "") for more in (-1, 0, 1)]
     assert [row.status for row in rows] == ["ok", "ok", "warn"]
     assert has_passed(rows)
+
+
+def test_the_two_strangers_have_none_of_the_users_keepers():
+    keeper = "5866666666666666666666666666666666666666666666666666666666666666@127.0.0.1:4433"
+    plan = Plan(resolve({"user": {"keepers": [keeper], "former_keepers": [keeper]}}))
+    for layer in plan.layers_of("direct"):
+        assert (layer["keepers"], layer["former_keepers"]) == ([], [])

@@ -54,7 +54,7 @@ pub(crate) async fn call<R: Runtime>(
         ));
     }
     if sets_keepers(&method, &params) {
-        return Err(Error::new("not_allowed", "no page may set keepers"));
+        return Err(Error::new("not_allowed", "no page may set keepers, former_keepers or keeper_copies"));
     }
     for needed in needed_methods(&method, &params) {
         require(&scope, needed)?;
@@ -141,7 +141,8 @@ async fn invite(kukuri: &Kukuri, scope: &Scope, limit: Duration, params: Value) 
 }
 
 fn sets_keepers(method: &str, params: &Value) -> bool {
-    method == "config.set" && params["patch"].get("keepers").is_some()
+    let fields = ["keepers", "former_keepers", "keeper_copies"];
+    method == "config.set" && fields.into_iter().any(|field| params["patch"].get(field).is_some())
 }
 
 /// The method, and any other whose work its params ask for.
@@ -209,6 +210,8 @@ mod tests {
     #[test]
     fn managing_does_not_cover_keepers() {
         assert!(sets_keepers("config.set", &json!({ "patch": { "keepers": null } })));
+        assert!(sets_keepers("config.set", &json!({ "patch": { "former_keepers": [] } })));
+        assert!(sets_keepers("config.set", &json!({ "patch": { "keeper_copies": 2 } })));
         assert!(!sets_keepers("config.set", &json!({ "patch": { "offline": true } })));
     }
 

@@ -8,6 +8,7 @@ import { SETS } from "./permission_sets.mjs";
 
 const INVITE = "topic.invite";
 const GROUP_INVITE = "group.invite"; // what the table calls `topic.invite` in a group
+const KEEPER_FIELDS = ["keepers", "former_keepers", "keeper_copies"];
 const NAMES = Object.keys(SETS).filter((name) => SETS[name].methods.length > 0 && name !== "look");
 const METHODS = new Set(NAMES.flatMap((name) => SETS[name].methods));
 
@@ -53,7 +54,9 @@ export class Permissions {
     if (method === INVITE) return await this.#invite(call, params);
     this.#require(method);
     if (method === "topic.leave" && params.remove_blobs) this.#require("blob.clear");
-    if (method === "config.set" && params.patch?.keepers !== undefined) throw failure("not_allowed", "no page may set keepers");
+    if (method === "config.set" && KEEPER_FIELDS.some((field) => params.patch?.[field] !== undefined)) {
+      throw failure("not_allowed", "no page may set keepers, former_keepers or keeper_copies");
+    }
     if (!method.startsWith("blob.") && method !== "profile.backup") return await call(method, params);
     const hasPath = (params.path ?? null) !== null;
     const path = hasPath ? await this.#granted(params.path) : undefined;

@@ -52,13 +52,16 @@ test("one line gives groups and the account a keeper", { timeout: 180_000 }, asy
     t.after(() => port2.close());
     void serve(ada, port1, { permissions: ["default", "manage"] });
     const page = await connect(port2);
-    for (const keepers of [[], null]) await assert.rejects(page.call("config.set", { patch: { keepers } }), { kind: "not_allowed" });
+    for (const [field, given] of Object.entries({ keepers: [], former_keepers: [], keeper_copies: 2 })) {
+      for (const value of [given, null]) await assert.rejects(page.call("config.set", { patch: { [field]: value } }), { kind: "not_allowed" });
+    }
 
     const secret = await ada.account.create();
     const diary = await ada.create("diary", { keeper: false });
     const room = await ada.create("family");
     await until(() => room.keepers.length === 1);
     assert.deepEqual(diary.keepers, []);
+    assert.deepEqual((await diary.diagnose({ timeoutMs: 0 })).notes.map((one) => one.code), ["no_keeper"]);
     await diary.enrol();
     await until(() => diary.keepers.length === 1);
     await as("ben", async (ben) => (await ben.join(await room.invite())).admitted());

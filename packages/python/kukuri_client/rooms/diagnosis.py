@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from kukuri_client.session import Json
 
@@ -27,9 +27,14 @@ class Diagnosis:
     """The likeliest cause first; empty if all is well."""
     neighbors: list[Json]
     searches: list[Json]
+    notes: list[Finding] = field(default_factory=list)
+    """What is worth knowing but is no fault."""
 
 
 def diagnosis_of(told: Json) -> Diagnosis:
     """Read the result of ``topic.diagnose``."""
-    findings = [Finding(one["code"], one["message"], one["remedy"], one["peers"]) for one in told["findings"]]
-    return Diagnosis(findings, told["neighbors"], told["searches"])
+    findings, notes = (
+        [Finding(one["code"], one["message"], one["remedy"], one["peers"]) for one in part]
+        for part in (told["findings"], told.get("notes", ()))  # Older sidecars have no notes.
+    )
+    return Diagnosis(findings, told["neighbors"], told["searches"], notes)

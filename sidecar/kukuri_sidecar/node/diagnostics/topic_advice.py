@@ -55,6 +55,10 @@ TEXTS = {  # code: (message, remedy)
         "A keeper of this room is full, so new messages may reach only the members who are online.",
         "Ask its operator to raise its limits, or add another keeper.",
     ),
+    "no_keeper": (
+        "This group has no keeper, so messages pass only between members who are online together.",
+        "Nothing, if that is intended. Otherwise an admin can enrol the group.",
+    ),
     "keeper_refused": (
         "A device in `keepers` answers, but has not taken this group, or no longer has it.",
         "Ask its operator whether it runs with `--enrol`, has space, and has not deleted the group. "

@@ -24,11 +24,14 @@ from kukuri_sidecar.node.topics.settings import JoinRequest, TopicSettings
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.proto.history.limits import STATE_BYTES, HistoryLimits
 from kukuri_sidecar.wire.addr import EndpointAddr, PeerHint, SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.enrolment import rank
 from kukuri_sidecar.wire.group_keys import MESSAGE_BYTES, NONCE_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import EndpointId
-from kukuri_sidecar.wire.ticket import encode_ticket
+from kukuri_sidecar.wire.ticket import encode_ticket, parse_peer
 
 ADDRESSES_PER_MEMBER = 2
+ADDRESSES_PER_KEEPER = 4  # Ours: before the first contact, we cannot tell which of a server's addresses work.
+KEEPERS = 3  # Ours: a guest needs to reach only one, and each makes the invitation longer.
 
 
 def invite(topic: Topic, own_ticket: str, peers: PeerPool, *, for_keeper: bool) -> str:
@@ -164,7 +167,7 @@ def group_request(
 
 
 def members_to_dial(topic: Topic, own_ticket: str, peers: PeerPool) -> list[bytes]:
-    """Return the members that an invitation names."""
+    """Return the members and keepers that an invitation names."""
     # Peers that the host named come first, because a keeper among them is the most likely to be there.
     named = [peer for peer in topic.bootstrap if peer in topic.join.neighbors]
     others = [
@@ -174,10 +177,29 @@ def members_to_dial(topic: Topic, own_ticket: str, peers: PeerPool) -> list[byte
         and peer != peers.own_id
         and not peers.reputation.refuses(peer)
     ]
-    tickets = [own_ticket, *(_ticket(one, peers.book) for one in others[: MEMBERS - 1])]
+    keepers = _keepers(topic, peers)
+    tickets = [
+        own_ticket,
+        *(_ticket(one, peers.book, ADDRESSES_PER_KEEPER) for one in keepers),
+        *(_ticket(one, peers.book) for one in others[: MEMBERS - 1] if one not in keepers),
+    ]
     return list(map(member_of, tickets))
 
 
-def _ticket(peer: EndpointId, book: AddressBook) -> str:
+def _keepers(topic: Topic, peers: PeerPool) -> list[EndpointId]:
+    """Return a group's keepers, and then those that will be asked: no rendezvous finds an enrolled one."""
+    if not isinstance(topic.keys, GroupKeys):
+        return []
+    keepers = [
+        one for one in dict.fromkeys([*topic.join.neighbors, *topic.join.named]) if topic.is_keeper(one)
+    ]
+    if topic.settings.enrolling is not None:
+        configured = (parse_peer(one).endpoint_id for one in topic.context.config.keepers)
+        keepers += sorted(configured, key=lambda one: rank(topic.topic_id, one))
+    usable = (one for one in keepers if one != peers.own_id and not peers.reputation.refuses(one))
+    return list(dict.fromkeys(usable))[:KEEPERS]
+
+
+def _ticket(peer: EndpointId, book: AddressBook, addresses: int = ADDRESSES_PER_MEMBER) -> str:
     direct = [SocketAddr(*host) for host in book.hosts(peer) if is_ip_literal(host)]
-    return encode_ticket(EndpointAddr(peer, tuple(direct[:ADDRESSES_PER_MEMBER]), book.relays(peer)[:1]))
+    return encode_ticket(EndpointAddr(peer, tuple(direct[:addresses]), book.relays(peer)[:1]))

@@ -83,6 +83,7 @@ def topic_invite(call: Call, params: TopicInviteParams) -> TopicInviteResult | A
 
     Invitations to groups are different: they expire, can be withdrawn, and contain no key that decrypts data.
     Admins make them. Any member who has heard of one lets the newcomer in: see the event `group.heard`.
+    They also name up to three of the group's keepers, or of those that are about to be asked.
     """
     from kukuri_sidecar.node.topics.inviting import invite, invite_to_group
 

@@ -83,6 +83,9 @@ class TopicDiagnoseResult(Result):
     proven: Annotated[
         int, Meta(description="Number of peers that have proved to know a private topic's secret.")
     ]
+    notes: Annotated[
+        list[Finding], Meta(description="What is worth knowing but is no fault, such as `no_keeper`.")
+    ]
 
 
 @rpc("topic.diagnose", errors=(UnknownTopic,), waits=True)
@@ -115,6 +118,8 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
         await diagnosis.probe(params.timeout_ms / MS_PER_S)
     if call.server.node.topics.find(topic_id) is not topic:
         raise UnknownTopic("this topic was left during the diagnosis")
+    is_unkept = membership and membership.group.is_in and not membership.people.keepers
+    notes = [finding("no_keeper")] if is_unkept and node.enrolment.keepers else []
     return TopicDiagnoseResult(
         findings=[
             Finding(one.code, one.message, one.remedy, [peer.hex() for peer in one.peers])
@@ -130,4 +135,5 @@ async def topic_diagnose(call: Call, params: TopicDiagnoseParams) -> TopicDiagno
             for one in searches_of(node, topic)
         ],
         proven=len(topic.roles),
+        notes=[Finding(one.code, one.message, one.remedy, []) for one in notes],
     )

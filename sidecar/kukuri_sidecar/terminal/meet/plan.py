@@ -23,6 +23,7 @@ PAIRS = {
 _STRANGER = {
     "bootstrap_peers": [],
     "keepers": [],
+    "former_keepers": [],
     "net.advertise": [],
     "dht.mode": "client",
     "publish.provider": "none",
