@@ -3657,7 +3657,7 @@ export interface Methods {
   "group.remove": { params: GroupRemoveParams; result: GroupChangeResult };
   /** Bring back somebody who is in doubt, with the same person and devices. Only an admin can. */
   "group.confirm": { params: GroupConfirmParams; result: GroupChangeResult };
-  /** Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can. */
+  /** Get an existing group as many of the configured `keepers` as `keeper_copies` says. Only an admin can. */
   "group.enrol": { params: GroupParams; result: GroupChangeResult };
   /** Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`. */
   "group.set_role": { params: GroupSetRoleParams; result: GroupChangeResult };

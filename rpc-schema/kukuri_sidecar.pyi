@@ -3464,7 +3464,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["group.enrol"], /, *, timeout_s: float = ..., **params: Unpack[GroupParams]
     ) -> GroupChangeResult:
-        """Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can."""
+        """Get an existing group as many of the configured `keepers` as `keeper_copies` says. Only an admin can."""
     @overload
     def __call__(
         self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]
@@ -3931,7 +3931,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["group.enrol"], /, *, timeout_s: float = ..., **params: Unpack[GroupParams]
     ) -> GroupChangeResult:
-        """Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can."""
+        """Get an existing group as many of the configured `keepers` as `keeper_copies` says. Only an admin can."""
     @overload
     async def __call__(
         self, method: Literal["group.set_role"], /, *, timeout_s: float = ..., **params: Unpack[GroupSetRoleParams]

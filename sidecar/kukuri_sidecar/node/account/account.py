@@ -21,7 +21,7 @@ from kukuri_sidecar.node.account.fetching import Fetch, Outcome
 from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
-from kukuri_sidecar.node.enrolment.applicant import has_removed_keeper
+from kukuri_sidecar.node.enrolment.removals import has_opted_out, has_removed_keeper
 from kukuri_sidecar.node.enrolment.service import Enrolment
 from kukuri_sidecar.node.groups.warnings import of_removal_from_all
 from kukuri_sidecar.node.room_files.service import RoomFiles
@@ -42,6 +42,16 @@ OPENING_S = 10.0  # Ours: locking waits this long for private messages, enough f
 KEEPER_LINK_MS = 7 * 86_400_000
 ENROLLING_S = 3.0  # Ours: locking waits this long for a keeper that is being asked.
 UNKEPT = "the account has no keeper yet, so its secret alone brings nothing back: unlock it while online"
+UNLISTED = (
+    "the account's keepers are not in the configuration, so its secret alone will not find them: add a "
+    "ticket to `keepers` or `former_keepers`, or join with `bootstrap`"
+)
+LOST = (
+    "a keeper has not shown that it holds the account, so the secret may bring nothing back: stay online, "
+    "and if this lasts, ask the keeper's operator, or unlock the account to try another"
+)
+BEHIND = "the account is not yet at the keepers that the configuration asks for: unlock it while online"
+STRANDED = "the account has only former keepers, and stays there as one was removed: link a current keeper"
 KEYLESS = (
     "this device lacks the person's key of these groups, so it cannot link or remove devices there; keep "
     "the recovery secret, as joining with it opens the keys that the account had: {}"
@@ -73,7 +83,7 @@ class Account:
         self._working, self._woken = anyio.Lock(), anyio.Event()
         self.completeness = Completeness(driver, files)
         self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
-        self._enrolment, self._is_enrolling = enrolment, False
+        self._enrolment, self._is_enrolling, self._is_offered = enrolment, False, False
         self._is_closed = False
         self._locks_at, self._locks_at_ms = inf, 0
         self._trouble: str | None = None  # Why the latest round of work has failed.
@@ -169,7 +179,7 @@ class Account:
                 for room in status.rooms
             ],
             "store": self.store.topic_id.hex() if is_in else None,
-            "note": self._trouble or status.note or (UNKEPT if self._lacks_keeper() else None),
+            "note": self._trouble or status.note or self._keeper_note(),
         }
 
     async def begin(self, secret: bytes) -> None:
@@ -185,10 +195,6 @@ class Account:
         except NotPermitted as error:
             raise refusal("recovery", error.message) from None
         await self._work()
-        home = self._driver.home
-        # The keeper may have lost its disk, and the host cannot name the home in `group.enrol`.
-        if any(one in self._enrolment.keepers for one in home.people.keepers):
-            await self._enrolment.applicant.enrol(home)
 
     async def lock(self) -> None:
         """Finish what needs the secret, and forget it even if that fails."""
@@ -196,7 +202,12 @@ class Account:
             await self._work()
             with anyio.move_on_after(OPENING_S):
                 await self._driver.use_lent_keys()
-            await _wait(ENROLLING_S, lambda: self._lacks_keeper() and self._enrolment.applicant.is_busy)
+            await _wait(
+                ENROLLING_S,
+                lambda: (
+                    self._is_enrolling and bool(self._keeper_note()) and self._enrolment.applicant.is_busy
+                ),
+            )
         finally:
             self._lock()
         await self._work()
@@ -296,16 +307,28 @@ class Account:
                 self.wake()
             return plan.is_waiting
 
-    def _lacks_keeper(self) -> bool:
-        home = self._driver.home
-        return bool(self._enrolment.keepers) and not (
-            home.people.keepers or has_removed_keeper(home.group, 0)
-        )
+    def _may_enrol(self) -> bool:
+        home, roll = self._driver.home, self._enrolment.roll
+        if roll.of(home):
+            return bool(roll.current) and not has_opted_out(home.group, roll.current, roll.listed)
+        return bool(roll.current) and not (home.people.keepers or has_removed_keeper(home.group, 0))
+
+    def _keeper_note(self) -> str | None:
+        home, roll = self._driver.home, self._enrolment.roll
+        if not (active := roll.of(home)):
+            return UNKEPT if self._may_enrol() else UNLISTED if roll.listed and home.people.keepers else None
+        if any(roll.lacks(one, home) for one in active):
+            return LOST
+        if not roll.is_short(home):
+            return None
+        return BEHIND if self._may_enrol() else None if roll.current.keys() & active else STRANDED
 
     async def _enrol(self) -> None:
+        """Enrol once in each unlock, since the host cannot name the home in `group.enrol`."""
         can_invite = self._rules.is_unlocked and not self._rules.ledger.is_recovering
-        if can_invite and not self._is_enrolling and self._lacks_keeper():
-            self._is_enrolling, applicant = True, self._enrolment.applicant
+        if can_invite and not self._is_offered and self._may_enrol():
+            self._is_enrolling = self._is_offered = True
+            applicant = self._enrolment.applicant
             applicant.invite_to_home = lambda expires_ms: self._checked().link("keeper", expires_ms)
             await applicant.enrol(self._driver.home)
 
@@ -325,6 +348,7 @@ class Account:
 
     def _unlock(self, secret: bytes) -> None:
         self._checked().unlock(secret)
+        self._is_offered = False
         now = anyio.current_time()
         self._locks_at = now + core.UNLOCKED_S
         self._locks_at_ms = self._context.wall_ms() + int(1000 * core.UNLOCKED_S)

@@ -1,9 +1,8 @@
-"""Asks the configured keepers for each group that wants one, until one has saved it."""
+"""Asks the configured keepers for each group that wants one, and offers them those that they have lost."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable
 from functools import partial
 from math import inf
 from typing import Literal
@@ -13,13 +12,13 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.direct.messenger import Messenger
+from kukuri_sidecar.node.enrolment.removals import has_opted_out, has_removed_keeper
+from kukuri_sidecar.node.enrolment.roll import Roll
 from kukuri_sidecar.node.groups.membership import Membership
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.topics.joining import Joining
-from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.keyring import random_bytes
 from kukuri_sidecar.proto.patience import patience_s
-from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.enrolment import Request, Step, encode_request, rank
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 
@@ -38,14 +37,15 @@ _ANSWERS: dict[object, Answer] = {"busy": "full", "not_listening": "no"}
 
 
 class Applicant:
-    """Works on one group at a time. ``TopicSettings.enrolling`` marks those that want a keeper."""
+    """Works on one group at a time. ``TopicSettings.enrolling`` marks those that the host has enrolled."""
 
-    def __init__(self, groups: Groups, messenger: Messenger, keepers: Mapping[EndpointId, PeerHint]) -> None:
+    def __init__(self, groups: Groups, messenger: Messenger, roll: Roll) -> None:
         self.invite_to_home: Invite | None = None  # Set while the account is unlocked.
-        self._groups, self._messenger, self._keepers = groups, messenger, keepers
+        self._groups, self._messenger, self._roll = groups, messenger, roll
         self._answers: dict[TopicId, dict[EndpointId, Answer]] = {}
         self._woken = anyio.Event()
-        self._is_resting = False
+        self._surveyed: set[TopicId] = set()
+        self._is_resting, self._is_hurried = False, True
 
     @property
     def is_busy(self) -> bool:
@@ -53,13 +53,23 @@ class Applicant:
         return self._woken.is_set() or not self._is_resting
 
     def wake(self) -> None:
-        """Ask without further delay."""
+        """Ask without further delay, also those who have refused."""
+        self._is_hurried = True
+        self._woken.set()
+
+    def attend(self, topic_ids: set[TopicId]) -> None:
+        """Take the groups that have too few keepers, or one that may have lost them."""
+        self._surveyed = topic_ids
         self._woken.set()
 
     async def enrol(self, membership: Membership) -> None:
         """Save that a group wants a keeper."""
         await membership.saved()
-        await _mark(membership, len(membership.group.log.entries))
+        group, roll = membership.group, self._roll
+        is_out = roll.of(membership) and has_opted_out(group, roll.current, roll.listed)
+        if is_out and (invite := self._inviter(membership)):
+            invite(group.wall_ms())  # Nobody gets it: it tells all admins that the removal is over.
+        await _mark(membership, len(group.log.entries))
         self.wake()
 
     async def troubles(self, membership: Membership, deadline: float) -> dict[EndpointId, str]:
@@ -68,8 +78,9 @@ class Applicant:
         found = {
             keeper: "keeper_unreachable" if answer == "away" else "keeper_refused"
             for keeper, answer in self._answers.get(topic_id, {}).items()
+            if keeper not in membership.topic.join.neighbors
         }
-        for keeper in [one for one in membership.people.keepers if one in self._keepers]:
+        for keeper in [one for one in membership.people.keepers if one in self._roll.current]:
             wait_s = min(
                 deadline - anyio.current_time(), patience_s(DIAGNOSIS_S, peers.expected_rtt_s(keeper))
             )
@@ -82,66 +93,137 @@ class Applicant:
         return found
 
     async def run(self) -> None:
-        """Ask after each ``wake``, and ever more rarely while a group has no keeper."""
-        retry_s, groups = FIRST_RETRY_S, self._groups.open
+        """Ask after each ``wake``, and ever more rarely while a group lacks a keeper."""
+        retry_s, retry_at = FIRST_RETRY_S, inf
         while True:
-            self._woken, self._is_resting, away = anyio.Event(), False, set[EndpointId]()
-            wanting = {key: one for key, one in groups.items() if one.topic.settings.enrolling is not None}
-            self._answers = {key: self._answers.get(key, {}) for key in wanting}
-            # The home comes first, as the account may soon be locked.
-            for one in sorted(wanting.values(), key=lambda one: not one.topic.settings.account):
-                with suppress(SidecarError):  # The disk, or our right to invite, may be back next time.
-                    await self._ask_in_turn(one, away)
+            repeats = self._is_hurried or anyio.current_time() >= retry_at
+            if repeats:
+                retry_s, retry_at = FIRST_RETRY_S if self._is_hurried else min(2 * retry_s, LAST_RETRY_S), inf
+            self._woken, self._is_resting, self._is_hurried = anyio.Event(), False, False
+            if not await self._ask_for_all(repeats=repeats):
+                retry_s, retry_at = FIRST_RETRY_S, inf
+            elif retry_at == inf:
+                retry_at = anyio.current_time() + retry_s * (1 - self._groups.context.rng.random() / 4)
             self._is_resting = True
-            with anyio.move_on_after(
-                retry_s * (1 - self._groups.context.rng.random() / 4) if wanting else inf
-            ):
+            with anyio.CancelScope(deadline=retry_at) as rest:
                 await self._woken.wait()
-            retry_s = FIRST_RETRY_S if self._woken.is_set() else min(2 * retry_s, LAST_RETRY_S)
+            if rest.cancelled_caught:
+                retry_at = -inf
 
-    async def _ask_in_turn(self, membership: Membership, away: set[EndpointId]) -> None:
-        group, topic = membership.group, membership.topic
-        answers = self._answers[topic.topic_id]
-        order = sorted(
-            self._keepers, key=lambda one: (one not in group.roster.active, rank(topic.topic_id, one))
-        )
-        for keeper in order:
-            if not (_is_wanted(membership) and (keeper in group.roster.active or self._inviter(membership))):
-                break
-            answer = "away" if keeper in away else await self._attempt(membership, keeper)
-            if answer == "yes":
-                answers.clear()
-                return await _mark(membership, None)
+    async def _ask_for_all(self, *, repeats: bool) -> bool:
+        """Make one round, and return whether anything is left for the next."""
+        wanting = {
+            key: one
+            for key, one in self._groups.open.items()
+            if key in self._surveyed or self._answers.get(key) or _is_marked(one)
+        }
+        self._answers = {key: self._answers.get(key, {}) for key in wanting}
+        away, has_failed = set[EndpointId](), False
+        # The home comes first, as the account may soon be locked.
+        for one in sorted(wanting.values(), key=lambda one: not one.topic.settings.account):
+            try:
+                await self._ask_in_turn(one, away, repeats=repeats)
+            except SidecarError:  # The disk, or our right to invite, may be back next time.
+                has_failed = True
+        return has_failed or any(self._answers.values()) or any(map(_is_marked, wanting.values()))
+
+    async def _ask_in_turn(self, membership: Membership, away: set[EndpointId], *, repeats: bool) -> None:
+        group, topic, roll = membership.group, membership.topic, self._roll
+        answers, asked, lost = self._answers[topic.topic_id], set[EndpointId](), set[EndpointId]()
+        mark = topic.settings.enrolling
+
+        async def ask(keeper: EndpointId) -> None:
+            asked.add(keeper)
+            answer = answers.get(keeper)
+            if repeats or not answer or (answer == "away" and self._groups.peers.connection(keeper)):
+                answer = "away" if keeper in away else await self._offer(membership, keeper, lost)
             answers[keeper] = answer
-            if answer == "away":
+            if answer == "yes":
+                del answers[keeper]
+            elif answer == "away":  # If it is in the log, it has probably saved the group.
                 away.add(keeper)
-                if keeper in group.roster.active:  # It has probably saved the group, so we need no second.
-                    break
-        if has_removed_keeper(group, topic.settings.enrolling or 0):
-            answers.clear()
-            await _mark(membership, None)
-        return None
+            elif _is_marked(membership):  # A passing refusal must not spread a group by itself.
+                lost.add(keeper)
 
-    async def _attempt(self, membership: Membership, keeper: EndpointId) -> Answer:
+        async def add() -> None:
+            for keeper in sorted(roll.current, key=partial(rank, topic.topic_id)):
+                if keeper not in {*asked, *roll.of(membership)} and self._may_add(membership, keeper, lost):
+                    await ask(keeper)
+
+        await add()  # This comes first, as a keeper that is away would outlast an unlock.
+        for keeper in roll.of(membership):
+            is_due = roll.is_in_doubt(keeper, membership) or (
+                _is_marked(membership) and keeper in roll.current
+            )
+            if is_due and keeper not in asked and topic.is_open and group.is_in:
+                await ask(keeper)
+        await add()
+        held = [one for one in roll.of(membership) if one in roll.current and one in asked - answers.keys()]
+        is_done = len(held) >= max(roll.copies, 1)
+        for keeper in list(answers):
+            if keeper not in asked or (is_done and keeper not in group.roster.active):
+                del answers[keeper]
+        if (
+            mark is not None
+            and mark == topic.settings.enrolling
+            and (is_done or has_removed_keeper(group, mark))
+        ):
+            await _mark(membership, None)
+
+    def _may_add(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> bool:
+        """Return whether to invite a keeper. The log is read anew, as other admins may be at work too."""
+        group, topic, roll = membership.group, membership.topic, self._roll
+        active, mark = roll.of(membership), topic.settings.enrolling
+        if not (topic.is_open and keeper in roll.current and self._inviter(membership)):
+            return False
+        if sum(one in roll.current and one not in lost for one in active) >= roll.copies:
+            return False
+        if topic.settings.account and membership.people.keepers and not active:
+            return False
+        if mark is not None and not has_removed_keeper(group, mark):
+            return True
+        was_removed = any(one.removals for one in group.log.devices_with(keeper))
+        return bool(active) and not (was_removed or has_opted_out(group, roll.current, roll.listed))
+
+    async def _offer(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> Answer:
+        if keeper in membership.group.roster.active:
+            if (answer := await self._check(membership, keeper)) != "no":
+                return answer
+        return await self._attempt(membership, keeper, lost)
+
+    async def _check(self, membership: Membership, keeper: EndpointId) -> Answer:
+        topic = membership.topic
+        if (answer := await self._send(keeper, Request(Step.CHECK, topic.topic_id))) == "away":
+            return answer
+        shown = self._roll.shown.setdefault(keeper, {})
+        if answer == "no":
+            shown.pop(topic.topic_id, None)
+        else:
+            shown[topic.topic_id] = True
+        if self._groups.follower and topic.settings.account:
+            self._groups.follower.wake()
+        return "no" if answer == "no" else "yes"
+
+    async def _attempt(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> Answer:
         group, topic = membership.group, membership.topic
+        was_in, size = keeper in group.roster.active, len(group.log.entries)
         if (answer := await self._send(keeper, Request(Step.ASK, topic.topic_id))) != "yes":
             return answer
         if keeper in group.roster.active:  # It needs only the log.
             seed = random_bytes(group.rng)
-        elif _is_wanted(membership) and (invite := self._inviter(membership)):
+        elif not was_in and self._may_add(membership, keeper, lost) and (invite := self._inviter(membership)):
             _, seed = invite(group.wall_ms() + int(1000 * ATTEMPT_S))
             await membership.commit()
         else:
             return "no"
         offer, wait_s = Request(Step.OFFER, topic.topic_id, group.keys.secret[ID_BYTES:], seed), FIRST_CHECK_S
         with anyio.move_on_after(ATTEMPT_S):
-            while _is_wanted(membership):
+            while topic.is_open and group.is_in and not has_removed_keeper(group, size):
                 if (answer := await self._send(keeper, offer)) == "yes" and topic.is_open:
                     self._groups.topics.swarm.streams.ask_for_proof(topic.topic_id, keeper)
                 await anyio.sleep(wait_s)
                 wait_s = min(2 * wait_s, LAST_CHECK_S)
-                check = Request(Step.CHECK, topic.topic_id)
-                if keeper in group.roster.active and await self._send(keeper, check) in ("yes", "full"):
+                if keeper in group.roster.active and await self._check(membership, keeper) == "yes":
                     if topic.is_open and keeper not in topic.join.neighbors:
                         topic.part(Joining).call(keeper)
                     return "yes"
@@ -155,7 +237,7 @@ class Applicant:
         return partial(group.invite, "keeper", 1) if is_admin else None
 
     async def _send(self, keeper: EndpointId, request: Request, timeout_s: float = ANSWER_S) -> Answer:
-        peers, hint = self._groups.peers, self._keepers.get(keeper)
+        peers, hint = self._groups.peers, self._roll.listed.get(keeper)
         if hint is None or peers.reputation.refuses(keeper):
             return "away"
         peers.learn(hint, "bootstrap")
@@ -169,15 +251,8 @@ class Applicant:
         return "full" if error.kind == "refused" else _ANSWERS.get(error.details.get("reason"), "away")
 
 
-def has_removed_keeper(group: Group, since: int) -> bool:
-    """Return whether a keeper was removed after the first ``since`` records of the log."""
-    keepers = (one for one in group.log.devices if one.kind == "keeper")
-    return any(end.index >= since for one in keepers for end in one.removals)
-
-
-def _is_wanted(membership: Membership) -> bool:
-    topic = membership.topic
-    return topic.is_open and not has_removed_keeper(membership.group, topic.settings.enrolling or 0)
+def _is_marked(membership: Membership) -> bool:
+    return membership.topic.settings.enrolling is not None
 
 
 async def _mark(membership: Membership, enrolling: int | None) -> None:

@@ -11,12 +11,11 @@ from anyio.abc import TaskStatus
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.direct.carrier import Carrier
+from kukuri_sidecar.node.enrolment.roll import Roll
 from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.service import REACHES_MORE, NetworkChange
-from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.ticket import parse_peer
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.enrolment.applicant import Applicant
@@ -24,9 +23,13 @@ if TYPE_CHECKING:
 
 ENROL_STREAM = TopicId(b"kukuri-sidecar/enrol/1".ljust(32, b"\0"))
 REQUEST_BYTES = 512  # Ours: an offer takes 97, and the rest is for later versions.
+SETTLE_S = 20.0  # Ours: by then a keeper is the neighbour in the groups that it holds.
 KEEPERS_SHOW = (
     "new groups and the account are offered to these keepers, which then see the members, their addresses, "
     "and each message's author, time and size, but no content: {}"
+)
+FORMER_SHOW = (
+    "these former keepers see the same of the groups that list them, and `account.join` asks them: {}"
 )
 
 
@@ -46,10 +49,13 @@ class Enrolment(Carrier):
     def __init__(self, groups: Groups) -> None:
         super().__init__(groups.context, groups.peers, ENROL_STREAM)
         self.desk: Desk | None = None
-        self.keepers: dict[EndpointId, PeerHint] = {}
+        self.roll = Roll(groups.peers)
+        self.keepers = self.roll.current
         self._groups = groups
         self._applicant: Applicant | None = None
-        self._learn_keepers(groups.context.config)  # Restored groups dial them before this service starts.
+        self._is_running = self._is_booked = False
+        self.roll.configure(groups.context.config)  # Restored groups dial them before this service starts.
+        groups.on_change, groups.on_neighbor_down = self._book_survey, self._neighbor_down
 
     @property
     def applicant(self) -> Applicant:
@@ -57,7 +63,7 @@ class Enrolment(Carrier):
         if self._applicant is None:
             from kukuri_sidecar.node.enrolment.applicant import Applicant
 
-            self._applicant = Applicant(self._groups, self.messenger, self.keepers)
+            self._applicant = Applicant(self._groups, self.messenger, self.roll)
             self.start_task(self._applicant.run)
         return self._applicant
 
@@ -71,13 +77,15 @@ class Enrolment(Carrier):
         async with anyio.create_task_group() as self._tasks:
             if any(one.topic.settings.enrolling is not None for one in self._groups.open.values()):
                 self.applicant.wake()
+            self._is_running = True
+            self._book_survey()
             task_status.started()
             await anyio.sleep_forever()
 
     def configure(self, config: Config) -> None:
-        """Follow ``keepers``."""
+        """Follow the lists of keepers."""
         super().configure(config)
-        self._learn_keepers(config)
+        self.roll.configure(config)
         self._groups.changed()
         self.network_changed(REACHES_MORE)
 
@@ -88,7 +96,9 @@ class Enrolment(Carrier):
 
     def observable(self) -> Sequence[str]:
         """Name the configured keepers."""
-        return [KEEPERS_SHOW.format(", ".join(one.hex() for one in self.keepers))] if self.keepers else []
+        former = [one for one in self.roll.listed if one not in self.keepers]
+        lists = (KEEPERS_SHOW, list(self.keepers)), (FORMER_SHOW, former)
+        return [text.format(", ".join(one.hex() for one in ids)) for text, ids in lists if ids]
 
     def deliver(
         self, peer: EndpointId, message: DirectMessage, done: Callable[[bool], None]
@@ -103,20 +113,40 @@ class Enrolment(Carrier):
         return self.messenger.max_frame_bytes
 
     def linked(self, link: Link) -> None:
-        """Also tell the desk."""
+        """Also tell the desk. A keeper may have lost its disk since we last met it."""
         super().linked(link)
+        if link.peer in self.roll.listed:
+            self.roll.shown[link.peer] = {}
+            self._groups.changed()
         if self.desk:
             self.desk.link_changed(link)
 
     def unlinked(self, link: Link, reason: ConnectionLost, *, was_written: bool) -> None:
         """Also tell the desk."""
         super().unlinked(link, reason, was_written=was_written)
+        if link.peer in self.roll.listed:
+            self._groups.changed()
         if self.desk:
             self.desk.link_changed(link)
 
-    def _learn_keepers(self, config: Config) -> None:
-        self.keepers.clear()
-        for hint in map(parse_peer, config.keepers):
-            if hint.endpoint_id != self.peers.own_id:
-                self.keepers[hint.endpoint_id] = hint
-                self.peers.learn(hint, "bootstrap")
+    def _neighbor_down(self, topic_id: TopicId, peer: EndpointId) -> None:
+        if peer in self.roll.listed:
+            self.roll.shown.setdefault(peer, {})[topic_id] = False
+            self._groups.changed()
+
+    def _book_survey(self) -> None:
+        """Later changes do not put it off, or a flapping link would do so for ever."""
+        if self._is_running and self.roll.listed and not self._is_booked:
+            self._is_booked = True
+            self.context.timer_queue.set((self, "survey"), anyio.current_time() + SETTLE_S, self._survey)
+
+    def _survey(self, _now: float) -> None:
+        self._is_booked, roll = False, self.roll
+        found = {
+            topic_id
+            for topic_id, one in self._groups.open.items()
+            if one.topic.is_open and one.group.is_in
+            if roll.is_short(one) or any(roll.is_in_doubt(keeper, one) for keeper in roll.of(one))
+        }
+        if found or self._applicant:
+            self.applicant.attend(found)

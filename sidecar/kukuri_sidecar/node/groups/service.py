@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 import anyio
 
-from kukuri_sidecar.common_types import Standing
+from kukuri_sidecar.common_types import NeighborDownReason, Standing
 from kukuri_sidecar.errors import ModeMismatch
 from kukuri_sidecar.node.groups.names import log_name
 from kukuri_sidecar.node.history.history import History
@@ -61,6 +61,8 @@ class Groups(Service):
         self.founded: dict[TopicId, list[bytes]] = {}  # The first records of a group that is being created.
         self.former_keys: list[SecretKey] = []
         self.follower: Follower | None = None
+        self.on_change: Callable[[], None] = lambda: None
+        self.on_neighbor_down: Callable[[TopicId, EndpointId], None] = lambda _group, _peer: None
         self.is_prepared = False
         self._is_restored: bool | None = None
         topics.parts[Place.GROUP] = partial(GroupPart, service=self)
@@ -98,7 +100,8 @@ class Groups(Service):
             await membership.saved()
 
     def changed(self) -> None:
-        """Tell the account, if there is one."""
+        """Tell the enrolment, and the account if there is one."""
+        self.on_change()
         if self.follower:
             self.follower.wake()
 
@@ -178,6 +181,11 @@ class GroupPart(Part):
         """Have an account note one more member to dial."""
         if self._membership:
             self._service.changed()
+
+    def neighbor_down(self, peer: EndpointId, reason: NeighborDownReason) -> None:
+        """Have the enrolment see whether a keeper has lost the group."""
+        if self._membership:
+            self._service.on_neighbor_down(self.topic.topic_id, peer)
 
     async def save(self) -> None:
         """Ask to be let in, now that the disk has the keys that an admission would be for."""

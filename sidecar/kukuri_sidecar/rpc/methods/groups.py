@@ -343,9 +343,9 @@ async def group_confirm(call: Call, params: GroupConfirmParams) -> GroupChangeRe
 
 @rpc("group.enrol", errors=(*_READ_ERRORS, *OUTSIDE_GROUP, NotPermitted, InvalidConfig))
 async def group_enrol(call: Call, params: GroupParams) -> GroupChangeResult:
-    """Get an existing group one of the configured `keepers`, unless it has one of them. Only an admin can.
+    """Get an existing group as many of the configured `keepers` as `keeper_copies` says. Only an admin can.
 
-    It returns at once. The node goes on asking, also after a restart, until a keeper is in or an admin
+    It returns at once. The node goes on asking, also after a restart, until they are in or an admin
     removes one. `group.changed` reports the keeper, and `topic.diagnose` says why there is none yet.
     """
     membership, enrolment = _admitted(call, params), call.server.node.enrolment
