@@ -481,7 +481,7 @@ async def test_each_part_of_the_quota_is_reported_when_full(town, part):
 
 
 @in_town
-async def test_a_keeper_that_has_only_its_identity_left_is_reported_and_filled_again(town):
+async def test_a_keeper_that_has_only_its_identity_left_is_filled_again(town):
     served = await open_keeper(town)
     ada, ben = await app(town, served), await app(town, served)
     await bring(ada, topic := await gets(ada, await create(ada), served), ben)
@@ -489,10 +489,7 @@ async def test_a_keeper_that_has_only_its_identity_left_is_reported_and_filled_a
     await say(ada, topic, b"hello")
     assert await kept(ada, topic, photo := await share(ada, topic, b"a rose")) == "kept"
     served = await wipe(served)
-    await sleep(60)
-    assert await findings(ada, topic) == ["keeper_refused"]
-    await ada.call("group.enrol", topic_id=topic)
-    await gets(ada, topic, served)
+    await gets(ada, topic, served, 60)
     await sleep(10)
     assert (await kept(ada, topic, photo), await findings(ada, topic)) == ("kept", [])
     await ada.laptop.quit()

@@ -186,9 +186,9 @@ class Applicant:
         return bool(active) and not (was_removed or has_opted_out(group, roll.current, roll.listed))
 
     async def _offer(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> Answer:
-        if keeper in membership.group.roster.active:
-            if (answer := await self._check(membership, keeper)) != "no":
-                return answer
+        is_in = keeper in membership.group.roster.active
+        if is_in and (answer := await self._check(membership, keeper)) != "no":
+            return answer
         return await self._attempt(membership, keeper, lost)
 
     async def _check(self, membership: Membership, keeper: EndpointId) -> Answer:

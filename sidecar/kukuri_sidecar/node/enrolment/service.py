@@ -80,7 +80,11 @@ class Enrolment(Carrier):
             self._is_running = True
             self._book_survey()
             task_status.started()
-            await anyio.sleep_forever()
+            try:
+                await anyio.sleep_forever()
+            finally:
+                self._is_running = False
+                self.context.timer_queue.cancel((self, "survey"))
 
     def configure(self, config: Config) -> None:
         """Follow the lists of keepers."""
