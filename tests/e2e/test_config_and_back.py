@@ -18,6 +18,8 @@ NOBODY = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8"
 TEXTS = {
     "bootstrap_peers": [f"{NOBODY}@127.0.0.1:9"],
     "keepers": [NOBODY],
+    "former_keepers": [NOBODY],
+    "keeper_copies": 2,
     "net.bind_v4": "127.0.0.2:0",
     "net.bind_v6": "[::1]:0",
     "net.advertise": ["10.201.250.1:5"],

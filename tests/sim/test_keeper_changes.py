@@ -101,10 +101,11 @@ async def test_members_who_have_each_other_bring_a_group_back_but_not_one_that_r
     ada, ben, cem = [await app(town, [served]) for _ in range(3)]
     topic, removed = await create(ada), await create(ben)
     await ben.call("group.create", name="apart", keeper=False)
+    await sleep(5)
+    await ben.call("group.remove", topic_id=removed, endpoint_id=served.endpoint_id)
     for host in (ben, cem):
         await bring(ada, topic, host)
         await update(host, [served, other], copies=2)
-    await ben.call("group.remove", topic_id=removed, endpoint_id=served.endpoint_id)
     await say(ada, topic, b"hello")
     await ada.laptop.quit()
     await sleep(30)
@@ -208,11 +209,12 @@ async def test_after_an_update_the_secret_works_and_everything_moves(town):
     assert ("will not find them" in await note(ada), saved(new)) == (True, set())
     await update(ada, [new], [old])
     told = str(await ada.call("privacy.describe"))
-    assert old.endpoint_id in told and new.endpoint_id in told
+    assert all(one in told for one in ids(old, new))
     await sleep(30)
     assert ("unlock it" in await note(ada), saved(new)) == (True, {topic})
     await ada.laptop.kill()
-    assert await recovered(second := await app(town, [new], [old]), secret) == [topic]
+    second = await app(town, [new], [old])
+    assert await recovered(second, secret) == [topic]
     assert (await note(second), len(saved(new))) == (None, 2)
     await second.laptop.kill()
 

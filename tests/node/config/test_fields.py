@@ -310,6 +310,7 @@ def test_a_number_is_refused_just_outside_its_bounds(field: str, value: int, is_
     [
         ("bootstrap_peers", PEER, MAX_BOOTSTRAP_PEERS),
         ("keepers", PEER, 16),
+        ("former_keepers", PEER, 16),
         ("net.advertise", "1.2.3.4:5", 8),
     ],
 )

@@ -141,6 +141,8 @@ PROOFS: dict[str, Proof] = {
     "bootstrap_peers": Proof(
         [f"{PEER}@127.0.0.1:9"], lambda node: [peer.endpoint_id.hex() for peer in node.peers.list()], [PEER]
     ),
+    "former_keepers": Proof([PEER], lambda node: [one.hex() for one in node.enrolment.roll.listed], [PEER]),
+    "keeper_copies": Proof(2, lambda node: node.context.config.keeper_copies, 2),
     "keepers": Proof([PEER], lambda node: [one.hex() for one in node.enrolment.keepers], [PEER]),
     "enable_dht": Proof(
         False, lambda node: (bool(node.dht.status()), "dht" in sources(node)), (False, False)

@@ -178,11 +178,12 @@ class Applicant:
             return False
         if sum(one in roll.current and one not in lost for one in active) >= roll.copies:
             return False
-        if topic.settings.account and membership.people.keepers and not active:
+        was_removed = any(one.removals for one in group.log.devices_with(keeper))
+        # An unlock marks the home too, and is no wish to have such a keeper back, or a further one.
+        if topic.settings.account and (was_removed or (membership.people.keepers and not active)):
             return False
         if mark is not None and not has_removed_keeper(group, mark):
             return True
-        was_removed = any(one.removals for one in group.log.devices_with(keeper))
         return bool(active) and not (was_removed or has_opted_out(group, roll.current, roll.listed))
 
     async def _offer(self, membership: Membership, keeper: EndpointId, lost: set[EndpointId]) -> Answer:
