@@ -19,7 +19,6 @@ TEXTS = {
     "bootstrap_peers": [f"{NOBODY}@127.0.0.1:9"],
     "keepers": [NOBODY],
     "former_keepers": [NOBODY],
-    "keeper_copies": 2,
     "net.bind_v4": "127.0.0.2:0",
     "net.bind_v6": "[::1]:0",
     "net.advertise": ["10.201.250.1:5"],

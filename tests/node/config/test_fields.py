@@ -114,7 +114,7 @@ json_values = st.recursive(
 
 def _good_values(annotation: Any) -> st.SearchStrategy[Any]:
     """Draw values from a field's range, including its limits."""
-    if annotation in (FIELDS["bootstrap_peers"], FIELDS["keepers"]):
+    if annotation in (FIELDS["bootstrap_peers"], FIELDS["keepers"], FIELDS["former_keepers"]):
         return st.lists(st.just(PEER) | st.text(max_size=3), max_size=2)
     base, meta = get_args(annotation)[:2] if get_origin(annotation) is Annotated else (annotation, None)
     if base is bool:
