@@ -193,6 +193,9 @@ def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
     enrolled.add_argument(
         "--total", metavar="SIZE", help="take no new ones at 80%% of this size; default: the disk's space"
     )
+    enrolled.add_argument(
+        "--expire", metavar="DAYS", help="erase those that no member has visited for so long; default: never"
+    )
     limits = keeper.add_argument_group("history of each topic; default: as its invitation says, or as before")
     limits.add_argument(
         "--forever",
@@ -355,7 +358,8 @@ async def _begin_keeping(
 
     from kukuri_sidecar.node.servers.enrolled import Terms
 
-    problems = await keeper.start(given.topics, Terms(arguments.enrol, arguments.quota, arguments.total))
+    terms = Terms(arguments.enrol, arguments.quota, arguments.total, arguments.expire)
+    problems = await keeper.start(given.topics, terms)
     for warning in (*_warnings(node, has_bind=bool(arguments.bind)), *_some([*given.problems, *problems])):
         _tell(f"warning: {warning}")
     line = {

@@ -199,7 +199,10 @@ def _add_rooms(commands: argparse._SubParsersAction[argparse.ArgumentParser]) ->
     rooms = commands.add_parser("rooms", help="list a keeper's rooms with their sizes, or delete one")
     rooms.add_argument("--data-dir", metavar="DIR", required=True, help="the keeper's profile")
     rooms.add_argument("--invitations", metavar="FILE", help="show each room's line in this file")
-    rooms.add_argument("--delete", metavar="ID", help="delete this room's history, state and files")
+    action = rooms.add_mutually_exclusive_group()
+    action.add_argument("--delete", metavar="ID", help="delete this room's history, state and files")
+    action.add_argument("--banned", action="store_true", help="list the enrolled groups that were deleted")
+    action.add_argument("--allow", metavar="ID", help="let such a group enrol again")
     rooms.add_argument("--json", action="store_true", help="print JSON, for programs")
 
 

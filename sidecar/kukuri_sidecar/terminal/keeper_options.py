@@ -27,6 +27,7 @@ DEFAULTS: Layer = {"max_peers": 1_024, "limits": {"topics": DEFAULT_KEPT_TOPICS}
 # A forgotten unit must not delete what a keeper holds.
 LEAST_FILES_BYTES, MOST_FILES_BYTES = 1 << 10, 1 << 50
 LEAST_QUOTA_BYTES, MOST_QUOTA_BYTES = 1 << 20, 1 << 40
+MOST_EXPIRE_DAYS = 36_500
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -56,6 +57,8 @@ def run(arguments: argparse.Namespace) -> int:
         raise UnusableInput("--quota: between 1M and 1T expected")
     if arguments.total == 0:
         raise UnusableInput("--total: to take no new groups, leave out --enrol")
+    if arguments.expire is not None:
+        arguments.expire = read_days(arguments.expire)
     config = dict(_binds(arguments.bind))
     if arguments.max_topics is not None:
         config["limits"] = {"topics": arguments.max_topics}
@@ -81,6 +84,17 @@ def read_size(text: str, option: str = "--files") -> int:
         bounds = "1M and 1T" if option == "--quota" else "1K and 1024T"
         raise UnusableInput(f"{option}: between {bounds} expected; a number without a unit counts bytes")
     return size
+
+
+def read_days(text: str) -> int:
+    """Return the days of ``--expire``."""
+    plain = unicodedata.normalize("NFKC", text).strip().strip("\"'")
+    if not (re.fullmatch("[0-9]{1,5}", plain) and 1 <= int(plain) <= MOST_EXPIRE_DAYS):
+        raise UnusableInput(
+            f"--expire: give a whole number of days from 1 to {MOST_EXPIRE_DAYS}, such as 365; "
+            "to erase nothing, leave the option out"
+        )
+    return int(plain)
 
 
 def _binds(addresses: list[str]) -> Layer:

@@ -1,4 +1,4 @@
-"""The ``rooms`` command, which lists a keeper's rooms with their sizes, or deletes one."""
+"""The ``rooms`` command, which lists a keeper's rooms with their sizes, deletes one, or lifts a ban."""
 
 from __future__ import annotations
 
@@ -32,11 +32,13 @@ def run(arguments: argparse.Namespace) -> int:
     lines = {one.topic_id: int(one.label.rpartition(" ")[2]) for one in given}
     try:
         rooms, is_whole = measure(folder)
+        if arguments.banned or arguments.allow is not None:
+            return _run_bans(folder, arguments)
         enrolled = {one.group_id: one.used_ms for one in EnrolledTable(folder).read("kept", "deleting")}
         if not is_whole:
             warn("warning: the index of files cannot be read, so those of public rooms are not counted")
         if arguments.delete is not None:
-            topic_id = _chosen(arguments.delete, rooms)
+            topic_id = _chosen(arguments.delete, rooms, "--delete", "room", "--json without --delete")
             if topic_id in lines:
                 raise UnusableInput(
                     f"remove line {lines[topic_id]} of --invitations first, or the room returns"
@@ -77,6 +79,29 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
+def _run_bans(folder: Path, arguments: argparse.Namespace) -> int:
+    """Print the banned groups, or the one that is allowed again."""
+    table = EnrolledTable(folder)
+    pending = {one.group_id for one in table.read("deleting")}
+    ids = sorted(pending | table.banned())
+    if arguments.allow is not None:
+        ids = [topic_id := _chosen(arguments.allow, ids, "--allow", "banned group", "--banned")]
+        if topic_id in pending:  # Data without a row would count as a room of the operator's.
+            try:
+                delete(folder, topic_id, fitting_key(folder, arguments.storage_key))
+            except ProfileInUse:
+                warn("kukuri-sidecar rooms: the keeper is still deleting this group: try again soon")
+                return EXIT_CODES["profile_in_use"]
+        table.move(topic_id, None)
+    if arguments.json:
+        print_json({"banned" if arguments.banned else "allowed": [{"topic_id": one.hex()} for one in ids]})
+    elif arguments.banned:
+        console().print("\n".join(one.hex() for one in ids) or "no banned groups")
+    else:
+        console().print(f"{ids[0].hex()[:SHOWN_DIGITS]} may enrol again")
+    return 0
+
+
 def _delete_enrolled(folder: Path, topic_id: TopicId, storage_key: bytes | None = None) -> None:
     table = EnrolledTable(folder)
     table.move(topic_id, "deleting")
@@ -88,12 +113,12 @@ def _delete_enrolled(folder: Path, topic_id: TopicId, storage_key: bytes | None 
         table.move(topic_id, "deleted")
 
 
-def _chosen(typed: str, rooms: Iterable[TopicId]) -> TopicId:
+def _chosen(typed: str, rooms: Iterable[TopicId], option: str, kind: str, listing: str) -> TopicId:
     digits = clean_id(typed)
     if not re.fullmatch(f"[0-9a-f]{{{SHOWN_DIGITS},}}", digits):
-        raise UnusableInput(f"--delete: give a room's id, or at least its first {SHOWN_DIGITS} digits")
+        raise UnusableInput(f"{option}: give a room's id, or at least its first {SHOWN_DIGITS} digits")
     found = [one for one in rooms if one.hex().startswith(digits)]
     if len(found) != 1:
-        reason = "several ids begin with these digits" if found else "no room has this id"
-        raise UnusableInput(f"--delete: {reason}; --json without --delete lists the whole ids")
+        reason = "several ids begin with these digits" if found else f"no {kind} has this id"
+        raise UnusableInput(f"{option}: {reason}; {listing} lists the whole ids")
     return found[0]

@@ -57,7 +57,7 @@ class Served:
 
 
 async def serve(
-    laptop, *lines, topics=(), files_bytes=None, enrol=False, quota=None, total=None, **overrides
+    laptop, *lines, topics=(), files_bytes=None, enrol=False, quota=None, total=None, expire=None, **overrides
 ):
     """Start a laptop as the keeper of these invitations, until it quits or is killed. Raises InvalidConfig.
 
@@ -66,7 +66,7 @@ async def serve(
     laptop.options = {"defaults": DEFAULTS, "is_server": True} | laptop.options
     served = Served(await laptop.start())
     with laptop._running():
-        await served._begin(lines, topics, files_bytes, Terms(enrol, quota, total), overrides)
+        await served._begin(lines, topics, files_bytes, Terms(enrol, quota, total, expire), overrides)
     return served
 
 

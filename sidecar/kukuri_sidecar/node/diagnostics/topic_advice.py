@@ -52,8 +52,9 @@ TEXTS = {  # code: (message, remedy)
     ),
     "max_peers_reached": ("This device has as many connections as it may have.", "Raise `max_peers`."),
     "keeper_full": (
-        "A keeper of this room is full, so new messages may reach only the members who are online.",
-        "Ask its operator to raise its limits, or add another keeper.",
+        "A keeper of this room is full or cannot write to its disk, "
+        "so new messages may reach only the members who are online.",
+        "Ask its operator to raise its limits or check its disk, or add another keeper.",
     ),
     "no_keeper": (
         "This group has no keeper, so messages pass only between members who are online together.",

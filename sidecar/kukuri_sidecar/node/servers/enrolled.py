@@ -10,7 +10,7 @@ from functools import partial
 from hmac import compare_digest
 from math import inf
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import anyio
 from msgspec.structs import replace
@@ -20,7 +20,7 @@ from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.room_files.space import space_at
 from kukuri_sidecar.node.servers.allowances import Allowances, network_of
-from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable, Row
+from kukuri_sidecar.node.servers.enrolled_table import USED_STEP_MS, EnrolledTable, Row
 from kukuri_sidecar.node.servers.kept_rooms import is_stored
 from kukuri_sidecar.node.topics.inviting import group_request
 from kukuri_sidecar.node.topics.topic import Topic
@@ -29,6 +29,9 @@ from kukuri_sidecar.wire.enrolment import Request, Step, decode_request
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.servers.expiry import Expiry
+
 QUOTA_BYTES = 256 << 20
 # Each kind of data has a fixed fraction of the quota, so that pictures never push out messages.
 FILES_PART, HISTORY_PART, STATE_PART, LOG_PART = 2, 4, 8, 32
@@ -36,7 +39,6 @@ OPEN_BELOW = 0.8  # The rest of the total is for the growth of the groups that a
 WAIT_S = 50.0  # With the time to erase it, a group that does not admit us is gone within a minute.
 POLL_S, MEASURE_S = 2.0, 30.0
 JOINED_TOGETHER = 32  # A join takes many turns of the event loop, and returning members make each one long.
-USED_STEP_MS = 3_600_000  # A finer time of use would rewrite the table all day.
 
 _T = TypeVar("_T")
 _log = logging.getLogger(__name__)
@@ -48,6 +50,7 @@ class Terms(NamedTuple):
     is_open: bool = False
     quota_bytes: int | None = None
     total_bytes: int | None = None
+    expire_days: int | None = None
 
 
 class Enrolled:
@@ -59,6 +62,7 @@ class Enrolled:
         storage_key = node.profile.storage_key if node.profile else None
         self._table, self._thread = EnrolledTable(folder, storage_key), anyio.CapacityLimiter(1)
         self._allowances = Allowances(node.context)
+        self._expiry: Expiry | None = None
         self._deleted: set[TopicId] = set()
         self._changing: set[TopicId] = set()  # These are being joined or erased.
         self._files_bytes: dict[TopicId, int] = {}
@@ -66,12 +70,19 @@ class Enrolled:
 
     async def load(self) -> None:
         """Read the table, and answer from now on. Raises StorageError."""
-        self._deleted = {one.group_id for one in await self._call(self._table.read, "deleted")}
+        self._deleted = await self._call(self._table.banned)
         for row in await self._call(self._table.read, "kept", "waiting", "deleting"):
             row.quota_bytes = self._terms.quota_bytes or row.quota_bytes
             self._add(row)
         if self.rows and self._terms.quota_bytes:
             await self._call(self._table.update, list(self.rows.values()))
+        if days := self._terms.expire_days:
+            from kukuri_sidecar.node.servers.expiry import Expiry
+
+            self._expiry = Expiry(self._node, self.rows, days, self._table, self._call)
+        else:
+            with _logged():
+                await self._call(self._table.forget_idle)
         self._node.enrolment.desk = self
 
     async def resume(self) -> list[str]:
@@ -115,6 +126,8 @@ class Enrolled:
             request = decode_request(payload)
         except DecodeError:
             return DirectStatus.NOT_LISTENING
+        if self._expiry:
+            self._expiry.called(peer, request.group_id)
         if request.step is Step.CHECK:
             return self._check(peer, request.group_id)
 
@@ -130,6 +143,8 @@ class Enrolled:
     def link_changed(self, link: Link) -> None:
         """Bound a network's peers. The pool's bound spares members, which here anybody can become."""
         current = self._node.peers.links.get(link.peer) if self.rows or self._terms.is_open else None
+        if self._expiry and current:
+            self._expiry.called(link.peer)
         network = network_of(current.connection) if current else None
         if not self._allowances.takes_peer(link.peer, network) and current:
             current.connection.close(0, "too many peers")
@@ -220,7 +235,10 @@ class Enrolled:
             not (history and state and node.groups.open[group_id].topic.is_open)
             or history.store.size_bytes >= history.store.limits.permanent_bytes
             or state.is_full
-            or self._files_bytes.get(group_id, 0) >= 0.9 * row.quota_bytes / FILES_PART
+            or any(
+                not one.is_writable or one.database.has_commit_failed for one in (history.store, state.store)
+            )
+            or node.groups.open[group_id].access.trouble is not None
         )
 
     async def _await_admission(self, row: Row) -> None:
@@ -243,9 +261,15 @@ class Enrolled:
             await anyio.sleep(POLL_S)
 
     async def _erase(self, row: Row, *, is_refused: bool) -> None:
-        if row.group_id in self._changing:  # Both callers come again.
+        if row.group_id in self._changing:  # All callers come again.
             return
         with self._change(row):
+            if row.state == "expired":
+                await self._call(self._table.move, row.group_id, "waiting")
+                with suppress(
+                    UnknownTopic
+                ):  # A paused keeper says no farewell, so the log goes on listing it.
+                    await self._node.topics.leave(row.group_id, forget=False)
             with suppress(UnknownTopic):
                 await self._node.topics.leave(row.group_id)
             await self._call(self._table.move, row.group_id, "deleted" if is_refused else None)
@@ -261,8 +285,31 @@ class Enrolled:
                     for doomed in await self._call(self._table.read, "deleting"):
                         if row := self.rows.get(doomed.group_id):
                             await self._erase(row, is_refused=True)
+                    if self._deleted:  # `rooms --allow` may have lifted a ban.
+                        self._deleted = await self._call(self._table.banned)
+                    if self._expiry:
+                        await self._expiry.save_visits()
             with _logged():
                 await self._measure()
+            if self._expiry:
+                await self._expire(self._expiry)
+
+    async def _expire(self, expiry: Expiry) -> None:
+        with _logged():
+            await expiry.count(MEASURE_S)
+        for row in list(self.rows.values()):
+            if self.rows.get(row.group_id) is not row or row.group_id in self._changing:
+                continue
+            if expiry.is_due(row):
+                row.state = "expired"  # If erasing fails halfway, no visit can take that back.
+            if row.state == "expired":
+                with _logged():
+                    await self._erase(row, is_refused=False)
+                    _log.warning(
+                        "group %s is erased, as no member has visited it within --expire %s",
+                        row.group_id.short(),
+                        self._terms.expire_days,
+                    )
 
     async def _measure(self) -> None:
         """Add up what the groups take, and save when they were used."""

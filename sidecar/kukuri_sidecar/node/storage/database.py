@@ -36,6 +36,7 @@ class Database:
         self.writer, self.name = writer, name
         self.file = SqliteFile(writer, name, schema)
         self.trouble: Trouble | None = None  # Why the last statement failed, until ``open`` succeeds.
+        self.has_commit_failed = False  # Until one succeeds, as a file on a full disk still opens.
         self.damage: str | None = None  # What SQLite has called the damage.
         self.is_committing = False
         self.on_failure: Callable[[], None] = lambda: None
@@ -71,7 +72,7 @@ class Database:
         """
 
         def report(outcome: _T | Exception) -> None:
-            self.is_committing = False
+            self.is_committing, self.has_commit_failed = False, isinstance(outcome, Exception)
             if not isinstance(outcome, Exception):
                 return done(outcome)
             if not isinstance(outcome, (*ERRORS, TypeError)):
