@@ -78,7 +78,7 @@ async def again(served, ben, **options):
 
 
 @in_town
-async def test_an_abandoned_group_is_erased_at_the_bound_and_not_banned(town, caplog):
+async def test_an_abandoned_group_is_erased_and_returns_with_its_member(town, caplog):
     served, ada, topic, _ = await abandoned(town)
     await sleep(3 * DAY_S - 32)
     assert topic in stored(served)
@@ -89,9 +89,9 @@ async def test_an_abandoned_group_is_erased_at_the_bound_and_not_banned(town, ca
     assert caplog.text.count("is erased") == 1
     await ada.laptop.start()
     assert (await ada.call("group.members", topic_id=topic))["keepers"] == [served.endpoint_id]
-    await ada.call("group.enrol", topic_id=topic)
-    await sleep(60)
+    await sleep(90)
     assert (topic in stored(served), await findings(ada, topic)) == (True, [])
+    assert served.endpoint_id in ada.laptop.neighbors(topic)
 
 
 @in_town
