@@ -13,21 +13,19 @@ from typing import TYPE_CHECKING, NoReturn
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
     from anyio.abc import TaskGroup
 
     from kukuri_sidecar.node.node import Node
     from kukuri_sidecar.node.servers.keeper import Keeper, TopicSource
+    from kukuri_sidecar.node.servers.status import Status, Watched
     from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.rpc.lifetime import EndWatch
     from kukuri_sidecar.rpc.logs import LogHandler
 
-    Start = Callable[[TaskGroup], Awaitable[dict[str, list[str]]]]
-    """A function that starts the servers and returns the addresses to print as JSON.
-
-    It raises InvalidConfig or OSError if a server cannot start.
-    """
+    Started = tuple[Mapping[str, object], Sequence[Watched]]
+    """The addresses to print as JSON, and the servers. Starting them raises InvalidConfig or OSError."""
 
 EXIT_USAGE = 2
 DEFAULT_BIND = "127.0.0.1:0"
@@ -145,7 +143,14 @@ def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> 
         )
     purpose = "stay in topics and keep their history for members who are away"
     _add_keeper_options(modes.add_parser("keeper", help=purpose, description=DESCRIPTION))
+    dns.set_defaults(status=None)
     for mode in modes.choices.values():
+        if mode is not dns:
+            mode.add_argument(
+                "--status",
+                metavar="HOST:PORT",
+                help="serve /health and /metrics by HTTP; a port alone means loopback",
+            )
         mode.add_argument(
             "--keep-running", action="store_true", help="keep running when stdin closes or the shell exits"
         )
@@ -236,8 +241,6 @@ def _why_it_ends(reason: str | None) -> str:
 
 
 async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
-    import json
-
     import anyio
 
     from kukuri_sidecar.errors import InvalidConfig
@@ -256,14 +259,37 @@ async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
     start = {"dht": _dht, "relay": _relay}.get(arguments.mode, _records)
     async with anyio.create_task_group() as tasks:
         try:
-            line = await start(arguments, tasks)
+            if status := await _bind_status(arguments):
+                tasks.start_soon(status.run)
+            line, servers = await start(arguments, tasks)
         except (InvalidConfig, OSError) as exc:
             sys.stderr.write(f"kukuri-sidecar serve {arguments.mode}: {exc}\n")
             tasks.cancel_scope.cancel()
             return EXIT_USAGE
-        sys.stdout.write(json.dumps(line) + "\n")
-        sys.stdout.flush()
+        _announce(line, status, servers)
     raise AssertionError("unreachable")
+
+
+async def _bind_status(arguments: argparse.Namespace) -> Status | None:
+    """Listen for monitors, if ``--status`` is given. Raises InvalidConfig or OSError."""
+    if arguments.status is None:
+        return None
+    from kukuri_sidecar.node.servers.status import Status
+
+    status = Status(arguments.mode, arguments.status)
+    await status.bind()
+    return status
+
+
+def _announce(line: Mapping[str, object], status: Status | None, servers: Sequence[Watched]) -> None:
+    """Tell monitors and the reader of stdout that the servers have started."""
+    import json
+
+    if status:
+        status.watch(servers)
+        line = {**line, "status_address": str(status.address)}
+    sys.stdout.write(json.dumps(line) + "\n")
+    sys.stdout.flush()
 
 
 def run_keeper(
@@ -305,7 +331,7 @@ async def _keep(
 
     import anyio
 
-    from kukuri_sidecar.errors import SidecarError
+    from kukuri_sidecar.errors import InvalidConfig, SidecarError
     from kukuri_sidecar.node.config.fields import LogConfig
     from kukuri_sidecar.node.servers.keeper import Keeper
     from kukuri_sidecar.rpc.exit_codes import EXIT_CODES
@@ -319,6 +345,13 @@ async def _keep(
     if is_watched:
         logs.follow("warning", "text")
     try:
+        status = await _bind_status(arguments)
+    except (InvalidConfig, OSError) as exc:
+        _tell(str(exc))
+        return EXIT_USAGE
+    # Opening thousands of groups takes long, and a monitor gets its answer meanwhile.
+    answering = status and asyncio.create_task(status.run())  # noqa: F841 - the loop's reference is weak
+    try:
         node = await nodes.open(options, lambda event: None)
         log = node.context.config.log
         is_watched &= log == LogConfig()
@@ -329,7 +362,7 @@ async def _keep(
         with anyio.CancelScope() as scope:
             ending = asyncio.create_task(has_ended.wait())
             ending.add_done_callback(lambda _: scope.cancel())
-            await _begin_keeping(node, keeper, given, arguments)
+            await _begin_keeping(node, keeper, given, arguments, status)
             if is_watched:
                 files = (
                     "history, state and files"
@@ -343,6 +376,8 @@ async def _keep(
     except SidecarError as exc:
         _tell(exc.message)
         code = EXIT_CODES.get(type(exc), EXIT_USAGE)
+    if status:
+        status.stopping()
     report = await nodes.stop(KEEPER_STOP_S + KEEPER_STOP_PER_TOPIC_S * served)
     if report and report.storage_error:
         _tell(f"not everything is saved: {report.storage_error}")
@@ -351,11 +386,9 @@ async def _keep(
 
 
 async def _begin_keeping(
-    node: Node, keeper: Keeper, given: TopicSource, arguments: argparse.Namespace
+    node: Node, keeper: Keeper, given: TopicSource, arguments: argparse.Namespace, status: Status | None
 ) -> None:
     """Join the topics and print the line of JSON. Raises InvalidConfig if all of them fail."""
-    import json
-
     from kukuri_sidecar.node.servers.enrolled import Terms
 
     terms = Terms(arguments.enrol, arguments.quota, arguments.total, arguments.expire)
@@ -368,8 +401,7 @@ async def _begin_keeping(
         "addresses": [str(address) for address in node.local.addresses()],
         "topic_ids": [topic_id.hex() for topic_id in keeper.topic_ids],
     }
-    sys.stdout.write(json.dumps(line) + "\n")
-    sys.stdout.flush()
+    _announce(line, status, [keeper])
 
 
 async def _follow_changes(keeper: Keeper, given: TopicSource, logs: LogHandler) -> None:
@@ -408,13 +440,13 @@ def _tell(text: str) -> None:
     sys.stderr.flush()
 
 
-async def _dht(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str, list[str]]:
+async def _dht(arguments: argparse.Namespace, tasks: TaskGroup) -> Started:
     from random import SystemRandom
 
     from kukuri_sidecar.node.config.meaning import parse_binds
     from kukuri_sidecar.node.servers.dht_server import DhtServer, check_options
 
-    addresses: list[str] = []
+    addresses, servers = list[str](), list[DhtServer]()
     for bind in parse_binds(arguments.bind, "bind"):  # Each address family has a DHT of its own.
         options = check_options(
             bind=str(bind),
@@ -426,10 +458,11 @@ async def _dht(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str, lis
         server = DhtServer(options, SystemRandom())
         server.bind()
         addresses += map(str, await tasks.start(server.run))
-    return {"addresses": addresses}
+        servers.append(server)
+    return {"addresses": addresses}, servers
 
 
-async def _relay(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str, list[str]]:
+async def _relay(arguments: argparse.Namespace, tasks: TaskGroup) -> Started:
     from random import SystemRandom
 
     from kukuri_sidecar.node.servers.relay_server import RelayServer, check_options
@@ -441,17 +474,18 @@ async def _relay(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str, l
         urls=arguments.url,
         requires_v3=arguments.require_v3,
     )
-    return {"addresses": [*map(str, await tasks.start(RelayServer(options, SystemRandom()).run))]}
+    server = RelayServer(options, SystemRandom())
+    return {"addresses": [*map(str, await tasks.start(server.run))]}, [server]
 
 
-async def _records(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str, list[str]]:
+async def _records(arguments: argparse.Namespace, tasks: TaskGroup) -> Started:
     from kukuri_sidecar.node.servers.record_server.server import check_options, serve
 
     if arguments.mode == "dns":
         options = check_options(
             relay=None, dns=arguments.bind, store=arguments.store, origins=arguments.origin
         )
-        return {"addresses": [*map(str, (await tasks.start(serve, options)).dns)]}
+        return {"addresses": [*map(str, (await tasks.start(serve, options)).dns)]}, []
     options = check_options(
         relay=arguments.bind,
         dns=arguments.dns,
@@ -462,4 +496,6 @@ async def _records(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str,
     )
     listening = await tasks.start(serve, options)
     line = {"addresses": [*map(str, listening.relay)]}
-    return line | {"dns_addresses": [*map(str, listening.dns)]} if listening.dns else line
+    if listening.dns:
+        line["dns_addresses"] = [*map(str, listening.dns)]
+    return line, [listening.server]

@@ -36,6 +36,7 @@ class PeerAdmission:
 
     def __init__(self, config: Config, taken: Callable[[], int]) -> None:
         self.registry: ProviderRegistry | None = None
+        self.on_refusal: Callable[[str], object] = lambda _: None
         self._taken = taken
         self._tasks: TaskGroup | None = None
         # The sockets are bound before the pool runs, so a peer can call before we can ask about it.
@@ -64,6 +65,7 @@ class PeerAdmission:
         ``enter`` is called once the peer is admitted.
         """
         if self._bits and self.is_crowded() and proof_bits(connection.peer) < self._bits:
+            self.on_refusal("admission.pow_bits")
             return None
         if self.registry is None or not self.registry.names("admission"):
             return enter(connection)

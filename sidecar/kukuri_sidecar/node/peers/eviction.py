@@ -55,6 +55,7 @@ class EvictionPolicy:
         self.shares.resize(config.max_peers, most_extra_places(config))
         self.known_in: Callable[[EndpointId], Sequence[TopicId]] = lambda _: ()
         self.is_proven: Callable[[EndpointId], bool] = lambda _: False
+        self.on_refusal: Callable[[str], object] | None = None
         self._config = config
         self._records = records
         self._links = links
@@ -148,9 +149,11 @@ class EvictionPolicy:
         return extra is not connection
 
     def warn(self, peer: EndpointId, limit: str) -> None:
-        """Log now and then that a peer found no place; a keeper has no other way to say so."""
+        """Log now and then that a peer found no place, unless ``on_refusal`` reports it."""
         self.shares.turned_away_at = anyio.current_time()
-        if self._warnings.of(limit).take(anyio.current_time()):
+        if self.on_refusal:
+            self.on_refusal(limit)
+        elif self._warnings.of(limit).take(anyio.current_time()):
             _log.warning(
                 "peer %s was turned away for lack of room: to take more, raise %s", peer.short(), limit
             )

@@ -218,6 +218,10 @@ class PeerPool(Service):
         """Set how to find the topics that have heard of a peer, and whether it is in a private one."""
         self._eviction.known_in, self._eviction.is_proven = known_in, is_proven
 
+    def tell_refusals(self, tell: Callable[[str], object]) -> None:
+        """In place of the log, call ``tell`` with the setting for which a peer is turned away."""
+        self._eviction.on_refusal = self.admission.on_refusal = tell
+
     def turned_away(self, endpoint_id: EndpointId) -> None:
         """Report that the pool was too full to have the peer as a neighbour."""
         self._eviction.warn(endpoint_id, "max_peers")

@@ -45,15 +45,24 @@ class Allowances:
         self._networks: dict[EndpointId, str] = {}
         self._peers: Counter[str] = Counter()
 
-    def takes_group(self, device: EndpointId, network: str | None) -> bool:
-        """Return whether a caller may enrol one more group now."""
-        if self._groups[device] >= DEVICE_GROUPS or self._waiting.total() >= MAX_WAITING:
-            return False
-        return network is None or (
-            self._waiting[network] < NETWORK_WAITING
-            and self._groups[network] < _share(self._context.config.limits.topics, network)
-            and not self._new.of(network).wait_s(anyio.current_time())
-        )
+    @property
+    def waiting(self) -> int:
+        """The number of offered groups that have not admitted the keeper."""
+        return self._waiting.total()
+
+    def refusal(self, device: EndpointId, network: str | None) -> str | None:
+        """Return why a caller may not enrol one more group now, or None if it may."""
+        if self._groups[device] >= DEVICE_GROUPS:
+            return "device-groups"
+        if self.waiting >= MAX_WAITING:
+            return "waiting"
+        if network is None:
+            return None
+        if self._waiting[network] >= NETWORK_WAITING:
+            return "network-waiting"
+        if self._groups[network] >= _share(self._context.config.limits.topics, network):
+            return "network-groups"
+        return "network-rate" if self._new.of(network).wait_s(anyio.current_time()) else None
 
     def count(self, row: Row, change: int) -> None:
         """Count a group in, or with -1 out. An offer uses up the day's allowance even if it expires."""

@@ -22,6 +22,7 @@ from kukuri_sidecar.node.config.meaning import parse_bind
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng, sample
+from kukuri_sidecar.node.servers.refusals import Figures
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.saved import SavedNode
@@ -142,6 +143,21 @@ class DhtServer:
         finally:
             self._close()
 
+    def figures(self) -> Figures:
+        """Return the metrics for ``--status``."""
+        nodes = [member.dht.figures() for member in self._members if member.dht]
+        return {
+            "good_nodes": sum(one.nodes_good for one in nodes),
+            "requests_total": sum(one.requests_served for one in nodes),
+            "refusals_total": {"rate": sum(one.requests_limited for one in nodes)},
+        }
+
+    def problems(self) -> dict[str, str]:
+        """Return what the operator must mend. The first node of a new DHT is rightly alone."""
+        if self._options.bootstrap and not self.figures()["good_nodes"]:
+            return {"alone": "no other node answers; check --bootstrap, and that UDP gets through"}
+        return {}
+
     async def _form(self, tasks: TaskGroup) -> None:
         """Start the nodes. Each bootstraps from the running nodes with the closest ids, plus random ones."""
         slots = anyio.CapacityLimiter(PARALLEL_JOINS)
@@ -212,11 +228,11 @@ class _HostedNode:
     def __init__(self, udp: UdpSocket) -> None:
         self.udp = udp
         self.is_dead = False
-        self._dht: Dht | None = None
+        self.dht: Dht | None = None
         self._heard = anyio.Event()
 
     async def run(self, dht: Dht, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        self._dht = dht
+        self.dht = dht
         async with anyio.create_task_group() as tasks:
             await tasks.start(self.udp.run, self._on_batch)
             await tasks.start(dht.run, [self.udp.address])
@@ -224,15 +240,15 @@ class _HostedNode:
 
     async def join(self, contacts: int, slots: anyio.CapacityLimiter) -> None:
         """Wait until this node knows at least ``contacts`` good DHT nodes, then release its limiter slot."""
-        assert self._dht is not None  # noqa: S101 - run() sets _dht before join() is called
-        while sum(status.nodes_good for status in self._dht.status().values()) < contacts:
+        assert self.dht is not None  # noqa: S101 - run() sets dht before join() is called
+        while sum(status.nodes_good for status in self.dht.status().values()) < contacts:
             self._heard = anyio.Event()
             await self._heard.wait()
         slots.release_on_behalf_of(self)
 
     def _on_batch(self, batch: list[Datagram]) -> None:
-        if not self.is_dead and self._dht:
-            self._dht.datagrams(batch)
+        if not self.is_dead and self.dht:
+            self.dht.datagrams(batch)
             self._heard.set()
 
 

@@ -21,7 +21,9 @@ from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.room_files.space import space_at
 from kukuri_sidecar.node.servers.allowances import Allowances, network_of
 from kukuri_sidecar.node.servers.enrolled_table import USED_STEP_MS, EnrolledTable, Row
+from kukuri_sidecar.node.servers.keeper_reasons import REASONS
 from kukuri_sidecar.node.servers.kept_rooms import is_stored
+from kukuri_sidecar.node.servers.refusals import Figures, Refusals
 from kukuri_sidecar.node.topics.inviting import group_request
 from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.direct import DirectStatus
@@ -56,7 +58,7 @@ class Terms(NamedTuple):
 class Enrolled:
     """Implements ``enrolment.service.Desk``. Call ``load``, join the operator's own rooms, and ``resume``."""
 
-    def __init__(self, node: Node, folder: Path, terms: Terms) -> None:
+    def __init__(self, node: Node, folder: Path, terms: Terms, refusals: Refusals) -> None:
         self.rows: dict[TopicId, Row] = {}
         self._node, self._folder, self._terms = node, folder, terms
         storage_key = node.profile.storage_key if node.profile else None
@@ -67,6 +69,8 @@ class Enrolled:
         self._changing: set[TopicId] = set()  # These are being joined or erased.
         self._files_bytes: dict[TopicId, int] = {}
         self._has_space = False  # Also until the saved groups have their places.
+        self._space: dict[str, float] = {}  # The last measurement, as metrics.
+        self._refuse = refusals.add
 
     async def load(self) -> None:
         """Read the table, and answer from now on. Raises StorageError."""
@@ -118,6 +122,18 @@ class Enrolled:
                 with suppress(UnknownTopic):
                     await self._node.topics.release(group_id)
 
+    def figures(self) -> Figures:
+        """Return the metrics of the enrolled groups."""
+        waiting = self._allowances.waiting
+        return {"groups": len(self.rows) - waiting, "groups_waiting": waiting, **self._space}
+
+    def shortages(self) -> list[str]:
+        """Return why a keeper that should take new groups takes none from anybody."""
+        node = self._node
+        has_place = len(node.history.open) + len(self._changing) < node.context.config.limits.topics
+        found = [] if self._has_space else ["total" if self._space else "starting"]
+        return found + ["max-topics"] * (not has_place) if self._terms.is_open else []
+
     # --- callers -------------------------------------------------------------------------------------------
 
     def answer(self, peer: EndpointId, payload: bytes, done: Callable[[bool], None]) -> DirectStatus | None:
@@ -132,9 +148,10 @@ class Enrolled:
             return self._check(peer, request.group_id)
 
         async def consider() -> None:
-            is_taken = False
-            with _logged():
+            try:
                 is_taken = await self._consider(peer, request)
+            except SidecarError as exc:
+                is_taken = self._refuse("error", exc.message)
             done(is_taken)
 
         self._node.enrolment.start_task(consider)
@@ -147,6 +164,7 @@ class Enrolled:
             self._expiry.called(link.peer)
         network = network_of(current.connection) if current else None
         if not self._allowances.takes_peer(link.peer, network) and current:
+            self._refuse("network-peers")
             current.connection.close(0, "too many peers")
 
     def _check(self, peer: EndpointId, group_id: TopicId) -> DirectStatus:
@@ -163,18 +181,22 @@ class Enrolled:
         node, group_id = self._node, request.group_id
         has_data = await self._call(is_stored, self._folder, group_id)
         if group_id in self._changing:
-            return False
+            return self._refuse("conflict")
         if row := self.rows.get(group_id):
-            return request.step is Step.ASK or await self._renew(row, request)
+            is_taken = request.step is Step.ASK or await self._renew(row, request)
+            return is_taken or self._refuse("conflict" if self._space else "starting")
         # A quota or an expiry would delete the data of a room that is, or was, in the operator's file.
         if has_data or node.topics.find(group_id):
-            return self._serves(peer, group_id)
-        connection = node.peers.connection(peer)
-        if not (self._terms.is_open and self._has_space and connection) or group_id in self._deleted:
+            return self._serves(peer, group_id) or self._refuse("conflict")
+        if not (connection := node.peers.connection(peer)):
             return False
-        has_place = len(node.history.open) + len(self._changing) < node.context.config.limits.topics
-        if not (has_place and self._allowances.takes_group(peer, network := network_of(connection))):
-            return False
+        if group_id in self._deleted:
+            return self._refuse("deleted")
+        if not self._terms.is_open:
+            return self._refuse("closed")
+        network = network_of(connection)
+        if reason := next(iter(self.shortages()), None) or self._allowances.refusal(peer, network):
+            return self._refuse(reason)
         if request.step is Step.OFFER:
             quota_bytes, now_ms = self._terms.quota_bytes or QUOTA_BYTES, node.context.wall_ms()
             self._add(row := Row(group_id, request.access_key, peer, network, quota_bytes, now_ms, "waiting"))
@@ -326,9 +348,10 @@ class Enrolled:
                     row.used_ms = used_ms
                     used.append(row)
         space, had_space = await self._call(space_at, self._folder, size), self._has_space
-        self._has_space = size < OPEN_BELOW * min(self._terms.total_bytes or inf, space.free - space.reserve)
+        limit = OPEN_BELOW * min(self._terms.total_bytes or inf, space.free - space.reserve)
+        self._has_space, self._space = size < limit, {"used_bytes": size, "limit_bytes": max(0, limit)}
         if had_space and not self._has_space:
-            _log.warning("no new groups are taken, as 80 % of --total or of the disk is used")
+            _log.warning("%s", REASONS["total"])
         if used:
             await self._call(self._table.update, used)
 

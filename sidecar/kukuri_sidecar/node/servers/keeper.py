@@ -16,6 +16,8 @@ from kukuri_sidecar.errors import DecodeError, InvalidConfig, LimitReached, Side
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.servers.enrolled import Enrolled, Terms
+from kukuri_sidecar.node.servers.keeper_reasons import OF_SETTING, REASONS
+from kukuri_sidecar.node.servers.refusals import Figures, Refusals
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import (
     GroupInvitation,
@@ -167,6 +169,8 @@ class Keeper:
         self._joined: dict[TopicId, list[KeptTopic]] = {}
         self._labels: dict[TopicId, str] = {}  # A joined topic's line may have moved since.
         self._told: dict[TopicId, Standing] = {}
+        self._refusals = Refusals(REASONS)
+        node.peers.tell_refusals(lambda setting: self._refusals.add(OF_SETTING[setting]))
         node.room_files.keeper_bytes = files_bytes
         node.disk.writer.serve_keeper()
         node.topics.parts[Place.WATCHING] = partial(_StandingWatch, tell=self._tell_standing)
@@ -174,12 +178,34 @@ class Keeper:
     async def start(self, topics: Sequence[KeptTopic], terms: Terms) -> list[str]:
         """Do the first ``keep``, and serve the enrolled groups. Raises StorageError or InvalidConfig."""
         if profile := self._node.profile:
-            self._enrolled = Enrolled(self._node, profile.path, terms)
+            self._enrolled = Enrolled(self._node, profile.path, terms, self._refusals)
             await self._enrolled.load()
         problems = await self.keep(topics)
         if problems and not (self.topic_ids or terms.is_open or self.enrolled_count):
             raise InvalidConfig(problems[0])
         return problems + (await self._enrolled.resume() if self._enrolled else [])
+
+    def figures(self) -> Figures:
+        """Return the metrics for ``--status``."""
+        node, config = self._node, self._node.context.config
+        return {
+            "topics": len(node.history.open),
+            "topics_limit": config.limits.topics,
+            "devices": node.peers.connected,
+            "devices_limit": config.max_peers,
+            **(self._enrolled.figures() if self._enrolled else {}),
+            "refusals_total": self._refusals.counts,
+        }
+
+    def problems(self) -> dict[str, str]:
+        """Return what the operator must mend, by reason."""
+        node, profile = self._node, self._node.profile
+        found = {one: REASONS[one] for one in (self._enrolled.shortages() if self._enrolled else ())}
+        if node.peers.connected >= node.context.config.max_peers:
+            found["max-peers"] = "all places for devices are used; raise max_peers, or add a keeper"
+        if profile and (trouble := profile.worst_trouble() or profile.last_trouble):
+            found["storage"] = trouble.value
+        return found
 
     @property
     def enrolled_count(self) -> int:

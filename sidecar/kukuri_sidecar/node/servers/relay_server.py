@@ -20,6 +20,7 @@ from kukuri_sidecar.errors import DecodeError, InvalidConfig
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
 from kukuri_sidecar.net.websocket import READ_BYTES, WebSocket, WebSocketEnded
 from kukuri_sidecar.node.config.meaning import parse_binds
+from kukuri_sidecar.node.servers.refusals import Figures, Refusals
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.relay.server import Close, Effect, RelayTable, SendToClient
@@ -36,6 +37,7 @@ SILENCE_S = 45.0  # A client that is silent this long is disconnected; live clie
 SPARE_CONNECTIONS = 64
 MAX_REQUEST_BYTES = 1_024  # The limit on HTTP request bodies is small, because valid requests have no body.
 MIN_BYTES_PER_S = MAX_FRAME_BYTES
+FULL = {"max-clients": "the relay is full; raise --max-clients, or add a relay"}
 
 
 class RelayOptions(Struct, frozen=True):
@@ -125,6 +127,7 @@ class RelayServer:
         if not options.requires_v3:
             self._protocols.append(SUBPROTOCOL_V2)
         self._table = RelayTable(rng, options.max_clients)
+        self._refusals = Refusals(FULL)
         self._clients: dict[_ClientSocket, None] = {}
         self._servers = [
             HttpServer(
@@ -143,6 +146,19 @@ class RelayServer:
             for server in self._servers:
                 tasks.start_soon(server.run)
             task_status.started(addresses)
+
+    def figures(self) -> Figures:
+        """Return the metrics for ``--status``."""
+        return {
+            "devices": len(self._table),
+            "devices_limit": self._options.max_clients,
+            "forwarded_total": self._table.forwarded,
+            "refusals_total": self._refusals.counts,
+        }
+
+    def problems(self) -> dict[str, str]:
+        """Return what the operator must mend, by reason."""
+        return FULL if self._table.is_full else {}
 
     async def _answer(self, request: HttpRequest) -> HttpReply:
         folder, slash, name = request.target.partition("?")[0].rpartition("/")
@@ -201,6 +217,8 @@ class RelayServer:
         try:
             async with anyio.create_task_group() as tasks:
                 client.scope = tasks.cancel_scope
+                if self._table.is_full:
+                    self._refusals.add("max-clients")
                 self._perform(self._table.opened(client, urls))
                 await self._talk(client, tasks)
         finally:

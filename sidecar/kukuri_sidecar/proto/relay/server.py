@@ -66,6 +66,11 @@ class RelayTable:
     def __len__(self) -> int:
         return len(self._clients)
 
+    @property
+    def is_full(self) -> bool:
+        """Whether a further connection would be refused."""
+        return len(self._clients) >= self._max_clients
+
     def is_served(self, connection: Hashable) -> bool:
         """Return whether the client is authenticated."""
         client = self._clients.get(connection)
@@ -77,7 +82,7 @@ class RelayTable:
         ``urls`` are this relay's canonical URLs. A protocol version 3 client must sign one of them. Pass no
         URLs for a version 2 client.
         """
-        if len(self._clients) >= self._max_clients:
+        if self.is_full:
             return [SendToClient(connection, wire.encode_denied("the relay is full")), Close(connection)]
         challenge = self._rng.getrandbits(8 * wire.CHALLENGE_BYTES).to_bytes(wire.CHALLENGE_BYTES, "big")
         self._clients[connection] = _Client(challenge, urls or (None,))

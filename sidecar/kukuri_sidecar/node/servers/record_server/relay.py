@@ -14,6 +14,7 @@ from anyio import to_thread
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest
 from kukuri_sidecar.node.servers.record_server.store import PacketStore
+from kukuri_sidecar.node.servers.refusals import Figures, Refusals
 from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.wire.dns_message import decode_message
 from kukuri_sidecar.wire.http_date import decode_http_date, encode_http_date
@@ -41,7 +42,19 @@ class PkarrRelay:
 
     def __init__(self, store: PacketStore, puts_per_s: float) -> None:
         self._store = store
+        self._refusals = Refusals({"puts-per-s": "one IP address writes too often; raise --puts-per-s"})
         self._puts = BucketPerKey(puts_per_s, 2 * puts_per_s, MAX_HOSTS) if puts_per_s else None
+
+    def figures(self) -> Figures:
+        """Return the metrics for ``--status``."""
+        store, refused = self._store, self._refusals.counts
+        return {"records": len(store), "records_limit": store.max_packets, "refusals_total": refused}
+
+    def problems(self) -> dict[str, str]:
+        """Return what the operator must mend. A full store is no problem, as the oldest records make way."""
+        if self._store.is_failing:
+            return {"storage": "the last record could not be saved; check the disk and the file of --store"}
+        return {}
 
     async def answer(self, request: HttpRequest) -> HttpReply:
         """Handle one HTTP request to fetch or store a signed packet."""
@@ -75,6 +88,7 @@ class PkarrRelay:
     async def _put(self, key: EndpointId, request: HttpRequest) -> HttpReply:
         now = anyio.current_time()
         if self._puts is not None and not (bucket := self._puts.of(request.host)).take(now):
+            self._refusals.add("puts-per-s")
             retry_after = {"retry-after": str(int(bucket.wait_s(now)) + 1)}
             return _refuse(HTTPStatus.TOO_MANY_REQUESTS, "too many writes", retry_after)
         if_match = request.headers.get("if-match", "").strip('"')

@@ -70,10 +70,11 @@ def check_options(
 
 
 class Listening(Struct, frozen=True):
-    """The addresses that the pkarr relay and the DNS server listen on."""
+    """The addresses that the pkarr relay and the DNS server listen on, and the relay itself."""
 
     relay: tuple[SocketAddr, ...]
     dns: tuple[SocketAddr, ...]
+    server: PkarrRelay
 
 
 async def serve(
@@ -94,4 +95,4 @@ async def serve(
         async with anyio.create_task_group() as tasks:
             for server in servers:
                 tasks.start_soon(server.run)
-            task_status.started(Listening(bound[: len(options.relay)], bound[len(options.relay) :]))
+            task_status.started(Listening(bound[: len(options.relay)], bound[len(options.relay) :], relay))

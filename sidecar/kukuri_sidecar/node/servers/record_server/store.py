@@ -49,7 +49,7 @@ class PacketStore:
     def __init__(self, path: Path | None, wall_ms: WallMs, max_packets: int = MAX_PACKETS) -> None:
         """Open, create or repair the database; it is in memory if ``path`` is None. Raises sqlite3.Error."""
         self._wall_ms = wall_ms
-        self._max_packets = max_packets
+        self.max_packets = max_packets
         self._lock = threading.Lock()
         try:
             self._db = _connect(path)
@@ -57,6 +57,7 @@ class PacketStore:
             if path is None or not is_damage(exc) or not _repair(path):
                 raise
             self._db = _connect(path)
+        self.is_failing = False  # Whether the last write has failed.
         self._count: int
         (self._count,) = self._db.execute("SELECT count(*) FROM packets").fetchone()
 
@@ -71,6 +72,15 @@ class PacketStore:
         ``expected_us`` requests a compare-and-swap: the existing packet must have this timestamp. Return
         False only if the compare-and-swap fails. Ignoring an outdated ``packet`` counts as success.
         """
+        try:
+            is_stored = self._put(packet, expected_us)
+        except sqlite3.Error:
+            self.is_failing = True
+            raise
+        self.is_failing = False
+        return is_stored
+
+    def _put(self, packet: SignedPacket, expected_us: int | None) -> bool:
         with self._lock, self._db:
             self._db.execute("BEGIN IMMEDIATE")
             present = self._read(packet.public_key, -1)
@@ -111,11 +121,11 @@ class PacketStore:
             "DELETE FROM packets WHERE put_ms <= ?", (self._wall_ms() - KEPT_MS,)
         ).rowcount
         self._count -= gone
-        if self._count > self._max_packets:
+        if self._count > self.max_packets:
             oldest = "SELECT key FROM packets ORDER BY put_ms LIMIT ?"
-            too_many = self._count - self._max_packets
+            too_many = self._count - self.max_packets
             self._db.execute(f"DELETE FROM packets WHERE key IN ({oldest})", (too_many,))  # noqa: S608
-            self._count = self._max_packets
+            self._count = self.max_packets
 
 
 def _connect(path: Path | None) -> sqlite3.Connection:

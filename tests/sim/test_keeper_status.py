@@ -1,0 +1,187 @@
+"""What the operator of a keeper learns from its log, `/health` and `/metrics`."""
+
+import json
+import re
+from asyncio import sleep
+
+import pytest
+
+from e2e.groups import create
+from e2e.hosts import until
+from install.guides import blocks
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.net.http_server import HttpRequest
+from kukuri_sidecar.node.servers import allowances
+from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
+from kukuri_sidecar.node.servers.keeper_reasons import REASONS
+from kukuri_sidecar.node.servers.refusals import TOLD_S, Refusals
+from kukuri_sidecar.node.servers.status import Status
+from kukuri_sidecar.node.storage.trouble import Trouble
+from kukuri_sidecar.terminal.rooms import _delete_enrolled
+from kukuri_sidecar.wire.enrolment import Request, Step, encode_request
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ticket import parse_peer
+from peers.sidecar import ROOT
+from sim.town.host import NO_SERVERS, Host
+from sim.town.keeper import serve
+from sim.town.town import in_town
+
+CONFIG = NO_SERVERS | {"net": {"bind_v4": "0.0.0.0:4433"}}
+
+
+async def app(town, served, ip=None):
+    host = Host(town.laptop(NO_SERVERS | {"keepers": [served.address]}, router="none"))
+    if ip:
+        router, routers = host.laptop.router, town.internet.routers
+        routers[ip] = routers.pop(router.ip)
+        router.ip = ip
+    await host.laptop.start()
+    return host
+
+
+async def enrolled(host, served):
+    topic = await create(host)
+
+    async def is_in():
+        return served.endpoint_id in host.laptop.neighbors(topic)
+
+    await until(is_in, "the keeper", 30)
+    await sleep(1)
+    return topic
+
+
+async def offer(host, served, topic=None):
+    random = host.laptop.town.rng.randbytes
+    request = Request(Step.OFFER, bytes.fromhex(topic) if topic else random(32), random(32), random(32))
+    with host.laptop._running():
+        messenger = host.laptop.sidecar.node.enrolment.messenger
+        message = messenger.send(EndpointId.from_hex(served.endpoint_id), encode_request(request), 10)
+    await message.done.wait()
+    return message.error is None
+
+
+async def look(served, *names):
+    """Return the problems and the metrics, in which none of ``names`` may be, nor any id or address."""
+    status = Status("keeper", "0")
+    status.watch([served._keeper])
+    health, metrics = [
+        await status.answer(HttpRequest("GET", path, {}, b"", "127.0.0.1"))
+        for path in ("/health", "/metrics")
+    ]
+    text = (health.body + metrics.body).decode()
+    assert not [name for name in (served.endpoint_id, *names) if name[:8] in text]
+    assert not re.search(r"\d+\.\d+\.\d+", text)
+    assert set(re.findall(r'{reason="(.*?)"}', text)) == set(REASONS)
+    problems = list(json.loads(health.body)["problems"])
+    assert health.status == (503 if problems else 200)
+    found = re.findall(r'^kukuri_keeper_(?:refusals_total{reason=")?([\w-]+)\S* (\S+)$', text, re.MULTILINE)
+    return problems, {name: float(value) for name, value in found}
+
+
+@pytest.fixture
+def told(monkeypatch):
+    lines = []
+    monkeypatch.setattr(
+        "kukuri_sidecar.node.servers.refusals._log.warning", lambda text, *parts: lines.append(text % parts)
+    )
+    return lines
+
+
+@in_town
+async def test_figures_follow_the_keeper_and_a_failing_disk_is_a_problem(town):
+    served = await serve(town.laptop(CONFIG, router="none"), enrol=True, total=1 << 20)
+    topic = await enrolled(ada := await app(town, served), served)
+    assert await offer(ada, served)
+    await sleep(31)
+    problems, figures = await look(served, topic, ada.laptop.id)
+    expected = {"groups": 1, "groups_waiting": 1, "topics": 2, "topics_limit": 3000, "devices": 1}
+    expected |= {"devices_limit": 1024, "limit_bytes": 0.8 * (1 << 20), "healthy": 1}
+    assert (problems, {name: figures[name] for name in expected}) == ([], expected)
+    assert figures["used_bytes"] > 0
+    served.laptop.sidecar.node.profile.report(f"history-{topic}", Trouble.FULL)
+    problems, figures = await look(served, topic)
+    assert (problems, figures["healthy"]) == (["storage"], 0)
+
+
+# Key: a reason. Value: the limits and the configuration with which one group or peer uses it up.
+LIMITS = {
+    "closed": ({}, {}),
+    "deleted": ({}, {}),
+    "total": ({}, {}),
+    "conflict": ({}, {}),
+    "error": ({}, {}),
+    "max-topics": ({}, {"limits": {"topics": 1}}),
+    "device-groups": ({"DEVICE_GROUPS": 1}, {}),
+    "waiting": ({"MAX_WAITING": 1}, {}),
+    "network-waiting": ({"NETWORK_WAITING": 1}, {}),
+    "network-groups": ({"LEAST_SHARE": 1}, {"limits": {"topics": 4}}),
+    "network-rate": ({"NETWORK_GROUPS_PER_DAY": 1}, {}),
+    "network-peers": ({"LEAST_SHARE": 1}, {"max_peers": 7}),
+    "max-peers": ({}, {"max_peers": 4}),
+}
+
+
+@pytest.mark.parametrize("reason", LIMITS)
+@in_town
+async def test_a_refusal_is_counted_and_logged_once_with_advice(town, monkeypatch, told, reason):
+    limits, config = LIMITS[reason]
+    for name, value in limits.items():
+        monkeypatch.setattr(allowances, name, value)
+    laptop = town.laptop(CONFIG | config, router="none")
+    served = await serve(laptop, enrol=True, total=1 if reason == "total" else None)
+    caller = ada = await app(town, served, "13.0.0.1")
+    topic = await enrolled(ada, served)
+    if reason == "closed":
+        await laptop.quit()
+        served = await serve(laptop)
+        await sleep(30)
+    elif reason == "deleted":
+        _delete_enrolled(EnrolledTable(laptop._profile), bytes.fromhex(topic))
+        await sleep(5)
+    elif reason == "total":
+        await sleep(31)
+    elif reason == "error":
+
+        def fail(*_):
+            raise StorageError("the disk is full", operation="write")
+
+        monkeypatch.setattr(EnrolledTable, "add", fail)
+    elif reason.endswith("waiting"):
+        assert await offer(ada, served)
+    elif reason.endswith("peers"):
+        for _ in range(3 * (reason == "max-peers")):
+            await enrolled(await app(town, served), served)
+        caller = await app(town, served, "13.0.0.2")
+    for _ in range(2):
+        assert not await offer(caller, served, topic if reason in ("deleted", "conflict") else None)
+    problems, figures = await look(served, topic, ada.laptop.id, caller.laptop.id)
+    assert problems == [reason] * (reason in ("total", "max-topics", "max-peers"))
+    assert figures[reason] >= 2
+    (line,) = [one for one in told if f"({reason}," in one]
+    assert REASONS[reason] in line
+
+
+@in_town
+async def test_each_reason_is_logged_again_after_an_hour(town, told):
+    refusals = Refusals(REASONS)
+    for pause_s, reason, lines in [
+        (0, "total", 1),
+        (0, "closed", 2),
+        (TOLD_S - 1, "total", 2),
+        (1, "total", 3),
+        (1, "total", 3),
+    ]:
+        await sleep(pause_s)
+        refusals.add(reason)
+        assert len(told) == lines
+    assert told[-1].startswith("refused (total, 3 so far): ")
+
+
+@in_town
+async def test_the_guides_configuration_puts_the_public_address_into_the_ticket(town):
+    (advice,) = map(json.loads, blocks(ROOT / "docs/guides/keeper.md", "json"))
+    for net, is_named in (({}, False), (advice["net"], True)):
+        served = await serve(town.laptop(CONFIG | {"net": CONFIG["net"] | net}), enrol=True)
+        with served.laptop._running():
+            ticket = served.laptop.sidecar.node.local.ticket("iroh", "all")[0]
+        assert (advice["net"]["advertise"][0] in map(str, parse_peer(ticket).addresses)) == is_named
