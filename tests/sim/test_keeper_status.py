@@ -19,8 +19,8 @@ from kukuri_sidecar.node.servers.status import Status
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
 from kukuri_sidecar.wire.enrolment import Request, Step, encode_request
-from kukuri_sidecar.wire.ids import EndpointId
-from kukuri_sidecar.wire.ticket import parse_peer
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ticket import decode_ticket
 from peers.sidecar import ROOT
 from sim.town.host import NO_SERVERS, Host
 from sim.town.keeper import serve
@@ -136,7 +136,7 @@ async def test_a_refusal_is_counted_and_logged_once_with_advice(town, monkeypatc
         served = await serve(laptop)
         await sleep(30)
     elif reason == "deleted":
-        _delete_enrolled(EnrolledTable(laptop._profile), bytes.fromhex(topic))
+        _delete_enrolled(laptop._profile, TopicId.from_hex(topic))
         await sleep(5)
     elif reason == "total":
         await sleep(31)
@@ -184,4 +184,4 @@ async def test_the_guides_configuration_puts_the_public_address_into_the_ticket(
         served = await serve(town.laptop(CONFIG | {"net": CONFIG["net"] | net}), enrol=True)
         with served.laptop._running():
             ticket = served.laptop.sidecar.node.local.ticket("iroh", "all")[0]
-        assert (advice["net"]["advertise"][0] in map(str, parse_peer(ticket).addresses)) == is_named
+        assert (advice["net"]["advertise"][0] in map(str, decode_ticket(ticket).direct)) == is_named

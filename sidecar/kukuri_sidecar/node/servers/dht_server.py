@@ -20,9 +20,9 @@ from kukuri_sidecar.net.file_limit import free_sockets
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
 from kukuri_sidecar.node.config.meaning import parse_bind
 from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.servers.refusals import Figures
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng, sample
-from kukuri_sidecar.node.servers.refusals import Figures
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.saved import SavedNode
