@@ -289,3 +289,23 @@ async def test_the_bounds_of_the_fields(town):
             await ada.laptop.call("config.set", patch=patch)
     with pytest.raises(InvalidConfig, match=r"former_keepers\[0\].*use only the `ticket`"):
         await ada.laptop.call("config.set", patch={"former_keepers": ["nonsense"]})
+
+
+@in_town
+async def test_removing_a_former_keeper_does_not_stop_the_next_move(town):
+    first, second, third = [await open_keeper(town) for _ in range(3)]
+    secret = await new_account(ada := await app(town, [first]))
+    topic = await create(ada)
+    await sleep(5)
+    await update(ada, [second], [first])
+    await ada.call("account.unlock", recovery=secret)
+    await sleep(25)
+    await ada.call("group.remove", topic_id=topic, endpoint_id=first.endpoint_id)
+    await ada.call("account.remove", endpoint_id=first.endpoint_id)
+    await ada.call("account.lock")
+    await update(ada, [third], [first, second])
+    await unlock(ada, secret)
+    await sleep(25)
+    account = await ada.call("account.get")
+    assert await keepers_of(ada, topic) == ids(second, third)
+    assert (sorted(account["keepers"]), account["note"]) == (sorted(ids(second, third)), None)

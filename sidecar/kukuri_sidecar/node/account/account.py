@@ -229,9 +229,13 @@ class Account:
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
         self._checked().remove(device)
+        is_superseded = self._enrolment.roll.is_superseded(device, self._driver.home)
         note = of_removal_from_all(self._groups.open.values(), device)
         self.completeness.removing(device)
         await self._work()
+        if is_superseded and rules.is_unlocked:  # The keeper that stays may be replaced in turn.
+            self._checked().link("keeper", self._context.wall_ms())
+            await self._driver.home.commit()
         await _wait(
             HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
         )

@@ -46,6 +46,18 @@ class Roll:
         active = self.of(membership)
         return bool(active) and sum(one in self.current for one in active) < self.copies
 
+    def is_superseded(self, keeper: bytes, membership: Membership) -> bool:
+        """Return whether a keeper is a former one beside a current one, so its removal ends nothing."""
+        from kukuri_sidecar.node.enrolment.removals import has_opted_out
+
+        active = self.of(membership)
+        return (
+            keeper in active
+            and keeper not in self.current
+            and any(one in self.current for one in active)
+            and not has_opted_out(membership.group, self.current, self.listed)
+        )
+
     def lacks(self, keeper: EndpointId, membership: Membership) -> bool:
         """Return whether a keeper has not shown the group when we last met it."""
         if keeper not in self.shown or keeper in membership.topic.join.neighbors:

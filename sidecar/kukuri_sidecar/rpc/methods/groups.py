@@ -312,7 +312,10 @@ async def group_remove(call: Call, params: GroupRemoveParams) -> GroupChangeResu
         _admitted(call, params)  # It may have been removed meanwhile.
     # Whoever has only left could return by an older invitation, so a removal is still of use.
     if not all(any(end in group.roster.counted for end in one.removals) for one in targets):
+        is_superseded = call.server.node.enrolment.roll.is_superseded(name, membership)
         group.end(targets)
+        if is_superseded:  # The log must say so, as the keeper that stays may be replaced in turn.
+            group.invite("keeper", 1, group.wall_ms())
     await membership.commit()
     if departure:
         notes += departure.warnings(is_handed_over=is_handed_over)
