@@ -2,16 +2,17 @@
 
 import json
 import re
-from asyncio import sleep
+from asyncio import Event, sleep
 
 import pytest
 
-from e2e.groups import create
+from e2e.groups import create, say
 from e2e.hosts import until
 from install.guides import blocks
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.net.http_server import HttpRequest
 from kukuri_sidecar.node.servers import allowances
+from kukuri_sidecar.node.servers.enrolled import Enrolled
 from kukuri_sidecar.node.servers.enrolled_table import EnrolledTable
 from kukuri_sidecar.node.servers.keeper_reasons import REASONS
 from kukuri_sidecar.node.servers.refusals import TOLD_S, Refusals
@@ -95,7 +96,7 @@ async def test_figures_follow_the_keeper_and_a_failing_disk_is_a_problem(town):
     await sleep(31)
     problems, figures = await look(served, topic, ada.laptop.id)
     expected = {"groups": 1, "groups_waiting": 1, "topics": 2, "topics_limit": 3000, "devices": 1}
-    expected |= {"devices_limit": 1024, "limit_bytes": 0.8 * (1 << 20), "healthy": 1}
+    expected |= {"devices_limit": 1024, "limit_bytes": 838_861, "healthy": 1, "groups_full": 0}
     assert (problems, {name: figures[name] for name in expected}) == ([], expected)
     assert figures["used_bytes"] > 0
     served.laptop.sidecar.node.profile.report(f"history-{topic}", Trouble.FULL)
@@ -161,6 +162,81 @@ async def test_a_refusal_is_counted_and_logged_once_with_advice(town, monkeypatc
     assert REASONS[reason] in line
 
 
+@pytest.mark.parametrize("reason", ["address-peers", "proof-of-work"])
+@in_town
+async def test_a_stranger_whom_the_pool_turns_away_is_counted(town, told, reason):
+    config = {"limits": {"connections_per_ip": 1}}
+    if reason == "proof-of-work":
+        config = {"max_peers": 4, "admission": {"pow_bits": 8}}
+    served = await serve(town.laptop(CONFIG | config, router="none"), enrol=True)
+    for number in range(1, 5):
+        await offer(await app(town, served, f"13.0.0.{number}"), served)
+    assert not await offer(await app(town, served, "13.0.0.5"), served)
+    assert (await look(served))[1][reason] >= 1
+    assert len([one for one in told if REASONS[reason] in one]) == 1
+
+
+@in_town
+async def test_an_offer_before_the_saved_groups_are_open_is_refused(town, monkeypatch, told):
+    resume, may_resume = Enrolled.resume, Event()
+
+    async def resume_late(self):
+        async def later():
+            await may_resume.wait()
+            await resume(self)
+
+        self._node.enrolment.start_task(later)
+        return []
+
+    monkeypatch.setattr(Enrolled, "resume", resume_late)
+    served = await serve(town.laptop(CONFIG, router="none"), enrol=True)
+    assert not await offer(ada := await app(town, served), served)
+    problems, figures = await look(served)
+    assert (problems, figures["starting"], len(told)) == (["starting"], 1, 1)
+    may_resume.set()
+    await sleep(1)
+    assert await offer(ada, served)
+
+
+@in_town
+async def test_a_full_group_is_counted_and_named_once(town, told):
+    served = await serve(town.laptop(CONFIG, router="none"), enrol=True, quota=1 << 20)
+    topic = await enrolled(ada := await app(town, served), served)
+    for _ in range(100):
+        await say(ada, topic, town.rng.randbytes(3000))
+        await sleep(0.2)
+    await sleep(61)
+    problems, figures = await look(served, topic)
+    assert (problems, figures["groups_full"]) == ([], 1)
+    assert figures["quota"] >= 2
+    assert told == [f"refused (quota, 1 so far): {REASONS['quota']}: {topic[:10]}"]
+
+
+@pytest.mark.parametrize("remedy", ["old key", "deletion"])
+@in_town
+async def test_a_lost_identity_is_a_problem_until_it_is_mended(town, remedy):
+    served = await serve(laptop := town.laptop(CONFIG, router="none"), enrol=True)
+    topic = await enrolled(await app(town, served), served)
+    await laptop.quit()
+    key, laptop._seed = laptop._seed, town.rng.randbytes(32)  # The town's laptops have no identity.json.
+    for is_again in (False, True):
+        if is_again:
+            await laptop.quit()
+        served = await serve(laptop, enrol=True)
+        assert "identity.json" in served.said
+        assert topic[:10] in served.said
+        assert (await look(served, topic))[0] == ["identity"]
+    if remedy == "deletion":
+        _delete_enrolled(laptop._profile, TopicId.from_hex(topic))
+        await sleep(35)
+    else:
+        await laptop.quit()
+        laptop._seed = key
+        served = await serve(laptop, enrol=True)
+        assert not served.said
+    assert (await look(served, topic))[0] == []
+
+
 @in_town
 async def test_each_reason_is_logged_again_after_an_hour(town, told):
     refusals = Refusals(REASONS)
@@ -179,7 +255,9 @@ async def test_each_reason_is_logged_again_after_an_hour(town, told):
 
 @in_town
 async def test_the_guides_configuration_puts_the_public_address_into_the_ticket(town):
-    (advice,) = map(json.loads, blocks(ROOT / "docs/guides/keeper.md", "json"))
+    (advice,) = [
+        json.loads(one) for one in blocks(ROOT / "docs/guides/keeper.md", "json") if "advertise" in one
+    ]
     for net, is_named in (({}, False), (advice["net"], True)):
         served = await serve(town.laptop(CONFIG | {"net": CONFIG["net"] | net}), enrol=True)
         with served.laptop._running():

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from hmac import compare_digest
-from math import inf
+from math import ceil, inf
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
@@ -21,7 +21,7 @@ from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.room_files.space import space_at
 from kukuri_sidecar.node.servers.allowances import Allowances, network_of
 from kukuri_sidecar.node.servers.enrolled_table import USED_STEP_MS, EnrolledTable, Row
-from kukuri_sidecar.node.servers.keeper_reasons import REASONS
+from kukuri_sidecar.node.servers.keeper_reasons import OTHER_IDENTITY, REASONS
 from kukuri_sidecar.node.servers.kept_rooms import is_stored
 from kukuri_sidecar.node.servers.refusals import Figures, Refusals
 from kukuri_sidecar.node.topics.inviting import group_request
@@ -29,7 +29,7 @@ from kukuri_sidecar.node.topics.topic import Topic
 from kukuri_sidecar.wire.direct import DirectStatus
 from kukuri_sidecar.wire.enrolment import Request, Step, decode_request
 from kukuri_sidecar.wire.group_keys import NONCE_BYTES, GroupKeys
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import SHORT_HEX_DIGITS, EndpointId, TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.servers.expiry import Expiry
@@ -41,6 +41,7 @@ OPEN_BELOW = 0.8  # The rest of the total is for the growth of the groups that a
 WAIT_S = 50.0  # With the time to erase it, a group that does not admit us is gone within a minute.
 POLL_S, MEASURE_S = 2.0, 30.0
 JOINED_TOGETHER = 32  # A join takes many turns of the event loop, and returning members make each one long.
+NAMED_GROUPS = 10  # In one line of the log.
 
 _T = TypeVar("_T")
 _log = logging.getLogger(__name__)
@@ -60,6 +61,7 @@ class Enrolled:
 
     def __init__(self, node: Node, folder: Path, terms: Terms, refusals: Refusals) -> None:
         self.rows: dict[TopicId, Row] = {}
+        self.foreign: list[TopicId] = []  # As last measured, these have admitted only other keepers.
         self._node, self._folder, self._terms = node, folder, terms
         storage_key = node.profile.storage_key if node.profile else None
         self._table, self._thread = EnrolledTable(folder, storage_key), anyio.CapacityLimiter(1)
@@ -97,7 +99,7 @@ class Enrolled:
             try:
                 await self._join(row)
             except SidecarError as exc:
-                problems.append(f"the enrolled group {row.group_id.short()} is not served: {exc.message}")
+                problems.append(f"the enrolled group {_named([row.group_id])} is not served: {exc.message}")
             if row.state == "waiting":
                 self._node.enrolment.start_task(partial(self._await_admission, row))
 
@@ -109,6 +111,8 @@ class Enrolled:
             with _logged():
                 await self._measure()
             self._node.enrolment.start_task(self._watch)
+        if self.foreign:
+            problems.insert(0, f"{OTHER_IDENTITY}: {_named(self.foreign)}")
         return problems
 
     async def hand_over(self, group_id: TopicId) -> None:
@@ -243,7 +247,7 @@ class Enrolled:
         def may_grow() -> bool:
             if is_full := log.spent.total() >= row.quota_bytes // LOG_PART:
                 log.may_grow = lambda: False
-                _log.warning("the log of group %s is full, so it is not served", row.group_id.short())
+                _log.warning("the log of group %s is full, so it is not served", _named([row.group_id]))
                 self._node.enrolment.start_task(pause)
             return not is_full
 
@@ -255,13 +259,25 @@ class Enrolled:
         history, state = node.history.open.get(group_id), node.shared_states.open.get(group_id)
         return (
             not (history and state and node.groups.open[group_id].topic.is_open)
-            or history.store.size_bytes >= history.store.limits.permanent_bytes
-            or state.is_full
+            or self._has_used_quota(group_id)
             or any(
                 not one.is_writable or one.database.has_commit_failed for one in (history.store, state.store)
             )
             or node.groups.open[group_id].access.trouble is not None
         )
+
+    def _has_used_quota(self, group_id: TopicId) -> bool:
+        history, state = self._node.history.open.get(group_id), self._node.shared_states.open.get(group_id)
+        if not (history and state):
+            return False
+        return history.store.size_bytes >= history.store.limits.permanent_bytes or state.is_full
+
+    def _is_foreign(self, group_id: TopicId) -> bool:
+        membership = self._node.groups.open.get(group_id)
+        if membership is None or membership.group.is_in:
+            return False
+        keepers = {one.key for one in membership.group.log.devices if one.kind == "keeper"}
+        return bool(keepers) and membership.group.device.endpoint_id not in keepers
 
     async def _await_admission(self, row: Row) -> None:
         membership = self._node.groups.open.get(row.group_id)
@@ -336,6 +352,10 @@ class Enrolled:
     async def _measure(self) -> None:
         """Add up what the groups take, and save when they were used."""
         node, index = self._node, self._node.room_files.rooms.index
+        kept = [one for one, row in self.rows.items() if row.state == "kept"]
+        self.foreign = [*filter(self._is_foreign, kept)]
+        if full := [*filter(self._has_used_quota, kept)]:
+            self._refuse("quota", _named(full))
         self._files_bytes = await index.run(index.held_bytes)
         size, used, now_ms = 0, [], node.context.wall_ms()
         for group_id, row in self.rows.items():
@@ -349,7 +369,8 @@ class Enrolled:
                     used.append(row)
         space, had_space = await self._call(space_at, self._folder, size), self._has_space
         limit = OPEN_BELOW * min(self._terms.total_bytes or inf, space.free - space.reserve)
-        self._has_space, self._space = size < limit, {"used_bytes": size, "limit_bytes": max(0, limit)}
+        self._has_space = size < limit
+        self._space = {"groups_full": len(full), "used_bytes": size, "limit_bytes": ceil(max(0, limit))}
         if had_space and not self._has_space:
             _log.warning("%s", REASONS["total"])
         if used:
@@ -375,6 +396,12 @@ class Enrolled:
 
     async def _call(self, job: Callable[..., _T], *arguments: object) -> _T:
         return await anyio.to_thread.run_sync(job, *arguments, limiter=self._thread)
+
+
+def _named(groups: Sequence[TopicId]) -> str:
+    """Return ids as `rooms --delete` takes them. No password leads to a group's id, unlike a topic's."""
+    named = ", ".join(one.hex()[:SHORT_HEX_DIGITS] for one in groups[:NAMED_GROUPS])
+    return f"{named} and {len(groups) - NAMED_GROUPS} more" if len(groups) > NAMED_GROUPS else named
 
 
 @contextmanager

@@ -16,7 +16,7 @@ from kukuri_sidecar.errors import DecodeError, InvalidConfig, LimitReached, Side
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.servers.enrolled import Enrolled, Terms
-from kukuri_sidecar.node.servers.keeper_reasons import OF_SETTING, REASONS
+from kukuri_sidecar.node.servers.keeper_reasons import OF_SETTING, OTHER_IDENTITY, REASONS
 from kukuri_sidecar.node.servers.refusals import Figures, Refusals
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.invitation import (
@@ -201,6 +201,8 @@ class Keeper:
         """Return what the operator must mend, by reason."""
         node, profile = self._node, self._node.profile
         found = {one: REASONS[one] for one in (self._enrolled.shortages() if self._enrolled else ())}
+        if self._enrolled and self._enrolled.foreign:
+            found["identity"] = OTHER_IDENTITY
         if node.peers.connected >= node.context.config.max_peers:
             found["max-peers"] = "all places for devices are used; raise max_peers, or add a keeper"
         if profile and (trouble := profile.worst_trouble() or profile.last_trouble):

@@ -11,6 +11,8 @@ REASONS = {
     "conflict": "the offered group is here already, but not for this caller or not served now; `rooms` lists "
     "what is here",
     "error": "an offered group could not be taken",
+    "quota": "a group's messages or state have filled their part of the quota, so not all that is new is "
+    "kept; raise --quota, or delete the group",
     "device-groups": "a device has as many groups as one may have; delete some of them, or add a keeper",
     "waiting": "too many offered groups have not admitted this keeper yet; they expire within a minute",
     "network-waiting": "too many groups that one network has offered have not admitted this keeper yet; they "
@@ -25,6 +27,11 @@ REASONS = {
     "address-peers": "a peer was turned away for lack of room: to take more, raise limits.connections_per_ip",
     "proof-of-work": "a peer had too little proof of work; raise max_peers, or lower admission.pow_bits",
 }
+OTHER_IDENTITY = (
+    "enrolled groups have admitted another keeper id but never this one, so they are not served and the old "
+    "ticket does not work; stop the keeper and put its old identity.json back, or else give the apps the new "
+    "ticket and delete these groups with `rooms --delete`"
+)
 # Key: the setting by which the pool of peers has refused.
 OF_SETTING = {
     "max_peers": "max-peers",
