@@ -174,10 +174,10 @@ async def test_a_locked_account_has_a_note_until_it_is_back_at_a_wiped_keeper(to
     await ada.laptop.start()
     for wait_s in (3, 30):
         await sleep(wait_s)
-        assert "has not shown" in await note(ada)
+        assert "may bring nothing back" in await note(ada)
     await served.laptop.quit()
     await sleep(5)
-    assert "has not shown" in await note(ada)
+    assert "may bring nothing back" in await note(ada)
     account, served = ada.laptop.sidecar.node.accounts.current, await serve(served.laptop, enrol=True)
     assert account._told["note"]  # What `account.changed` has last announced.
     await sleep(120)

@@ -45,7 +45,7 @@ class LiveConfig:
         """
         async with self.lock:
             change = self._settings.propose(patch, persist=persist)
-            warnings = self._settings.removal_warnings(change)
+            warnings = self._settings.removal_warnings(change) + self._settings.keeper_warnings(change)
             warnings += self._settings.saving_warnings(change) if persist else ()
             if dry_run:
                 return Configured(change.changed, is_persisted=False, warnings=warnings)

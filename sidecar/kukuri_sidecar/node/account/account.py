@@ -12,13 +12,14 @@ from anyio.abc import TaskGroup
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import hex_or_none
-from kukuri_sidecar.errors import ModeMismatch, NotPermitted, SidecarError, StorageError
+from kukuri_sidecar.errors import IdentityMismatch, ModeMismatch, NotPermitted, SidecarError, StorageError
 from kukuri_sidecar.events import AccountChangedEvent, Event, StateChangedEvent, StateSyncedEvent
 from kukuri_sidecar.node.account.completeness import CATCHING_UP, Completeness
 from kukuri_sidecar.node.account.driver import NodeDriver
 from kukuri_sidecar.node.account.entering import read_secret, refusal
 from kukuri_sidecar.node.account.fetching import Fetch, Outcome
 from kukuri_sidecar.node.account.giving import Giving
+from kukuri_sidecar.node.account.keeping import Keeping
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
 from kukuri_sidecar.node.enrolment.removals import has_opted_out, has_removed_keeper
@@ -52,6 +53,19 @@ LOST = (
 )
 BEHIND = "the account is not yet at the keepers that the configuration asks for: unlock it while online"
 STRANDED = "the account has only former keepers, and stays there as one was removed: link a current keeper"
+REFUSED = (
+    "a keeper has refused the account, so the secret may bring nothing back: ask the keeper's operator "
+    "whether it enrols, has space, and has not deleted the account"
+)
+UNSAVED = (
+    "a keeper has not saved the account's latest changes, so the secret may not bring back all groups: if "
+    "this lasts, delete large settings, or ask the keeper's operator to check its quota and disk"
+)
+REPLACED = (
+    "another identity answers at the address of the account's keeper, so the secret may bring nothing back: "
+    "ask the keeper's operator for its new ticket"
+)
+LAST_KEEPER = "this was the account's last keeper, so its secret alone brings nothing back: link another"
 KEYLESS = (
     "this device lacks the person's key of these groups, so it cannot link or remove devices there; keep "
     "the recovery secret, as joining with it opens the keys that the account had: {}"
@@ -84,7 +98,7 @@ class Account:
         self.completeness = Completeness(driver, files)
         self._giving, self._fetching = Giving(driver, self._checked, files, tasks), anyio.Lock()
         self._enrolment, self._is_enrolling, self._is_offered = enrolment, False, False
-        self._is_closed = False
+        self._keeping, self._is_closed = Keeping(driver, self.wake), False
         self._locks_at, self._locks_at_ms = inf, 0
         self._trouble: str | None = None  # Why the latest round of work has failed.
         self._told: dict[str, Any] = {}
@@ -205,7 +219,7 @@ class Account:
             await _wait(
                 ENROLLING_S,
                 lambda: (
-                    self._is_enrolling and bool(self._keeper_note()) and self._enrolment.applicant.is_busy
+                    self._is_enrolling and bool(self._enrolment_note()) and self._enrolment.applicant.is_busy
                 ),
             )
         finally:
@@ -228,9 +242,12 @@ class Account:
         """Catch up, remove a device everywhere, and wait for those who can hear of it now."""
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
+        is_last_keeper = list(self._driver.home.people.keepers) == [device]
         self._checked().remove(device)
         is_superseded = self._enrolment.roll.is_superseded(device, self._driver.home)
         note = of_removal_from_all(self._groups.open.values(), device)
+        if is_last_keeper:
+            note = f"{LAST_KEEPER}; {note}" if note else LAST_KEEPER
         self.completeness.removing(device)
         await self._work()
         if is_superseded and rules.is_unlocked:  # The keeper that stays may be replaced in turn.
@@ -318,6 +335,15 @@ class Account:
         return bool(roll.current) and not (home.people.keepers or has_removed_keeper(home.group, 0))
 
     def _keeper_note(self) -> str | None:
+        home, peers = self._driver.home, self._groups.peers
+        keepers, note = list(map(EndpointId, home.people.keepers)), self._enrolment_note()
+        if note in (UNKEPT, LOST, BEHIND) and self._enrolment.is_refused(home.topic.topic_id):
+            return REFUSED
+        if keepers and all(isinstance(peers.last_error(one), IdentityMismatch) for one in keepers):
+            return note or REPLACED
+        return note or (UNSAVED if self._keeping.behind.intersection(keepers) else None)
+
+    def _enrolment_note(self) -> str | None:
         home, roll = self._driver.home, self._enrolment.roll
         if not (active := roll.of(home)):
             return UNKEPT if self._may_enrol() else UNLISTED if roll.listed and home.people.keepers else None

@@ -12,6 +12,7 @@ from kukuri_sidecar.errors import EnvLocked, StorageError
 from kukuri_sidecar.node.config.chosen import RunningConfig
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, replace_target
+from kukuri_sidecar.node.config.keeper_lists import KEEPER_FIELDS, keeper_warnings
 from kukuri_sidecar.node.config.layers import (
     Effective,
     Layer,
@@ -59,6 +60,7 @@ class Settings:
         self.warnings = [warning for source in sources.values() for warning in source.warnings]
         self._layers: dict[str, Layer] = {name: source.values for name, source in sources.items()}
         self.effective = merge(sources)
+        self.warnings += keeper_warnings(self.effective.config)
         self._host_at_start = self._layers["host"]
 
     @property
@@ -112,6 +114,10 @@ class Settings:
             and field not in change.effective.origins
             and not _is_same(given[field], value, value_of(config, field))
         )
+
+    def keeper_warnings(self, change: ConfigChange) -> tuple[str, ...]:
+        """Say what the lists of keepers cannot do, if ``change`` touches them."""
+        return keeper_warnings(change.effective.config) if KEEPER_FIELDS & change.patch.keys() else ()
 
     def saving_warnings(self, change: ConfigChange) -> tuple[str, ...]:
         """Say why saving ``change`` may not have its effect at the next start."""

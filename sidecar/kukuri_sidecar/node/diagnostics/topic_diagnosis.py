@@ -115,6 +115,13 @@ class TopicDiagnosis:
     def findings(self) -> list[Finding]:
         """Return the findings, the likeliest cause first."""
         found = _merged([*self._findings(), *self.of_enrolment])
+        refusing = {peer for one in found if one.code == "keeper_refused" for peer in one.peers}
+        explained = [
+            one for one in found if one.code == "peer_not_in_room" and refusing.issuperset(one.peers)
+        ]
+        found = [one for one in found if one not in explained]
+        if refusing and found[0].code == "alone":
+            found.sort(key=lambda one: one.code != "keeper_refused")
         full = {peer for one in found if one.code == "keeper_full" for peer in one.peers}
         return [one for one in found if not (one.code == "not_saved" and full.issuperset(one.peers))]
 

@@ -62,6 +62,10 @@ class Applicant:
         self._surveyed = topic_ids
         self._woken.set()
 
+    def is_refused(self, topic_id: TopicId) -> bool:
+        """Return whether a keeper has answered the latest offer of a group, and has not taken it."""
+        return any(one != "away" for one in self._answers.get(topic_id, {}).values())
+
     async def enrol(self, membership: Membership) -> None:
         """Save that a group wants a keeper."""
         await membership.saved()
@@ -137,6 +141,8 @@ class Applicant:
             answer = answers.get(keeper)
             if repeats or not answer or (answer == "away" and self._groups.peers.connection(keeper)):
                 answer = "away" if keeper in away else await self._offer(membership, keeper, lost)
+            if answers.get(keeper) != answer and self._groups.follower and topic.settings.account:
+                self._groups.follower.wake()
             answers[keeper] = answer
             if answer == "yes":
                 del answers[keeper]

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.direct.carrier import Carrier
@@ -132,6 +133,16 @@ class Enrolment(Carrier):
             self._groups.changed()
         if self.desk:
             self.desk.link_changed(link)
+
+    def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
+        """Also tell the account, as a keeper may have lost its key."""
+        super().unreachable(peer, error)
+        if peer in self.roll.listed and self._groups.follower:
+            self._groups.follower.wake()
+
+    def is_refused(self, topic_id: TopicId) -> bool:
+        """Return whether a keeper has refused a group."""
+        return self._applicant is not None and self._applicant.is_refused(topic_id)
 
     def _neighbor_down(self, topic_id: TopicId, peer: EndpointId) -> None:
         if peer in self.roll.listed:

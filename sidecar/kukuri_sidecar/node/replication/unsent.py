@@ -44,12 +44,20 @@ class Copy(Protocol):
     def wake(self) -> None: ...  # noqa: D102
 
 
+class Watcher(Protocol):
+    """Makes comparisons of its own. ``Unsent`` describes the members."""
+
+    def look(self) -> None: ...  # noqa: D102
+    def take(self, peer: EndpointId, message: HistoryMessage) -> bool: ...  # noqa: D102
+
+
 class Unsent:
     """Compares in the background, as the neighbours may be gone by the time that the host asks."""
 
     def __init__(self, copy: Copy, sent: int, ask: Callable[[EndpointId, Survey], None]) -> None:
         """Every entry of ours with an arrival number up to ``sent`` is known to be elsewhere."""
-        self._copy, self._context, self._ask = copy, copy.topic.context, ask
+        self._copy, self._context, self.ask = copy, copy.topic.context, ask
+        self.watcher: Watcher | None = None
         self._sent, self._read_rows = sent, 0
         self._steps: Iterator[float] | None = None
         self._handovers: dict[EndpointId, Handover] = {}
@@ -88,6 +96,8 @@ class Unsent:
     def look(self) -> None:
         """Compare soon, as the store has changed."""
         copy = self._copy
+        if self.watcher:
+            self.watcher.look()
         if not self._steps and copy.exchange.partners and copy.topic.access.name != "keeper":
             self._steps = self._work()
             self._book(QUIET_S)
@@ -109,6 +119,8 @@ class Unsent:
 
     def take(self, peer: EndpointId, message: HistoryMessage) -> bool:
         """Return whether a frame is the answer to a question of ours."""
+        if self.watcher and self.watcher.take(peer, message):
+            return True
         handover, now = self._handovers.get(peer), anyio.current_time()
         if handover and isinstance(message, Outline) and handover.on_outline(message, now):
             self._book(0.0)
@@ -201,7 +213,7 @@ class Unsent:
                 ):
                     stepped_at[peer], wait_s = now, STEP_S
                     if survey := handover.step(self._copy.topic.topic_id, now, exchange.lines.rtt_s(peer)):
-                        self._ask(peer, survey)
+                        self.ask(peer, survey)
                     if handover.is_lacking and is_awaited and age_s >= REPEAT_S:
                         exchange.offer_again(now)
                         self._copy.wake()
