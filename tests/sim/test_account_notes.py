@@ -102,7 +102,7 @@ async def test_both_devices_have_a_note_while_the_disk_of_the_keeper_is_full(tow
     served, ada = await begin(town)
     second = Host(town.laptop(ada.laptop.config, router="none"))
     await second.laptop.start()
-    await second.call("account.join", link=(await ada.call("account.link"))["link"])
+    await second.call("account.join", secret=(await ada.call("account.link"))["link"])
     await sleep(15)
     assert (await note(ada), await note(second)) == (None, None)
     with full_disk(served.laptop):
