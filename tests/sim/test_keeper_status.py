@@ -19,7 +19,7 @@ from kukuri_sidecar.node.servers.refusals import TOLD_S, Refusals
 from kukuri_sidecar.node.servers.status import Status
 from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.terminal.rooms import _delete_enrolled
-from kukuri_sidecar.wire.enrolment import Request, Step, encode_request
+from kukuri_sidecar.wire.enrolment import Request, Step, decode_request, encode_request
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.ticket import decode_ticket
 from peers.sidecar import ROOT
@@ -176,8 +176,8 @@ async def test_a_stranger_whom_the_pool_turns_away_is_counted(town, told, reason
     assert len([one for one in told if REASONS[reason] in one]) == 1
 
 
-@in_town
-async def test_an_offer_before_the_saved_groups_are_open_is_refused(town, monkeypatch, told):
+def start_slowly(monkeypatch):
+    """Return the event that lets keepers open their saved groups."""
     resume, may_resume = Enrolled.resume, Event()
 
     async def resume_late(self):
@@ -189,6 +189,32 @@ async def test_an_offer_before_the_saved_groups_are_open_is_refused(town, monkey
         return []
 
     monkeypatch.setattr(Enrolled, "resume", resume_late)
+    return may_resume
+
+
+@in_town
+async def test_members_offer_nothing_to_a_keeper_that_is_slow_to_start(town, monkeypatch):
+    served = await serve(box := town.laptop(CONFIG, router="none"), enrol=True)
+    topic = await enrolled(ada := await app(town, served), served)
+    await box.quit()
+    may_resume, steps, answer = start_slowly(monkeypatch), set(), Enrolled.answer
+
+    def noting(self, peer, payload, done):
+        steps.add(decode_request(payload).step)
+        return answer(self, peer, payload, done)
+
+    monkeypatch.setattr(Enrolled, "answer", noting)
+    await serve(box, enrol=True)
+    await sleep(120)
+    may_resume.set()
+    await sleep(120)
+    assert steps == {Step.CHECK}
+    assert not (await ada.call("topic.diagnose", topic_id=topic))["findings"]
+
+
+@in_town
+async def test_an_offer_before_the_saved_groups_are_open_is_refused(town, monkeypatch, told):
+    may_resume = start_slowly(monkeypatch)
     served = await serve(town.laptop(CONFIG, router="none"), enrol=True)
     assert not await offer(ada := await app(town, served), served)
     problems, figures = await look(served)

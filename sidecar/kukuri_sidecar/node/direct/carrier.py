@@ -42,9 +42,9 @@ class Carrier(Service, StreamHandler, ABC):
 
     @abstractmethod
     def deliver(
-        self, peer: EndpointId, message: DirectMessage, done: Callable[[bool], None]
+        self, peer: EndpointId, message: DirectMessage, done: Callable[[bool | DirectStatus], None]
     ) -> DirectStatus | None:
-        """Take a message and return its receipt's status; or None, and call ``done(is_taken)`` later."""
+        """Take a message and return its receipt's status; or None, and give ``done`` it or a bool later."""
 
     @property
     def messenger(self) -> Messenger:

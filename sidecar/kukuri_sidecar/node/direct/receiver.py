@@ -32,7 +32,7 @@ class Channel(Protocol):
     def start_task(self, task: Callable[[], Coroutine[None, None, None]]) -> None: ...  # noqa: D102
 
     def deliver(  # noqa: D102
-        self, peer: EndpointId, message: DirectMessage, done: Callable[[bool], None]
+        self, peer: EndpointId, message: DirectMessage, done: Callable[[bool | DirectStatus], None]
     ) -> DirectStatus | None: ...
 
 
@@ -83,8 +83,10 @@ class DirectReceiver:
             self._settle(inbox, status)
         self.release(peer)
 
-    def _handed_over(self, peer: EndpointId, inbox: PeerInbox[Link], is_written: bool) -> None:
-        self._settle(inbox, DirectStatus.DELIVERED if is_written else DirectStatus.BUSY)
+    def _handed_over(self, peer: EndpointId, inbox: PeerInbox[Link], outcome: bool | DirectStatus) -> None:
+        if isinstance(outcome, bool):
+            outcome = DirectStatus.DELIVERED if outcome else DirectStatus.BUSY
+        self._settle(inbox, outcome)
         self._deliver_next(peer, inbox)
 
     def _settle(self, inbox: PeerInbox[Link], status: DirectStatus) -> None:

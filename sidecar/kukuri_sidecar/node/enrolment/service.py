@@ -37,7 +37,9 @@ FORMER_SHOW = (
 class Desk(Protocol):
     """A keeper's side."""
 
-    def answer(self, peer: EndpointId, payload: bytes, done: Callable[[bool], None]) -> DirectStatus | None:
+    def answer(
+        self, peer: EndpointId, payload: bytes, done: Callable[[bool | DirectStatus], None]
+    ) -> DirectStatus | None:
         """Answer a request, as ``Carrier.deliver`` does."""
 
     def link_changed(self, link: Link) -> None:
@@ -106,7 +108,7 @@ class Enrolment(Carrier):
         return [text.format(", ".join(one.hex() for one in ids)) for text, ids in lists if ids]
 
     def deliver(
-        self, peer: EndpointId, message: DirectMessage, done: Callable[[bool], None]
+        self, peer: EndpointId, message: DirectMessage, done: Callable[[bool | DirectStatus], None]
     ) -> DirectStatus | None:
         """The receipt is the answer, so a keeper never has to dial a caller."""
         from kukuri_sidecar.wire.direct import DirectStatus

@@ -72,7 +72,7 @@ class Enrolled:
         self._files_bytes: dict[TopicId, int] = {}
         self._has_space = False  # Also until the saved groups have their places.
         self._space: dict[str, float] = {}  # The last measurement, as metrics.
-        self._refuse = refusals.add
+        self._refuse, self._resumed = refusals.add, anyio.Event()
 
     async def load(self) -> None:
         """Read the table, and answer from now on. Raises StorageError."""
@@ -107,6 +107,7 @@ class Enrolled:
             async with anyio.create_task_group() as tasks:
                 for row in rows[at : at + JOINED_TOGETHER]:
                     tasks.start_soon(join, row)
+        self._resumed.set()
         if self.rows or self._terms.is_open:
             with _logged():
                 await self._measure()
@@ -140,7 +141,9 @@ class Enrolled:
 
     # --- callers -------------------------------------------------------------------------------------------
 
-    def answer(self, peer: EndpointId, payload: bytes, done: Callable[[bool], None]) -> DirectStatus | None:
+    def answer(
+        self, peer: EndpointId, payload: bytes, done: Callable[[bool | DirectStatus], None]
+    ) -> DirectStatus | None:
         """Answer a request, as ``Carrier.deliver`` does."""
         try:
             request = decode_request(payload)
@@ -148,8 +151,13 @@ class Enrolled:
             return DirectStatus.NOT_LISTENING
         if self._expiry:
             self._expiry.called(peer, request.group_id)
-        if request.step is Step.CHECK:
+        is_check = request.step is Step.CHECK
+        if is_check and self._resumed.is_set():
             return self._check(peer, request.group_id)
+
+        async def check() -> None:
+            await self._resumed.wait()  # An early no would have all members offer their groups again.
+            done(self._check(peer, request.group_id))
 
         async def consider() -> None:
             try:
@@ -158,7 +166,7 @@ class Enrolled:
                 is_taken = self._refuse("error", exc.message)
             done(is_taken)
 
-        self._node.enrolment.start_task(consider)
+        self._node.enrolment.start_task(check if is_check else consider)
         return None
 
     def link_changed(self, link: Link) -> None:
