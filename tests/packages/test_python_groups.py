@@ -199,5 +199,6 @@ def test_a_group_that_has_opted_out_asks_a_keeper_only_after_enrol(options):
     ):
         diary, family = one.create("diary", keeper=False), one.create("family")
         assert any(asks(family) for _ in range(60))
+        assert [note.code for note in diary.diagnose(timeout_s=1).notes] == ["no_keeper"]
         assert (asks(diary), diary.enrol()) == (False, None)
         assert any(asks(diary) for _ in range(60))
