@@ -28,7 +28,7 @@ new: ##* DIR=../my-app [TEMPLATE=react|tauri|node|python]: a project of your own
 	@$(if $(FROZEN),,$(MAKE) --silent --no-print-directory $(BINARY))
 	@$(PACKER) build/new.py $(or $(GIVEN),$(dir $(BINARY)))
 
-new-test: $(CAN_TEST) $(BINARY) ## make a project of each template, delete the clone, and run all but the window (needs the npm registry)
+new-test: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## make a project of each template, delete the clone, and run all but the window (needs the npm registry)
 	@build/need.sh node npm chromium cargo webkit
 	$(PY) -m pytest -q -m slow tests/install/test_new_projects.py $(ARGS)
 
