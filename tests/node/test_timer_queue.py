@@ -2,6 +2,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from itertools import pairwise
 from math import inf
 from random import Random
 
@@ -11,7 +12,7 @@ import pytest
 from trio.testing import MockClock
 
 from kukuri_sidecar.net.movable_timer import MAX_FUTILE_RINGS, STUCK_PAUSE_S, MovableTimer
-from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.timer_queue import TIMERS_PER_PASS, TimerQueue
 
 pytestmark = pytest.mark.anyio
 
@@ -139,6 +140,18 @@ async def test_who_books_itself_for_now_leaves_the_others_their_turn(diary: Diar
         while diary.names.count("again") < 100:  # this task must get its turn between two calls
             await anyio.lowlevel.checkpoint()
     assert diary.names[:2] == ["again", "other"]
+
+
+async def test_a_crowd_of_overdue_timers_lets_other_work_in_between(diary: Diary) -> None:
+    timer_queue, seen = TimerQueue(), [0]
+    for number in range(1_000):
+        timer_queue.set(number, diary.start - 1 + number / 10_000, diary.note(number))
+    async with running(timer_queue):
+        while seen[-1] < 1_000:
+            await anyio.lowlevel.checkpoint()
+            seen.append(len(diary.entries))
+    assert diary.names == list(range(1_000))
+    assert max(b - a for a, b in pairwise(seen)) <= 4 * TIMERS_PER_PASS
 
 
 @pytest.mark.parametrize("beyond", [-1, 0, 1])

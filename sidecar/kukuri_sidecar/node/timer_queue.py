@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
+from itertools import islice
 from math import inf
 
 import anyio
@@ -10,6 +11,10 @@ from anyio.abc import TaskStatus
 
 from kukuri_sidecar.net.movable_timer import MovableTimer
 from kukuri_sidecar.proto.core import Timers
+
+# Thousands of timers in one pass of the event loop would keep a busy keeper from reading the answers that
+# they wait for.
+TIMERS_PER_PASS = 32
 
 
 class TimerQueue:
@@ -60,12 +65,12 @@ class TimerQueue:
 
     def _fire_due(self, now: float) -> None:
         # The loop is bounded, so that an action that keeps rescheduling itself cannot block the event loop.
-        for _ in range(len(self._timers)):
+        for _ in range(min(len(self._timers), TIMERS_PER_PASS)):
             if (key := self._timers.pop_due(now)) is None:
                 break
             self._actions.pop(key)(now)
         if self._timers.deadline() < now:
             # An action that keeps booking itself for a past time comes first and would starve the rest.
-            for key in list(iter(lambda: self._timers.pop_due(now), None)):
+            for key in list(islice(iter(lambda: self._timers.pop_due(now), None), TIMERS_PER_PASS)):
                 if key in self._actions and key not in self._timers:
                     self._actions.pop(key)(now)

@@ -309,3 +309,14 @@ def test_only_a_raised_limit_asks_for_the_evicted_again(max_bytes):
     settle(store)
     assert set(store.wanted(Kind.MESSAGE, evicted)) == {max_bytes > 40}
     assert (store.floor(Kind.MESSAGE) <= evicted[0]) == (max_bytes > 40)
+
+
+def test_an_empty_store_is_compared_without_reading_its_file(monkeypatch):
+    store = new_store()
+    settle(store)
+    with monkeypatch.context() as patch:
+        patch.setattr(store.database, "query", lambda *_: pytest.fail("the file was read"))
+        assert (positions(store), store.sums(Kind.MESSAGE, [b"", b"a", END])) == ([], [(0, 0), (0, 0)])
+    store.add(Kind.RETRACTION, position(1, 1), b"x", 0)
+    assert positions(store, Kind.RETRACTION) == [position(1, 1)]
+    assert store.sums(Kind.RETRACTION, [b"", END])[0][0] == 1

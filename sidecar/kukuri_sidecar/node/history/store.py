@@ -310,6 +310,8 @@ class HistoryStore(SqlStore):
 
     def sizes(self, kind: int, low: bytes, high: bytes, limit: int) -> list[tuple[bytes, int]]:
         """Return (position, size) of the newest entries of a range, newest first."""
+        if self._is_empty:
+            return []
         read = f"SELECT position, length(envelope) FROM entries WHERE {_IN_RANGE} ORDER BY 1 DESC LIMIT ?"  # noqa: S608
         found = self._query(read, (kind, low, high, limit))
         extra = (row for row in self.unsaved.values() if row.kind == kind and low <= row.position < high)
@@ -319,9 +321,16 @@ class HistoryStore(SqlStore):
         """Return (count, sum of terms) for the range between each two of the ascending ``bounds``."""
         low, high = bounds[0], bounds[-1]
         self.commit()
+        if self._is_empty:
+            return [(0, 0)] * (len(bounds) - 1)
         return self.at_once(
             lambda: sums.sums(self._query, kind, bounds, self._unsaved_positions(kind, low, high))
         )
+
+    @property
+    def _is_empty(self) -> bool:
+        """Many groups use only their state, and a keeper would open each one's file at every meeting."""
+        return not (len(self) or self.database.is_committing)
 
     def split(self, kind: int, low: bytes, high: bytes) -> list[bytes]:
         """Return ascending bounds that divide a range into up to 16 parts of similar size."""

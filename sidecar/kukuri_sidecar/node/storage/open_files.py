@@ -32,6 +32,8 @@ class OpenFiles(dict[Any, None]):
         files = list(self)
         if len(files) < min(max_files, self.max_quiet):
             return []
+        if max_files <= self.max_quiet:
+            return files[: len(files) + 1 - max_files]
         quiet = [one for one in files if self._openings.get(one.name, 0) < BUSY_OPENINGS]
         closed = quiet[: max(0, len(quiet) + 1 - self.max_quiet)]
         rest = [one for one in files if one not in closed]
