@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from kukuri_sidecar.net.memory_trimmer import LOOK_S, MAX_PAUSE_S, SPARE_BYTES, MemoryTrimmer
+from kukuri_sidecar.net.memory_trimmer import COLLECTED_BYTES, LOOK_S, MAX_PAUSE_S, SPARE_BYTES, MemoryTrimmer
 
 START = 50 << 20
 
@@ -60,6 +60,14 @@ def test_what_is_in_use_is_searched_for_ever_more_rarely_until_there_is_more() -
     process.circles = 2 * SPARE_BYTES
     assert process.run(2 * LOOK_S) == 1
     assert not process.circles
+
+
+@pytest.mark.parametrize("more", [-1, 0, 1])
+def test_a_large_heap_is_trimmed_but_not_collected(more: int) -> None:
+    process = Process()
+    process.needed, process.garbage = COLLECTED_BYTES + more, 2 * SPARE_BYTES
+    assert bool(process.run(4 * LOOK_S)) is (more <= 0)
+    assert not process.garbage
 
 
 def test_where_nobody_knows_the_memory_nothing_is_done() -> None:

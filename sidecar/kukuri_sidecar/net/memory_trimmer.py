@@ -15,6 +15,8 @@ SPARE_BYTES = 4 << 20
 LOOK_S = 15.0
 # The interval between garbage collections doubles after each one that frees little, up to this maximum.
 MAX_PAUSE_S = 960.0
+# Above this we only trim the heap, as each collection would stop a large keeper for seconds.
+COLLECTED_BYTES = 200 << 20
 M_ARENA_MAX = -8  # from glibc's malloc.h
 
 
@@ -50,7 +52,7 @@ class MemoryTrimmer:
                 # Memory usage is still growing. Trim the heap now, but postpone the slow garbage collection
                 # until the next check.
                 self._collect_at = now + LOOK_S
-            is_thorough = now >= self._collect_at
+            is_thorough = now >= self._collect_at and used <= COLLECTED_BYTES
             self._release(is_thorough)
             self._left = self._used() or used
             if is_thorough:
