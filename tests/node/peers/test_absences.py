@@ -139,6 +139,31 @@ async def test_forged_nudges_cause_few_dials(world, over):
     assert len(a.endpoint.dials) == NEWS_BURST + min(over, 0)
 
 
+async def test_a_peer_that_answers_but_is_too_busy_for_a_handshake_is_dialled_with_growing_pauses(world):
+    a, b = await parted(world)
+    heard = []
+    nudges = Nudges(a.context, lambda _: None, lambda *_: heard.append(anyio.current_time()))
+    nudges.start(b.endpoint.address, b.id, NUDGE_FOR_S)
+    for _ in range(300):
+        nudges.received([(ANSWER, b.endpoint.address)])
+        await anyio.sleep(10.001)
+    assert [round(later - at, -1) for at, later in pairwise(heard)] == [
+        10,
+        10,
+        30,
+        60,
+        120,
+        240,
+        480,
+        900,
+        900,
+    ]
+    await anyio.sleep(3_600)
+    heard.clear()
+    nudges.received([(ANSWER, b.endpoint.address)] * (NEWS_BURST + 1))
+    assert len(heard) == NEWS_BURST
+
+
 @at_the_bound
 async def test_answers_are_shorter_and_few_and_get_no_answer(world, over):
     a = await world.node()

@@ -12,11 +12,12 @@ import anyio
 from anyio.abc import TaskGroup
 from msgspec import Struct
 
+from kukuri_sidecar.bounded_map import BoundedMap
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.net.relay_paths import is_relayed
 from kukuri_sidecar.net.udp import Datagram
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.proto.buckets import BucketPerKey, TokenBucket
+from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.demux import NUDGE_ANSWER_BYTES, NUDGE_BYTES
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
@@ -26,8 +27,9 @@ PAUSE_MIN_S, PAUSE_MAX_S = 20.0, 25.0  # Linux routers forget an unanswered flow
 MAX_NUDGED = 32  # These cost 6 MB a day.
 ANSWERS_PER_S = 10
 ALL_ANSWERED_S = 50.0  # A large keeper answers faster, as after its restart all its peers wait for that.
-# Anybody can forge a nudge, so those of one address lead to this many dials, and then to one in this time.
-NEWS_BURST, NEWS_EVERY_S = 3, 900.0
+# Anybody can forge a nudge, so those of one address lead to this many dials, and then to one per pause.
+# The first pauses are short, as a keeper that has just started answers but may be too busy for a handshake.
+NEWS_BURST, NEWS_PAUSES_S = 3, (30.0, 60.0, 120.0, 240.0, 480.0, 900.0)
 
 Place = SocketAddr | HostPort
 
@@ -54,7 +56,8 @@ class Nudges:
         self._names: dict[Place, Place] = {}  # The host name behind each address of the latest round.
         per_s = max(ANSWERS_PER_S, context.config.max_peers / ALL_ANSWERED_S)
         self._answers = TokenBucket(per_s, per_s)
-        self._news = BucketPerKey(1 / NEWS_EVERY_S, NEWS_BURST, 2 * MAX_NUDGED)
+        # For each address, the dials that it has caused and the time of the last one.
+        self._news: BoundedMap[Place, tuple[int, float]] = BoundedMap(2 * MAX_NUDGED)
 
     def __len__(self) -> int:
         return len(self._waits)
@@ -86,7 +89,7 @@ class Nudges:
     def stop_at(self, address: Place) -> None:
         """Stop waiting at an address, where a handshake has shown who is there."""
         self._waits.pop(address, None)
-        self._news.forget(address)
+        self._news.pop(address, None)
 
     def keep_only(self, peers: Container[EndpointId]) -> None:
         """Stop waiting for anybody else."""
@@ -105,8 +108,17 @@ class Nudges:
             if len(data) == NUDGE_BYTES and self._answers.take(now):
                 self._send([(self._noise(NUDGE_ANSWER_BYTES), address)])
             place = address if address in self._waits else self._names.get(address, address)
-            if (wait := self._waits.get(place)) and self._news.of(place).take(now):
+            if (wait := self._waits.get(place)) and self._take_news(place, now):
                 self._heard(address, wait.peer)
+
+    def _take_news(self, place: Place, now: float) -> bool:
+        dials, last_at = self._news.get(place, (0, now))
+        if now >= last_at + NEWS_BURST * NEWS_PAUSES_S[-1]:
+            dials = 0
+        if dials >= NEWS_BURST and now < last_at + NEWS_PAUSES_S[: dials - NEWS_BURST + 1][-1]:
+            return False
+        self._news.renew(place, (dials + 1, now))
+        return True
 
     def _may_use(self, place: Place) -> bool:
         config = self._context.config
