@@ -82,10 +82,6 @@ class BucketPerKey:
     def __len__(self) -> int:
         return len(self._buckets)
 
-    def forget(self, key: Hashable) -> None:
-        """Let ``key`` start again with a full bucket."""
-        self._buckets.pop(key, None)
-
     def of(self, key: Hashable) -> TokenBucket:
         """Return the token bucket for ``key``, creating it if needed, and mark it as most recently used."""
         return self._buckets.renew(key, self._buckets.get(key) or TokenBucket(self._rate, self._burst))
