@@ -6,6 +6,7 @@ from kukuri_sidecar.wire.private_topic import TopicKeys
 
 MESSAGE_BYTES = 256 << 10  # The size limit of every group, which is that of the clients' rooms.
 MAX_DEVICES = 256  # with the keepers; an epoch has a box for each
+SPARE_DEVICES = 4  # The owner's key admits so many more, as otherwise nobody might be left to make room.
 # The records of one person may take this much memory, as a member and as an admin.
 MEMBER_BYTES, ADMIN_BYTES = 4 << 20, 24 << 20
 # Only Ends and epochs may use the last of that. They may also exceed it by as much, as 0.2.0 kept no reserve.

@@ -105,6 +105,10 @@ class Groups(Service):
         if self.follower:
             self.follower.wake()
 
+    def is_nearly_full(self) -> bool:
+        """Return whether the user has nearly used up a share of some group's log."""
+        return any(one.group.is_share_nearly_full for one in self.open.values())
+
     def of(self, topic_id: TopicId) -> Membership:
         """Return the membership of a joined or paused group. Raises UnknownTopic or ModeMismatch."""
         self.topics.require(topic_id)

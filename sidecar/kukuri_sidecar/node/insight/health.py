@@ -81,6 +81,7 @@ class Facts(Struct, frozen=True):
     is_history_full: bool = False
     is_state_full: bool = False
     is_blob_store_full: bool = False
+    is_log_share_full: bool = False
     backups: int = 0  # Counts the damaged files that were moved aside.
 
 
@@ -383,6 +384,12 @@ def _storage(facts: Facts) -> HealthVerdict:
         return HealthVerdict("degraded", detail, "limit_reached")
     if facts.is_blob_store_full and not facts.trouble:
         detail = "the store of files is at least 90 % full: remove some, or raise limits.blob_store_bytes"
+        return HealthVerdict("degraded", detail, "limit_reached")
+    if facts.is_log_share_full and not facts.trouble:
+        detail = (
+            "this person's share of a group's log is at least 80 % full: "
+            "let another admin invite, remove and retract, or move to a new group"
+        )
         return HealthVerdict("degraded", detail, "limit_reached")
     if not facts.has_profile:
         return HealthVerdict("disabled", "an ephemeral profile keeps nothing")

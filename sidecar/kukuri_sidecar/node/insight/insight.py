@@ -134,7 +134,12 @@ class Insight(Service):
         profile, local = services.profile, services.discovery.local_network
         return (
             (survey.topics, survey.starved, services.peers.connected > 0),
-            (survey.is_history_full, survey.is_state_full, survey.is_blob_store_full),
+            (
+                survey.is_history_full,
+                survey.is_state_full,
+                survey.is_blob_store_full,
+                survey.is_log_share_full,
+            ),
             (services.udp.udp, services.endpoint.udp_counters.send_failed, services.home.url),
             [(tally.ok, tally.failed) for tally in services.discovery.tallies.values()],
             local and local.facts(),
@@ -257,6 +262,7 @@ class Insight(Service):
             is_history_full=survey.is_history_full,
             is_blob_store_full=survey.is_blob_store_full,
             is_state_full=survey.is_state_full,
+            is_log_share_full=survey.is_log_share_full,
             backups=profile.backups if profile else 0,
         )
 

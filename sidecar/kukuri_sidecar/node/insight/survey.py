@@ -6,6 +6,7 @@ from typing import Protocol
 
 from kukuri_sidecar.figures import TopicHealth
 from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.node.groups.service import Groups
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.rates import Rates
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -26,6 +27,7 @@ class Surveyed(Protocol):
     history: History
     shared_states: SharedStates
     blobs: Blobs
+    groups: Groups
 
 
 class Survey:
@@ -36,7 +38,7 @@ class Survey:
         self._read_at = 0.0
         self.topics = TopicHealth(joined=0, joining=0, isolated=0, paused=0)
         self.places = self.starved = self.received = self.published = 0
-        self.is_history_full = self.is_state_full = self.is_blob_store_full = False
+        self.is_history_full = self.is_state_full = self.is_blob_store_full = self.is_log_share_full = False
         self.message_rates = Rates()
 
     def update(self, now: float, *, is_complete: bool) -> None:
@@ -47,6 +49,7 @@ class Survey:
             self.is_history_full = services.history.is_nearly_full
             self.is_state_full = services.shared_states.is_nearly_full
             self.is_blob_store_full = services.blobs.is_nearly_full()
+            self.is_log_share_full = services.groups.is_nearly_full()
         is_due = is_complete or now // TOPICS_S != before // TOPICS_S
         if is_due or topics.joined + topics.joining + topics.isolated <= MANY_TOPICS:
             states = services.topics.states()

@@ -25,7 +25,7 @@ from kukuri_sidecar.proto.group.doubts import Claim, Doubt, Doubts
 from kukuri_sidecar.proto.group.keyring import Keyring, boxed_ticket, commitment, random_bytes
 from kukuri_sidecar.proto.group.log import Entry, Grant, Log, invited_as, terms_of
 from kukuri_sidecar.proto.group.roster import Roster
-from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, GroupKeys
+from kukuri_sidecar.wire.group_keys import ADMIN_BYTES, MAX_DEVICES, MEMBER_BYTES, SPARE_DEVICES, GroupKeys
 from kukuri_sidecar.wire.group_log import (
     LAST_MS,
     MAX_NAMED,
@@ -165,6 +165,16 @@ class Group:
         """Whether no other device can invite and remove people."""
         admins = [one for one in self.roster.active.values() if self.roster.office_of(one.person)]
         return admins == [self.own]
+
+    @property
+    def is_share_nearly_full(self) -> bool:
+        """Whether this device's person has used 80 % of a share of the log that it still writes into."""
+        if self.keys.is_keeper or not (own := self.own):
+            return False
+        as_member, as_admin = (self.log.spent[own.person.id, is_admin] for is_admin in (False, True))
+        return 5 * as_member >= 4 * MEMBER_BYTES or (
+            5 * as_admin >= 4 * ADMIN_BYTES and self.roster.office_of(own.person) is not None
+        )
 
     @property
     def can_write(self) -> bool:
@@ -419,7 +429,8 @@ class Group:
             request.device in self.doubts.recalls and via in self.log.sent_to(request.device)
         ):
             reason = reason or "withdrawn"
-        reason = reason or ("full" if len(self.roster.active) >= MAX_DEVICES else None)
+        most = MAX_DEVICES + (SPARE_DEVICES if via is self.log.owner else 0)
+        reason = reason or ("full" if len(self.roster.active) >= most else None)
         return (None, reason) if reason else (via, None)
 
     def admit(self, via: Grant, request: Request) -> None:
@@ -608,7 +619,8 @@ class Group:
 
     def _ender(self, targets: Sequence[Grant]) -> tuple[Grant, Grant | None]:
         if found := self._could_end(targets):
-            return found
+            # Released versions apply the quota to a demotion, so it goes into the share that fills last.
+            return (found[0], None) if self.log.is_demotion(found[0], targets) else found
         own = self._require_own()
         if self.log.owner in targets:
             raise NotPermitted("the owner cannot be removed, only the owner's devices", needs="nobody")

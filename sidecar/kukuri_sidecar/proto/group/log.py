@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Literal
 
 from msgspec import Struct, field
@@ -141,12 +141,20 @@ class Log:
 
     def has_room(self, signer: Grant, record: Record, size: int, *, spares_reserve: bool = False) -> bool:
         """Return whether a record of this size is within the quota of its signer's person."""
+        ended = body.grants if isinstance(body := record.body, End) and not body.marks else ()
+        if self.is_demotion(signer, [self.grants.get(name) for name in ended]):
+            return True  # Each needs an Appoint, which the quota has bounded.
         most = ADMIN_BYTES if record.office else MEMBER_BYTES
         if isinstance(record.body, End | Epoch):
             most += RESERVE_BYTES
         elif spares_reserve:
             most -= RESERVE_BYTES
         return self.spent[signer.person.id, bool(record.office)] + size + ENTRY_BYTES <= most
+
+    def is_demotion(self, signer: Grant, targets: Sequence[Grant | None]) -> bool:
+        """Return whether the owner's key ends only offices, each for the first time."""
+        offices = {one for one in targets if one and one.kind == "office" and not one.ends}
+        return signer is self.owner and 0 < len(offices) == len(targets)
 
     def devices_with(self, key: bytes) -> list[Grant]:
         """Return every grant that the device or keeper with this id has had."""
