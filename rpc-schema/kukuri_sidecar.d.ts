@@ -934,6 +934,8 @@ export interface FollowParams {
   from?: Array<string> | null;
   /** Leave out the messages of these devices or persons. Default: null. */
   not_from?: Array<string> | null;
+  /** Like `not_from`, but their reactions are also left out of `reactions`. Default: null. */
+  muted?: Array<string> | null;
   /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
@@ -2607,6 +2609,8 @@ export interface TopicCountParams {
   from?: Array<string> | null;
   /** Leave out the messages of these devices or persons. Default: null. */
   not_from?: Array<string> | null;
+  /** Like `not_from`, but their reactions are also left out of `reactions`. Default: null. */
+  muted?: Array<string> | null;
   /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
@@ -2759,6 +2763,8 @@ export interface TopicFollowParams {
   from?: Array<string> | null;
   /** Leave out the messages of these devices or persons. Default: null. */
   not_from?: Array<string> | null;
+  /** Like `not_from`, but their reactions are also left out of `reactions`. Default: null. */
+  muted?: Array<string> | null;
   /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */
@@ -2841,6 +2847,8 @@ export interface TopicHistoryParams {
   from?: Array<string> | null;
   /** Leave out the messages of these devices or persons. Default: null. */
   not_from?: Array<string> | null;
+  /** Like `not_from`, but their reactions are also left out of `reactions`. Default: null. */
+  muted?: Array<string> | null;
   /** true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original. Default: false. */
   folded?: boolean;
   /** Only the messages of others that this mark of `topic.mark_read` does not cover. true: the mark without a name, or with `by` the mark that is named like each value. Default: null. */

@@ -865,6 +865,8 @@ class FollowParams(_FollowParams, total=False):
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None
     """Leave out the messages of these devices or persons."""
+    muted: list[str] | None
+    """Like `not_from`, but their reactions are also left out of `reactions`."""
     folded: bool
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None
@@ -2401,6 +2403,8 @@ class TopicCountParams(_TopicCountParams, total=False):
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None
     """Leave out the messages of these devices or persons."""
+    muted: list[str] | None
+    """Like `not_from`, but their reactions are also left out of `reactions`."""
     folded: bool
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None
@@ -2544,6 +2548,8 @@ class TopicFollowParams(_TopicFollowParams, total=False):
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None
     """Leave out the messages of these devices or persons."""
+    muted: list[str] | None
+    """Like `not_from`, but their reactions are also left out of `reactions`."""
     folded: bool
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None
@@ -2621,6 +2627,8 @@ class TopicHistoryParams(_TopicHistoryParams, total=False):
     """Only the private messages between this node's person and that one; true: with anybody. Without it, no private message is included."""
     not_from: list[str] | None
     """Leave out the messages of these devices or persons."""
+    muted: list[str] | None
+    """Like `not_from`, but their reactions are also left out of `reactions`."""
     folded: bool
     """true: leave out edits and reactions, and give each message with its present content, `edited` and `reactions`. `search` sees that content, and `where` the original."""
     unread: str | bool | None

@@ -7,7 +7,7 @@ import { checkOptions } from "./warnings.mjs";
 /** @typedef {{ room: Room, hasHistory: boolean, error?: unknown, inside: { loops: import("./loops.mjs").Loops } }} Joined */
 /** @typedef {AsyncIterableIterator<RoomMessage>} Source */
 
-const FILTERS = ["where", "notFrom"];
+const FILTERS = ["where", "notFrom", "muted"];
 const SYNC_MS = 3000; // Read marks take a few round trips, but a whole history can take minutes.
 const SYNC_AGAIN_MS = 30_000;
 // A device holds its marks back while the person's others are away, and sends them about a second after one returns.

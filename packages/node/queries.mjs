@@ -4,11 +4,11 @@ import { checkOptions } from "./warnings.mjs";
 
 /** @import { CountOptions, HistoryOptions, HistoryPage, MessageFilters } from "./rooms.d.cts" */
 
-const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFrom", "folded", "unread"];
+const FILTERS = ["where", "search", "searchFields", "withPerson", "from", "notFrom", "muted", "folded", "unread"];
 export const SCAN_MS = 600_000; // A scan of a full history can outlast the usual time-out.
 export const MAX_VALUES = 256; // as many as `where` takes for one field
 const PAGE_MESSAGES = 64; // as many as `topic.history` gives
-const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after", "from", "not_from", "folded", "unread", "by", "sent"];
+const NEW_PARAMS = ["where", "search", "search_fields", "with_person", "around", "after", "from", "not_from", "muted", "folded", "unread", "by", "sent"];
 const OLDER = "the sidecar is older than this client, and lacks this call or one of its options: update it";
 
 /** @param {unknown} value */
@@ -50,7 +50,7 @@ export function filtersOf(what, options, others) {
     if (!withPerson || (withPerson !== true && typeof withPerson !== "string")) throw new TypeError("withPerson must be a person's id, or true for all: leave it out to read ordinary messages");
     filters.withPerson = withPerson;
   }
-  for (const name of /** @type {const} */ (["from", "notFrom"])) {
+  for (const name of /** @type {const} */ (["from", "notFrom", "muted"])) {
     if (!(name in Object(options))) continue;
     const ids = Array.isArray(options[name]) ? Array.from(options[name]) : [options[name]];
     if (!ids.every((id) => typeof id === "string")) throw new TypeError(`${name} must be a list of the ids of devices or persons`);

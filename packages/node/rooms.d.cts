@@ -209,10 +209,12 @@ export interface MessageFilters {
   searchFields?: readonly string[];
   /** Only private messages: those with this person, or with `true` all. Without it, none. `undefined` is an error. */
   withPerson?: string | true;
-  /** Only messages that these devices or persons have signed. `undefined` is an error, as in the next three. */
+  /** Only messages that these devices or persons have signed. `undefined` is an error, as in the next four. */
   from?: string | readonly string[];
   /** Leaves out the messages of these devices or persons. */
   notFrom?: string | readonly string[];
+  /** Like `notFrom`, but their reactions are also left out of `reactions`. */
+  muted?: string | readonly string[];
   /** Leaves out edits and reactions, and gives each message with its present content, `edited` and `reactions`. `where` sees the original. */
   folded?: boolean;
   /** Only the messages of others that this mark of `markRead` does not cover. `true` is the mark `""`, or with `by` the one named like each value. */
@@ -701,7 +703,7 @@ export interface Account<Value = any> {
   setName(name: string | null): Promise<void>;
 }
 
-export interface NotificationOptions extends Pick<MessageFilters, "where" | "notFrom"> {
+export interface NotificationOptions extends Pick<MessageFilters, "where" | "notFrom" | "muted"> {
   /** The name of the read mark. The default is `""`. */
   mark?: string;
   /** A field, such as `channel`, whose value names each message's mark. `mark` is for the messages without it. */

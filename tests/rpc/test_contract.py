@@ -43,7 +43,7 @@ ALONE = {
 # The params whose refusal by an older sidecar the released clients explain or work around.
 WITH_FALLBACK = {
     "topic.join": "access state free_files index",
-    "topic.history": "where search search_fields with_person around after from not_from folded unread",
+    "topic.history": "where search search_fields with_person around after from not_from muted folded unread",
     "topic.count": "by",
     "topic.leave": "cursor_prefix",
     "blob.add": "copy for_person",

@@ -67,6 +67,12 @@ export class Pages {
     return shown;
   }
 
+  /** Gives messages the reactions that the pages have for them, which leave out those who are muted. */
+  withStoredReactions(messages: Message[]): Message[] {
+    const stored = new Map(this.messages.map(({ id, reactions }) => [id, reactions]));
+    return messages.map((one) => ({ ...one, reactions: stored.get(one.id) }));
+  }
+
   older(): Promise<void> {
     return this.#inTurn(async () => {
       const before = this.#pages.at(-1)?.before;

@@ -234,7 +234,9 @@ export class Talks {
   #heard(id: string, person: string | null, heard: RoomMessage) {
     if (!heard.changed) this.recount(id, person);
     else if (id === this.#displayed?.id) {
-      this.pages?.change(messageOf(heard));
+      // The loops count the reactions of those who are muted, and the pages do not.
+      if (this.world.muted[id]?.length) this.refreshSoon(id);
+      else this.pages?.change(messageOf(heard));
       amend(this.search?.hits ?? [], messageOf(heard));
     }
     this.changed();

@@ -21,7 +21,7 @@ import { PHOTO_BYTES } from "./photos.ts";
 
 /** How many of the messages that it has heard the window keeps per topic. Others are read in pages from the sidecar. */
 export const KEPT_MESSAGES = 500;
-/** The most that the filter `notFrom` takes. */
+/** The most that the filter `muted` takes. */
 export const MAX_MUTED = 1024;
 
 export interface Message {
@@ -136,7 +136,7 @@ export const conversation = (topic: string, person?: string | null) => (person ?
 /** What the sidecar is to give of a conversation. */
 export const filtersOf = ({ muted }: World, topic: string, person: string | null) => ({
   folded: true,
-  ...(muted[topic]?.length ? { notFrom: muted[topic] } : {}),
+  ...(muted[topic]?.length ? { muted: muted[topic] } : {}),
   ...(person ? { withPerson: person } : {}),
 });
 

@@ -31,13 +31,21 @@ test("a change reaches a page, also one that is on its way", async () => {
   assert.equal(pages.messages[0]?.text, "eight");
 });
 
+test("the reactions of the pages replace those that a loop has heard from everybody", async () => {
+  const stored = [{ emoji: "👍", count: 1, own: true }];
+  const pages = new Pages({ history: async () => ({ messages: [{ ...first, reactions: stored }], before: null, after: null }) });
+  await pages.refresh();
+  const shown = pages.withStoredReactions(pages.shown([change, { ...change, id: "newer", time: 2 }].map(messageOf)));
+  assert.deepEqual(shown.map((one) => [one.text, one.reactions]), [["seven", stored], ["seven", undefined]]);
+});
+
 test("muting holds for all devices of a person, in one topic, and is saved", () => {
   const [before, world] = [emptyWorld(), emptyWorld()];
   mute(before, "g", "ben", true);
   restore(world, save(before));
   const bens = messageOf({ ...first, person: "ben" });
   assert.deepEqual([isMuted(world, "g", bens), isMuted(world, "t", bens), isMuted(world, "g", messageOf(first))], [true, false, false]);
-  assert.deepEqual(filtersOf(world, "g", "ben"), { folded: true, notFrom: ["ben"], withPerson: "ben" });
+  assert.deepEqual(filtersOf(world, "g", "ben"), { folded: true, muted: ["ben"], withPerson: "ben" });
   mute(world, "g", "ben", false);
   assert.deepEqual(filtersOf(world, "g", null), { folded: true });
 });

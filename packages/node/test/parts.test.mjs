@@ -62,7 +62,7 @@ test("a rejoin has the peers and limits of all joins, and no link of a remembere
 
 test("an empty or missing value never widens a filter", () => {
   assert.deepEqual(filtersOf("count", { from: [], notFrom: "ada" }, []), { from: [], notFrom: ["ada"] });
-  for (const name of ["from", "notFrom", "withPerson", "unread"]) assert.throws(() => filtersOf("count", { [name]: undefined }, []), TypeError);
+  for (const name of ["from", "notFrom", "muted", "withPerson", "unread"]) assert.throws(() => filtersOf("count", { [name]: undefined }, []), TypeError);
 });
 
 test("a page frees only the cursors that it holds in the present process", async () => {

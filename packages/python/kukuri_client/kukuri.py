@@ -19,7 +19,7 @@ from kukuri_client.room import Messages, Room
 from kukuri_client.rooms.node import LOG, NodeState, tell_down
 from kukuri_client.rooms.notifications import NotificationsState
 from kukuri_client.rooms.options import CreateOptions, JoinOptions, Network, full_path, initialize_params
-from kukuri_client.rooms.queries import Senders, Where
+from kukuri_client.rooms.queries import LEFT_OUT, Senders, Where
 from kukuri_client.rooms.room import FilePath, Listener, RoomState
 from kukuri_client.rooms.steps import Call, Calls, NextEvent, Start, Step, Steps, Until
 from kukuri_client.session import TIMEOUT_S, Json
@@ -218,10 +218,16 @@ class Kukuri:
         return [self._room(room) for room in self._run(self._state.remembered(options))]
 
     def notifications(
-        self, *, mark: str = "", by: str | None = None, where: Where | None = None, not_from: Senders = ()
+        self,
+        *,
+        mark: str = "",
+        by: str | None = None,
+        where: Where | None = None,
+        not_from: Senders = (),
+        muted: Senders = LEFT_OUT,
     ) -> Notifications:
         """Iterate over the new, unread messages of all open rooms, also private ones, each with its room."""
-        loop = NotificationsState(mark, where, not_from, by)
+        loop = NotificationsState(mark, where, not_from, by, muted)
         self._now(lambda: self._state.notify(loop))
         return Notifications(loop, self)
 

@@ -154,6 +154,7 @@ class Room(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> Messages:
@@ -163,7 +164,9 @@ class Room(RoomBase):
         The filters are those of ``history``. With ``folded``, a message comes again with ``changed`` when it
         is edited or its reactions change.
         """
-        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
+        filters = filters_of(
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        )
         return Messages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
     def history(
@@ -179,6 +182,7 @@ class Room(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> Page:
@@ -188,8 +192,11 @@ class Room(RoomBase):
         ``search`` has words that must all occur. ``with_person``, an id or True, gives only private messages.
         ``from_`` and ``not_from`` list devices or persons, and ``unread`` names a mark of ``mark_read``.
         ``folded`` leaves out edits and reactions, and applies them to their messages.
+        ``muted`` is like ``not_from``, but their reactions are not applied either.
         """
-        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
+        filters = filters_of(
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        )
         return self._node._run(self._state.history(limit, filters, before=before, after=after, around=around))
 
     @overload
@@ -205,6 +212,7 @@ class Room(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> int: ...
@@ -222,6 +230,7 @@ class Room(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> dict[str, int]: ...
@@ -238,6 +247,7 @@ class Room(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> int | dict[str, int]:
@@ -246,7 +256,9 @@ class Room(RoomBase):
         ``read`` has for each ``author`` the ``time`` up to which its messages do not count.
         With ``by``, a field whose values ``where`` lists, return the number for each value.
         """
-        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
+        filters = filters_of(
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        )
         if by is not None:
             return self._node._run(self._state.count_by(by, filters, read, others_only))
         return self._node._run(self._state.count(filters, read, others_only))
@@ -261,11 +273,12 @@ class Room(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = True,
     ) -> int:
         """Count the messages of others that a mark does not cover, by default without edits and reactions."""
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark)
+            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark), muted
         )
         return self._node._run(self._state.count(filters))
 

@@ -24,7 +24,8 @@ export function talk(shell: Shell, id: string) {
   const topic = world.topics.find((one) => one.topic_id === id);
   const { pages } = shell.talks;
   const heard = world.messages[conversation(id, person)] ?? [];
-  const messages = (pages?.shown(heard) ?? heard).filter((message) => !isMuted(world, id, message));
+  const shown = (pages?.shown(heard) ?? heard).filter((message) => !isMuted(world, id, message));
+  const messages = pages && world.muted[id]?.length ? pages.withStoredReactions(shown) : shown;
   const isQuiet = messages.length === 0 && !pages?.isBusy && !world.catchUp[id]?.progress;
   const others = topic ? othersIn(world, topic).length : 0;
   const keepers = topic ? keepersIn(topic).length : 0;

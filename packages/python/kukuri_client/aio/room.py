@@ -146,6 +146,7 @@ class AsyncRoom(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> AsyncMessages:
@@ -155,7 +156,9 @@ class AsyncRoom(RoomBase):
         The filters are those of ``history``. With ``folded``, a message comes again with ``changed`` when it
         is edited or its reactions change.
         """
-        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
+        filters = filters_of(
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        )
         return AsyncMessages(self._node._now(lambda: self._state.messages(past, after, filters)), self._node)
 
     async def history(
@@ -171,6 +174,7 @@ class AsyncRoom(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> Page:
@@ -180,8 +184,11 @@ class AsyncRoom(RoomBase):
         ``search`` has words that must all occur. ``with_person``, an id or True, gives only private messages.
         ``from_`` and ``not_from`` list devices or persons, and ``unread`` names a mark of ``mark_read``.
         ``folded`` leaves out edits and reactions, and applies them to their messages.
+        ``muted`` is like ``not_from``, but their reactions are not applied either.
         """
-        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
+        filters = filters_of(
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        )
         return await self._node._run(
             self._state.history(limit, filters, before=before, after=after, around=around)
         )
@@ -199,6 +206,7 @@ class AsyncRoom(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> int: ...
@@ -216,6 +224,7 @@ class AsyncRoom(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> dict[str, int]: ...
@@ -232,6 +241,7 @@ class AsyncRoom(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = False,
         unread: str | bool = False,
     ) -> int | dict[str, int]:
@@ -240,7 +250,9 @@ class AsyncRoom(RoomBase):
         ``read`` has for each ``author`` the ``time`` up to which its messages do not count.
         With ``by``, a field whose values ``where`` lists, return the number for each value.
         """
-        filters = filters_of(where, search, search_fields, with_person, from_, not_from, folded, unread)
+        filters = filters_of(
+            where, search, search_fields, with_person, from_, not_from, folded, unread, muted
+        )
         if by is not None:
             return await self._node._run(self._state.count_by(by, filters, read, others_only))
         return await self._node._run(self._state.count(filters, read, others_only))
@@ -255,11 +267,12 @@ class AsyncRoom(RoomBase):
         with_person: WithPerson = NOT_PRIVATE,
         from_: Senders = LEFT_OUT,
         not_from: Senders = LEFT_OUT,
+        muted: Senders = LEFT_OUT,
         folded: bool = True,
     ) -> int:
         """Count the messages of others that a mark does not cover, by default without edits and reactions."""
         filters = filters_of(
-            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark)
+            where, search, search_fields, with_person, from_, not_from, folded, mark_of(mark), muted
         )
         return await self._node._run(self._state.count(filters))
 

@@ -46,11 +46,13 @@ class _Source:
 class NotificationsState:
     """The node holds it weakly, so that dropping the iterator ends the loops."""
 
-    def __init__(self, mark: str, where: Where | None, not_from: Senders, by: str | None) -> None:
+    def __init__(
+        self, mark: str, where: Where | None, not_from: Senders, by: str | None, muted: Senders
+    ) -> None:
         if not (by is None or isinstance(by, str)):
             raise TypeError('by must be the name of a field, such as "channel"')
         # Even an empty `not_from` is a filter, which gives a loop a cursor of its own.
-        self._filters = filters_of(where, None, None, NOT_PRIVATE, not_from=not_from)
+        self._filters = filters_of(where, None, None, NOT_PRIVATE, not_from=not_from, muted=muted)
         self._unread = filters_of(None, None, None, NOT_PRIVATE, folded=True, unread=mark_of(mark))
         if by is not None:
             del self._unread["unread"]

@@ -18,7 +18,7 @@ PAGE_MESSAGES = 64  # as many as `topic.history` gives
 MAX_VALUES = 256  # as many as `where` takes for one field
 SCAN_S = 600.0  # A scan of a full history can outlast the usual time-out.
 NEW_PARAMS: tuple[str, ...] = ("where", "search", "search_fields", "with_person", "around", "after")
-NEW_PARAMS += ("from", "not_from", "folded", "unread", "by", "sent")
+NEW_PARAMS += ("from", "not_from", "muted", "folded", "unread", "by", "sent")
 OLDER = "the sidecar is older than this client, and lacks this call or one of its options: update it"
 NOT_PRIVATE: Any = ...  # With None as the default, a missing id would show the ordinary messages.
 LEFT_OUT: Any = ...  # Likewise, a missing value would widen a filter or a mark.
@@ -38,6 +38,7 @@ def filters_of(
     not_from: Senders = LEFT_OUT,
     folded: bool = False,
     unread: str | bool = False,
+    muted: Senders = LEFT_OUT,
 ) -> Json:
     """Return a copy of the filters that are given, as params."""
     params: Json = {}
@@ -60,7 +61,7 @@ def filters_of(
                 "with_person must be a person's id, or True for all: leave it out to read ordinary messages"
             )
         params["with_person"] = with_person
-    for name, ids in (("from_", from_), ("not_from", not_from)):
+    for name, ids in (("from_", from_), ("not_from", not_from), ("muted", muted)):
         if ids is not LEFT_OUT:
             if not isinstance(ids, Collection) or not all(isinstance(one, str) for one in ids):
                 raise TypeError(f"{name} must be a list of the ids of devices or persons")

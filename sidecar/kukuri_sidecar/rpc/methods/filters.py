@@ -85,6 +85,10 @@ class FilterParams(Params, kw_only=True):
     not_from: Annotated[
         Senders | None, Meta(description="Leave out the messages of these devices or persons.")
     ] = None
+    muted: Annotated[
+        Senders | None,
+        Meta(description="Like `not_from`, but their reactions are also left out of `reactions`."),
+    ] = None
     folded: Annotated[
         bool,
         Meta(
@@ -112,15 +116,17 @@ class FilterParams(Params, kw_only=True):
                 contains[name] = frozenset(map(term_of, listed(one.contains)))
             else:
                 where[name] = frozenset(map(term_of, listed(one)))
+        muted = frozenset(read_id(one, "muted") for one in self.muted or ())
         return Filter(
             where,
             contains,
             Search(self.search or "", self.search_fields) or None,
             read_person(self.with_person),
             None if self.from_ is None else frozenset(read_id(one, "from") for one in self.from_),
-            frozenset(read_id(one, "not_from") for one in self.not_from or ()),
+            muted.union(read_id(one, "not_from") for one in self.not_from or ()),
             self.folded,
             self.unread if isinstance(self.unread, str) else "" if self.unread else None,
+            muted_reactions=muted,
         )
 
 

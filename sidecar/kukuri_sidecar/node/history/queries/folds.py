@@ -38,6 +38,12 @@ _HEADS = f"SELECT arrival, max(number) {_NUMBERED} GROUP BY substr(position, 7, 
 _SPELLING = f"SELECT max(number) FROM folds_links WHERE {_OF_POST} AND emoji = tally.emoji"  # noqa: S608
 _TALLIES = f"""{_POSTS} SELECT at, -count, tally.emoji, ({_SPELLING}), ({_SPELLING} AND writer = whose)
     FROM posts CROSS JOIN folds_tallies AS tally ON {_OF_POST}"""  # noqa: S608
+# The stored tallies count everybody. A link names only the person, so ``terms`` must tell the device.
+_TALLIES_WITHOUT = f"""{_POSTS} SELECT at, -count(DISTINCT writer), emoji, max(number),
+    max(CASE WHEN writer = whose THEN number END) FROM posts CROSS JOIN folds_links AS link ON {_OF_POST}
+    WHERE emoji NOT NULL AND writer NOT IN (:muted) AND NOT EXISTS
+    (SELECT 1 FROM terms WHERE terms.arrival = link.arrival AND author & -2 IN (:muted))
+    GROUP BY at, emoji"""  # noqa: S608
 _WITH_EMOJI = "SELECT arrival FROM folds_links WHERE target = ? AND talk = ? AND emoji = ?"
 
 
@@ -66,11 +72,11 @@ class Folds:
         self._own = keys.name(self._access.person_of(own_id) or own_id)
         self._own_id, self._former = own_id, set(map(keys.name, self._access.own_persons)) - {self._own}
 
-    def of(self, messages: Sequence[Found]) -> list[Fold]:
-        """Fold messages."""
+    def of(self, messages: Sequence[Found], muted: frozenset[bytes] = frozenset()) -> list[Fold]:
+        """Fold messages, without the reactions of the devices and persons in ``muted``."""
         posts = self._posts(messages)
         edits, tallies = self._edits(messages, posts), defaultdict[int, list[Values]](list)
-        for at, *tally in self._read(_TALLIES, [(*post, self._own) for post in posts]):
+        for at, *tally in self._tallies([(*post, self._own) for post in posts], muted):
             tallies[at].append(tuple(tally))
         folds = []
         for at, one in enumerate(messages):
@@ -129,6 +135,13 @@ class Folds:
     def _in_order(self, links: Sequence[Values]) -> Iterator[Content]:
         return (one.content for link in links for one in self._open([link[:1]]))
 
+    def _tallies(self, posts: Sequence[Values], muted: frozenset[bytes]) -> list[Values]:
+        tallies = self._read(_TALLIES, posts)
+        if not (tallies and muted):
+            return tallies
+        names = ",".join(map(str, sorted(map(self._keys.name, muted))))
+        return self._read(_TALLIES_WITHOUT.replace(":muted", names), posts)
+
     def _reactions(self, post: Values, tallies: list[Values]) -> list[Reaction]:
         texts, reactions = self._history.part(_emoji_texts), []
         for rank, (fewer, emoji, fullest, own) in enumerate(sorted(tallies)):
@@ -181,12 +194,15 @@ def scan(history: TopicHistory, batches: Iterable[list[Row]]) -> Steps[Folds]:
     sql, count = sqlite3.connect(":memory:", check_same_thread=False), 0
     folds = Folds(history, lambda statement, values: sql.execute(statement, values).fetchall(), keys)
     weakref.finalize(folds, sql.close)
-    for statement in fold_tables.LINKS:
+    for statement in (*fold_tables.LINKS, "CREATE TABLE terms (arrival INTEGER PRIMARY KEY, author)"):
         sql.execute(statement)
     for rows in batches:
         step_keys = keys.renewed()
-        messages = filter(None, (Found.of(access, row) for row in rows))
+        messages = list(filter(None, (Found.of(access, row) for row in rows)))
         fold_tables.add(sql, links := list(filter(None, (step_keys.link(access, one) for one in messages))))
+        authors = {one.row.arrival: one.envelope.author for one in messages}
+        terms = [(one.arrival, step_keys.name(authors[one.arrival])) for one in links]
+        sql.executemany("INSERT OR IGNORE INTO terms VALUES (?, ?)", terms)
         if (count := count + len(links)) > MAX_SCANNED:
             text = "edits and reactions need an index, which cannot be saved: free some space on the disk"
             raise StorageError(text, operation="read")

@@ -33,6 +33,7 @@ class Filter(Struct, frozen=True):
     folded: bool = False
     unread: str | Mapping[bytes | None, str] | None = None
     by: str | None = None
+    muted_reactions: frozenset[bytes] = frozenset()  # Those of ``muted`` whose reactions are not folded in.
 
     @property
     def needs_timeline(self) -> bool:

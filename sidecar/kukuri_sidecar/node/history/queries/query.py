@@ -101,7 +101,7 @@ class Query:
         found = self.opened(hits)
         if self._store.last != self._last:  # The target of an edit may have been retracted since we read it.
             found = [one for one in found if not self._history.part(Orphans).has(one.content)]
-        page = Page(found, before, after, folds.of(found) if folds else None)
+        page = Page(found, before, after, folds.of(found, self._wanted.muted_reactions) if folds else None)
         self._require_whole()
         return page
 

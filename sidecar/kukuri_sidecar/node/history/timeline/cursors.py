@@ -370,7 +370,7 @@ class TopicCursors(Watcher):
     ) -> None:
         if not (cursor.wanted.folded and self._folding and row.kind == Kind.MESSAGE):
             return self._emit(cursor, event)
-        payload, edited, reactions = self._folding.of(row, content)
+        payload, edited, reactions = self._folding.of(row, content, cursor.wanted.muted_reactions)
         if cursor.wanted.finds(Content(payload) if edited else content):
             folded = replace(
                 event, payload_b64=payload, edited=edited, reactions=reactions, changed=is_changed

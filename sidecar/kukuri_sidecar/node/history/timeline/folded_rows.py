@@ -44,10 +44,10 @@ class Folding:
         """Forget what a commit can change."""
         self._until = self._folds = None
 
-    def of(self, row: Row, content: Content) -> Fold:
-        """Fold a message."""
+    def of(self, row: Row, content: Content, muted: frozenset[bytes]) -> Fold:
+        """Fold a message, without the reactions of ``muted``."""
         if self._folds and content.envelope:
-            return self._folds.of([Found(row, content.envelope, content)])[0]
+            return self._folds.of([Found(row, content.envelope, content)], muted)[0]
         return Fold(content.payload, None, [])
 
     def changes(
