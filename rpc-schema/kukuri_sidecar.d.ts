@@ -92,9 +92,15 @@ export interface AccountJoinParams {
   name?: string | null;
 }
 
+/** Params of `account.leave`. */
+export interface AccountLeaveParams {
+  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  dry_run?: boolean;
+}
+
 /** Result of `account.leave`. */
 export interface AccountLeaveResult {
-  /** Names the groups whose person's key is not stored here. */
+  /** Names the groups whose person's key is not stored here, and the links that end. */
   note: string | null;
 }
 
@@ -116,6 +122,8 @@ export interface AccountLinkResult {
 export interface AccountRemoveParams {
   /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
   endpoint_id: string;
+  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  dry_run?: boolean;
 }
 
 /** Result of `account.remove`. */
@@ -1196,6 +1204,8 @@ export interface GroupRemoveParams {
   endpoint_id: string;
   /** true: remove only this device. false: remove its person, with all their devices. Default: false. */
   device_only?: boolean;
+  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  dry_run?: boolean;
 }
 
 /** Params of `group.replaced`. */
@@ -1272,6 +1282,8 @@ export interface GroupSetRoleParams {
   endpoint_id: string;
   /** The new role of its person. */
   role: "admin" | "member";
+  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  dry_run?: boolean;
 }
 
 /** Params of `group.wait`. */
@@ -3076,13 +3088,15 @@ export interface TopicLeaveParams {
   remove_blobs?: boolean;
   /** For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case. Default: null. */
   cursor_prefix?: string | null;
+  /** true: change and send nothing, and return the `note` as far as it is known now. Default: false. */
+  dry_run?: boolean;
 }
 
 /** Result of `topic.leave`. */
 export interface TopicLeaveResult {
-  /** `left` or, with `forget: false`, `paused`. Unchanged if a cursor remains. */
+  /** `left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group has lost its last admin or this person's key. */
+  /** A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key. */
   note?: string;
 }
 
@@ -3700,7 +3714,7 @@ export interface Methods {
   /** Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device. */
   "account.add": { params: AccountAddParams; result: AccountResult };
   /** Take this device out of the account. It keeps its groups and, if unlocked, stores their keys. */
-  "account.leave": { params: NoParams; result: AccountLeaveResult };
+  "account.leave": { params: AccountLeaveParams; result: AccountLeaveResult };
   /** Set keys of a topic's shared state. It also works alone, and in a paused topic. */
   "state.set": { params: StateSetParams; result: StateSetResult };
   /** Read one key from this node's copy of a topic's shared state, which `topic.sync` waits for. */

@@ -103,10 +103,15 @@ class AccountJoinParams(TypedDict, total=False):
     name: str | None
     """A name for this device. With a link, only the link's name counts."""
 
+class AccountLeaveParams(TypedDict, total=False):
+    """Params of `account.leave`."""
+    dry_run: bool
+    """true: change and send nothing, and return the `note` as far as it is known now."""
+
 class AccountLeaveResult(TypedDict, total=False):
     """Result of `account.leave`."""
     note: Required[str | None]
-    """Names the groups whose person's key is not stored here."""
+    """Names the groups whose person's key is not stored here, and the links that end."""
 
 class AccountLinkParams(TypedDict, total=False):
     """Params of `account.link`."""
@@ -124,6 +129,8 @@ class AccountRemoveParams(TypedDict, total=False):
     """Params of `account.remove`."""
     endpoint_id: Required[str]
     """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
+    dry_run: bool
+    """true: change and send nothing, and return the `note` as far as it is known now."""
 
 class AccountRemoveResult(TypedDict, total=False):
     """Result of `account.remove`."""
@@ -1107,6 +1114,8 @@ class GroupRemoveParams(TypedDict, total=False):
     """The id of a device, a keeper or a person."""
     device_only: bool
     """true: remove only this device. false: remove its person, with all their devices."""
+    dry_run: bool
+    """true: change and send nothing, and return the `note` as far as it is known now."""
 
 class GroupReplacedParams(TypedDict, total=False):
     """Params of `group.replaced`."""
@@ -1176,6 +1185,8 @@ class GroupSetRoleParams(TypedDict, total=False):
     """The id of a device, a keeper or a person."""
     role: Required[Literal["admin", "member"]]
     """The new role of its person."""
+    dry_run: bool
+    """true: change and send nothing, and return the `note` as far as it is known now."""
 
 class GroupWaitParams(TypedDict, total=False):
     """Params of `group.wait`."""
@@ -2848,13 +2859,15 @@ class TopicLeaveParams(TypedDict, total=False):
     """Also remove the topic's files, as `blob.clear` does."""
     cursor_prefix: str | None
     """For an application with several windows: close the topic's cursors whose names begin with this prefix, and leave the topic only if no other cursor is open. null: leave in any case."""
+    dry_run: bool
+    """true: change and send nothing, and return the `note` as far as it is known now."""
 
 class TopicLeaveResult(TypedDict, total=False):
     """Result of `topic.leave`."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
-    """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains."""
+    """`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a dry run."""
     note: str
-    """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group has lost its last admin or this person's key."""
+    """A warning for the user, if there is one: no member may hold what this device has written, a handover is unfinished, or the group loses its last admin, its owner, open invitations or this person's key."""
 
 class TopicListParams(TypedDict, total=False):
     """Params of `topic.list`."""
@@ -3555,7 +3568,7 @@ class Call(Protocol):
         """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
     @overload
     def __call__(
-        self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+        self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[AccountLeaveParams]
     ) -> AccountLeaveResult:
         """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
     @overload
@@ -4022,7 +4035,7 @@ class AsyncCall(Protocol):
         """Share a `local` group, enter an `offered` one, or, while unlocked, release a `held` device."""
     @overload
     async def __call__(
-        self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+        self, method: Literal["account.leave"], /, *, timeout_s: float = ..., **params: Unpack[AccountLeaveParams]
     ) -> AccountLeaveResult:
         """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
     @overload

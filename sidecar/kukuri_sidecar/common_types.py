@@ -215,6 +215,11 @@ class Result(Struct):
     """Base class of all RPC results. Only a field that is UNSET is omitted from the encoded JSON."""
 
 
+DryRun = Annotated[
+    bool, Meta(description="true: change and send nothing, and return the `note` as far as it is known now.")
+]
+
+
 class NoParams(Params):
     """This method has no params."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Mapping
 from contextlib import suppress
 from math import inf
 from typing import Any, Literal
@@ -20,18 +20,21 @@ from kukuri_sidecar.node.account.entering import read_secret, refusal
 from kukuri_sidecar.node.account.fetching import Fetch, Outcome
 from kukuri_sidecar.node.account.giving import Giving
 from kukuri_sidecar.node.account.keeping import Keeping
+from kukuri_sidecar.node.account.rehearsal import RehearsalDriver
 from kukuri_sidecar.node.account.store import Store
 from kukuri_sidecar.node.blobs.progress import RequestId
 from kukuri_sidecar.node.enrolment.removals import has_opted_out, has_removed_keeper
 from kukuri_sidecar.node.enrolment.service import Enrolment
-from kukuri_sidecar.node.groups.warnings import of_removal_from_all
+from kukuri_sidecar.node.groups.warnings import OpenInvitations, RemovalFromAll
 from kukuri_sidecar.node.room_files.service import RoomFiles
 from kukuri_sidecar.node.topics.invitation import ACCOUNT_PREFIX, PREFIX
 from kukuri_sidecar.node.topics.inviting import invite_to_group
 from kukuri_sidecar.node.topics.leaving import CONNECT_S
 from kukuri_sidecar.proto.group.account import core
+from kukuri_sidecar.proto.group.account.driver import Plan
 from kukuri_sidecar.proto.group.account.removing import Removal
 from kukuri_sidecar.proto.group.account.status import Status
+from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.wire.account import decode_label
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -65,12 +68,13 @@ REPLACED = (
     "another identity answers at the address of the account's keeper, so the secret may bring nothing back: "
     "ask the keeper's operator for its new ticket"
 )
-LAST_KEEPER = "this was the account's last keeper, so its secret alone brings nothing back: link another"
+LAST_KEEPER = "without the account's last keeper, its secret alone brings nothing back: link another"
 KEYLESS = (
     "this device lacks the person's key of these groups, so it cannot link or remove devices there; keep "
     "the recovery secret, as joining with it opens the keys that the account had: {}"
 )
-LAST_COPY = "this was the last device, so the keys of these groups, which it is not in, are erased: {}"
+LAST_COPY = "this is the last device, so the keys of these groups, which it is not in, are erased: {}"
+ENDS_LINKS = "this ends the unused links to the account ({}), so make new ones on another device"
 UNHEARD = "no other device or keeper is online, so the account goes on listing this device"
 UNHEARD_KEYS = (
     "nor does the account know that this device now stores the person's key of these groups, "
@@ -242,12 +246,8 @@ class Account:
         """Catch up, remove a device everywhere, and wait for those who can hear of it now."""
         rules = self._checked()
         await _wait(SYNC_S, lambda: rules.is_unlocked and any(map(self._is_catching_up, self._groups.open)))
-        is_last_keeper = list(self._driver.home.people.keepers) == [device]
-        self._checked().remove(device)
+        note = self._begin_removal(self._checked(), self._driver.groups(), device)
         is_superseded = self._enrolment.roll.is_superseded(device, self._driver.home)
-        note = of_removal_from_all(self._groups.open.values(), device)
-        if is_last_keeper:
-            note = f"{LAST_KEEPER}; {note}" if note else LAST_KEEPER
         self.completeness.removing(device)
         await self._work()
         if is_superseded and rules.is_unlocked:  # The keeper that stays may be replaced in turn.
@@ -256,7 +256,14 @@ class Account:
         await _wait(
             HEARING_S, lambda: any(map(self._driver.has_contact, self._checked().removal(device).pending))
         )
-        return self._checked().removal(device), note
+        return self._checked().removal(device), note()
+
+    def rehearse_removal(self, device: bytes) -> tuple[Removal, str | None]:
+        """Return what ``remove`` would, without changing anything."""
+        rules, groups = self._rehearsal()
+        note = self._begin_removal(rules, groups, device)
+        rules.work()
+        return rules.removal(device), note()
 
     async def add_room(self, room: TopicId) -> None:
         """Share a local group, or enter an offered one."""
@@ -277,6 +284,10 @@ class Account:
                 await self._driver.save_ledger()
             return is_declined
 
+    def would_decline(self, room: TopicId) -> bool:
+        """Return what ``decline`` would."""
+        return not self._is_closed and self._rehearsal()[0].decline(room)
+
     async def release(self, device: bytes) -> None:
         """Let a held device get groups."""
         self._checked().release(device)
@@ -286,24 +297,56 @@ class Account:
         """Store the keys that we can open, close, and return a warning. The caller erases the home."""
         await self._driver.home.finish_connecting()
         async with self._working:
-            status, (plan, keyless) = self._checked().status(), self._rules.leave()
+            plan, note = self._begin_leave(self._checked())
             await self._driver.carry_out(plan, self._rules.obstacles)
             self.close()
         for group in self._driver.groups().values():
             group.keeps_person, group.kin = False, set()
-        notes, home = [KEYLESS.format(_names(status, keyless))] if keyless else [], self._driver.home
-        others = home.group.roster.active.keys() - {home.group.device.endpoint_id}
-        has_others = len(others) > 1  # The paper device is one.
-        offered = {one.topic_id for one in status.rooms if one.recoverable} - self._driver.groups().keys()
-        if offered and not has_others:
-            notes.append(LAST_COPY.format(_names(status, offered)))
-        if home.group.is_in and has_others and not home.topic.join.neighbors:
-            notes.append(UNHEARD)
-            if plan.keys:
-                notes.append(UNHEARD_KEYS.format(_names(status, plan.keys)))
-        return "; ".join(notes) or None
+        return note()
+
+    def rehearse_leave(self) -> str | None:
+        """Return what ``leave`` would, without changing anything."""
+        rules, _ = self._rehearsal()
+        _, note = self._begin_leave(rules)
+        rules.lock()
+        return note()
 
     # --- private methods -----------------------------------------------------------------------------------
+
+    def _rehearsal(self) -> tuple[core.Account, Mapping[bytes, Group]]:
+        rules, driver = self._checked(), RehearsalDriver(self._driver, self._groups.open)
+        return rules.rehearsal(driver), driver.groups()
+
+    def _begin_removal(
+        self, rules: core.Account, groups: Mapping[bytes, Group], device: bytes
+    ) -> Callable[[], str | None]:
+        """Return what makes the note, once the rules have worked."""
+        notes = [LAST_KEEPER] if list(self._driver.home.people.keepers) == [device] else []
+        removal = RemovalFromAll({self._groups.open[TopicId(room)]: groups[room] for room in groups}, device)
+        rules.remove(device)
+        return lambda: "; ".join(filter(None, [*notes, removal.note()])) or None
+
+    def _begin_leave(self, rules: core.Account) -> tuple[Plan, Callable[[], str | None]]:
+        """Return the last plan, and what makes the note once the rules are locked."""
+        home, links = rules.home, OpenInvitations(rules.home)
+        status, (plan, keyless) = rules.status(), rules.leave()
+
+        def note() -> str | None:
+            notes = [KEYLESS.format(_names(status, keyless))] if keyless else []
+            others = home.roster.active.keys() - {home.device.endpoint_id}
+            has_others = len(others) > 1  # The paper device is one.
+            offered = {one.topic_id for one in status.rooms if one.recoverable} - self._driver.groups().keys()
+            if offered and not has_others:
+                notes.append(LAST_COPY.format(_names(status, offered)))
+            if lost := links.lost():
+                notes.append(ENDS_LINKS.format(len(lost)))
+            if home.is_in and has_others and not self._driver.home.topic.join.neighbors:
+                notes.append(UNHEARD)
+                if plan.keys:
+                    notes.append(UNHEARD_KEYS.format(_names(status, plan.keys)))
+            return "; ".join(notes) or None
+
+        return plan, note
 
     async def _work(self) -> bool:
         """Carry out one plan, and return whether waiting can bring more work."""

@@ -72,16 +72,20 @@ class Completeness:
 
     def removing(self, device: bytes) -> None:
         """Note what we have compared with a device, before its removal ends the connection."""
-        rooms = self._at_removal.setdefault(device, {})
+        self._at_removal[device] = self._compared(device)
+
+    def _compared(self, device: bytes) -> dict[bytes, bool]:
+        rooms = dict(self._at_removal.get(device, {}))
         for room in self.rooms_of(device):
             copies = (self._driver.state, *self._copies(room))
             rooms.setdefault(
                 room, self.shares(room, device) and all(has_all_of(one, device) for one in copies)
             )
+        return rooms
 
-    async def incomplete(self, device: bytes) -> list[bytes]:
+    async def incomplete(self, device: bytes, *, dry_run: bool = False) -> list[bytes]:
         """Return the groups of which a removed device may hold more than this one."""
-        rooms, whole = dict(self._at_removal[device]), set()
+        rooms, whole = self._compared(device) if dry_run else self._at_removal[device], set()
         with anyio.move_on_after(READING_S), suppress(SidecarError):
             for room, was_compared in rooms.items():
                 if was_compared and (membership := self._files.groups.open.get(TopicId(room))):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -73,6 +74,12 @@ class Conversations:
         self.update()
         if self._opener:
             await self._opener.secure()
+
+    def seen_in(self, group: Group) -> Conversations:
+        """Return a view that reads ``heirs`` and ``has_open_promise`` from a copy of the group."""
+        view = copy(self)
+        view._group = group
+        return view
 
     @property
     def has_open_promise(self) -> bool:

@@ -1,14 +1,18 @@
-"""What a user should know after linking, removing or leaving."""
+"""What a user should know about linking, removing or leaving. A dry run passes a copy of the group."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 
+from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.groups.membership import Membership
 from kukuri_sidecar.node.topics.leaving import LAST_ADMIN
 from kukuri_sidecar.proto.group.asking import public_key
+from kukuri_sidecar.proto.group.bound_links import is_bound
 from kukuri_sidecar.proto.group.group import Group
-from kukuri_sidecar.proto.group.log import Grant
+from kukuri_sidecar.proto.group.log import Grant, terms_of
+from kukuri_sidecar.proto.group.rehearsal import copy_of
 from kukuri_sidecar.wire.group_keys import GroupKeys
 
 OTHER_PERSON = (
@@ -29,16 +33,23 @@ BEHIND = (
     "return; always catch up with a member first, by topic.sync or a room's synced()"
 )
 TAKES_KEY = (
-    "this device had the person's key, which a link does not pass on: unless a device that stays has "
+    "this device holds the person's key, which a link does not pass on: unless a device that stays has "
     "joined with the recovery key, none can link or remove devices until it does"
 )
 LEAVES_KEY_TO_ACCOUNT = (
-    "this device had the person's key, so the others now link or remove devices here only while unlocked"
+    "without this device, which holds the person's key, the others link or remove devices here only while "
+    "unlocked"
 )
-UNTOLD = "no member was connected, so the others go on listing this device until it is removed"
+UNTOLD = "no member is connected, so the others go on listing this device until it is removed"
 UNLESS_LINKED = ", unless another device uses or has used the open link"
 UNFINISHED = "the handover of earlier private messages has not finished for these devices: {}"
 OPEN_PROMISE = "a link with private messages is still open, but a device that uses it will not get them"
+LAST_OF_OWNER = (
+    "this is the owner's last device, so nobody can appoint or remove an admin again without the owner's "
+    "key, which only a saved export or an account brings back"
+)
+ENDS_INVITATIONS = "this ends open invitations or links, so send new ones to those who have yet to join: {}"
+NAMED_INVITATIONS = 10  # Ours: a note must stay readable, so it only counts further ones.
 
 
 def of_link(group: Group, offer: GroupKeys) -> str | None:
@@ -50,10 +61,10 @@ def of_link(group: Group, offer: GroupKeys) -> str | None:
 
 
 def of_removal(
-    membership: Membership, targets: Sequence[Grant], *, names_siblings: bool = True
+    membership: Membership, group: Group, targets: Sequence[Grant], *, names_siblings: bool = True
 ) -> Iterator[str]:
     """Yield the warnings for a removal that is about to be made."""
-    group, neighbors = membership.group, membership.topic.join.neighbors
+    neighbors = membership.topic.join.neighbors
     own, active = group.own, group.roster.active.values()
     devices = [one for one in targets if one.kind == "device"]
     removed = [one for one in devices if one is not own]
@@ -77,25 +88,62 @@ def of_removal(
         yield RECOVERY_KEY
 
 
-def of_removal_from_all(memberships: Iterable[Membership], device: bytes) -> str | None:
-    """Return the warnings for an account's removal that is about to be made, each with its groups."""
-    names: dict[str, list[str]] = {}
-    for membership in memberships:
-        group, topic = membership.group, membership.topic
-        grant = group.roster.active.get(device)
-        if grant and group.own and grant.person is group.own.person:
-            # An account also removes the strangers that came by the same link.
-            for warning in of_removal(membership, [grant], names_siblings=False):
-                names.setdefault(warning, []).append(repr(topic.settings.name or topic.topic_id.hex()))
-    return "; ".join(f"in {', '.join(some)}: {warning}" for warning, some in names.items()) or None
+class OpenInvitations:
+    """Create it before a change, and ask afterwards which invitations and links that has ended."""
+
+    def __init__(self, group: Group) -> None:
+        self._group = group
+        # The links of an account and of a confirmation are not the user's, and are renewed without her.
+        made = (one for one in group.log.grants.values() if terms_of(one) and one not in group.log.sent)
+        self._open = [one for one in made if not is_bound(one) and not group.obstacle(one)]
+
+    def lost(self) -> list[tuple[int, str, str]]:
+        """Return the uses that were left, the id and the role of each ended one, the largest first."""
+        ended = (
+            (terms.uses - len(self._group.roster.users_of(one)), one.id.hex(), terms.invited_as)
+            for one in self._open
+            if one.is_ended and (terms := terms_of(one))
+        )
+        return sorted((one for one in ended if one[0] > 0), reverse=True)
+
+    def warnings(self) -> Iterator[str]:
+        """Yield at most one."""
+        lost = self.lost()
+        names = [f"{name} for a {role} ({_left(uses)})" for uses, name, role in lost[:NAMED_INVITATIONS]]
+        if rest := lost[NAMED_INVITATIONS:]:
+            names.append(f"and {len(rest)} more ({_left(sum(one[0] for one in rest))})")
+        if names:
+            yield ENDS_INVITATIONS.format(", ".join(names))
+
+
+class RemovalFromAll:
+    """Create it before an account removes a device, and ask for the note afterwards."""
+
+    def __init__(self, groups: Mapping[Membership, Group], device: bytes) -> None:
+        self._invitations = {membership: OpenInvitations(group) for membership, group in groups.items()}
+        self._warnings: list[tuple[Membership, str]] = []
+        for membership, group in groups.items():
+            grant = group.roster.active.get(device)
+            if grant and group.own and grant.person is group.own.person:
+                # An account also removes the strangers that came by the same link.
+                warnings = of_removal(membership, group, [grant], names_siblings=False)
+                self._warnings += [(membership, one) for one in warnings]
+
+    def note(self) -> str | None:
+        """Return the warnings, each with its groups."""
+        ended = [(where, one) for where, before in self._invitations.items() for one in before.warnings()]
+        names: dict[str, list[str]] = {}
+        for membership, warning in (*self._warnings, *ended):
+            topic = membership.topic
+            names.setdefault(warning, []).append(repr(topic.settings.name or topic.topic_id.hex()))
+        return "; ".join(f"in {', '.join(some)}: {warning}" for warning, some in names.items()) or None
 
 
 class Departure:
     """Create it before this device leaves, and ask for the warnings after the wait."""
 
-    def __init__(self, membership: Membership) -> None:
-        self._membership = membership
-        self._group, self._conversations = membership.group, membership.conversations
+    def __init__(self, membership: Membership, group: Group) -> None:
+        self._group, self._conversations = group, membership.conversations.seen_in(group)
         self._own, self._heirs = self._group.own, self._conversations.heirs()
         self._had_key, self._was_last_admin = bool(self._group.stored_key), self._group.is_last_admin
 
@@ -107,14 +155,40 @@ class Departure:
         if self._was_last_admin:
             yield LAST_ADMIN + (UNLESS_LINKED if group.open_links(own.person) else "")
         staying = [one for one in group.roster.active.values() if one.person is own.person and one is not own]
+        if own.person is group.log.owner and not staying:
+            yield LAST_OF_OWNER
         if self._had_key and staying and all(_link_of(group, one) for one in staying):
             yield LEAVES_KEY_TO_ACCOUNT if group.keeps_person else TAKES_KEY
         if heirs := [*self._conversations.heirs(), *(() if is_handed_over else self._heirs)]:
             yield UNFINISHED.format(_ids(heirs))
         if self._conversations.has_open_promise:
             yield OPEN_PROMISE
-        has_others = any(key != own.key for key in group.roster.active)
-        if has_others and self._membership.topic.is_left and not self._membership.has_said_farewell:
+
+
+class Leave:
+    """A departure by `topic.leave`, which erases the log and so can tell the members only once."""
+
+    def __init__(self, membership: Membership, group: Group) -> None:
+        self._membership, self._group, self._own = membership, group, group.own
+        self._departure, self._invitations = Departure(membership, group), OpenInvitations(group)
+        self._would_tell = False
+
+    @classmethod
+    def rehearsed(cls, membership: Membership) -> Leave:
+        """Do to a copy of the group what ``Membership.farewell`` would."""
+        leave, topic = cls(membership, copy_of(membership.group)), membership.topic
+        if topic.is_open:
+            with suppress(SidecarError):
+                leave._group.leave()
+                leave._would_tell = bool(topic.join.neighbors)
+        return leave
+
+    def warnings(self, *, is_handed_over: bool) -> Iterator[str]:
+        """Yield those of ``Departure``, and the others of a leave."""
+        yield from self._departure.warnings(is_handed_over=is_handed_over)
+        yield from self._invitations.warnings()
+        own, is_told = self._own, self._would_tell or self._membership.has_said_farewell
+        if own and not is_told and any(key != own.key for key in self._group.roster.active):
             yield UNTOLD
 
 
@@ -125,3 +199,7 @@ def _link_of(group: Group, device: Grant) -> Grant | None:
 
 def _ids(devices: Iterable[Grant]) -> str:
     return ", ".join(sorted({one.key.hex() for one in devices}))
+
+
+def _left(uses: int) -> str:
+    return "1 use left" if uses == 1 else f"{uses} uses left"

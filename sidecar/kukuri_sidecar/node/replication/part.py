@@ -88,6 +88,14 @@ class CopyPart(Part):
         await copy.settle()
         return await hand_over(self.topic, copy.exchange, copy.wake) and copy.is_whole
 
+    def could_hand_over(self) -> bool:
+        """Return whether we have written nothing, or have a neighbour to take it."""
+        if (copy := self._copy) is None:
+            return True
+        has_taker = bool(copy.exchange.partners) and self.topic.is_open and self.topic.access.is_admitted
+        own_id = self.topic.context.secret.endpoint_id
+        return copy.is_whole and (has_taker or not copy.exchange.may_have_written(own_id))
+
     def close(self) -> None:
         """End the exchanges. The copy of a paused topic stays open."""
         for peer in self.topic.join.neighbors:

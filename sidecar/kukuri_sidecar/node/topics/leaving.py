@@ -18,7 +18,9 @@ WRITING_S = 15.0  # Last writes may take this much of it, so that there is time 
 STALLED_S = 5.0  # The wait ends if no neighbour takes anything for this long.
 CONNECT_S = 5.0  # A topic may take this long after a join to get its first neighbour.
 POLL_S = 0.005
-LAST_ADMIN = "this was the last device of an admin, so nobody in the group can invite or remove people now"
+LAST_ADMIN = (
+    "this is the last device of an admin, so without it nobody in the group can invite or remove people"
+)
 UNCONFIRMED = "no member has confirmed receiving everything that this device wrote, so some may be lost"
 
 

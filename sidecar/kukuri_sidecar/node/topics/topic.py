@@ -121,6 +121,10 @@ class Part:
         """Wait for a neighbour to hold what we have written, and return whether one does."""
         return True
 
+    def could_hand_over(self) -> bool:
+        """Return False if ``hand_over`` would fail unless a neighbour comes."""
+        return True
+
     def farewell(self) -> None:
         """Say what others must hear, as the topic is about to be left for good."""
 
@@ -251,6 +255,10 @@ class Topic:
             part.open()
         for part in self.parts:
             part.apply(before)
+
+    def could_hand_over(self) -> bool:
+        """Return what ``hand_over`` would, as far as that is known without waiting."""
+        return all(part.could_hand_over() for part in self.parts)
 
     async def hand_over(self) -> bool:
         """Wait for neighbours to hold what we have written, and return whether they do."""

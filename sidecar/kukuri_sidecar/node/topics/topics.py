@@ -259,7 +259,7 @@ class Topics(Service):
             for part in joined.parts:
                 part.leaving()
         async with self._lock_of(topic_id):
-            topic = self.find(topic_id) or (forget and self._traced(topic_id)) or self.require(topic_id)
+            topic = self.to_leave(topic_id, forget=forget)
             for part in () if forget else topic.parts:
                 await part.pausing()
             is_handed_over = not forget or await self._hand_over(topic)
@@ -271,6 +271,10 @@ class Topics(Service):
             finally:  # It is too late to cancel, as the disk may already say that we have left.
                 await self._end(topic, state)
             return Left(state, is_handed_over)
+
+    def to_leave(self, topic_id: TopicId, *, forget: bool) -> Topic:
+        """Return what ``leave`` would end. Raises UnknownTopic."""
+        return self.find(topic_id) or (forget and self._traced(topic_id)) or self.require(topic_id)
 
     async def hand_over(self, topic_id: TopicId) -> bool:
         """Wait for neighbours to hold what we have written; return whether they do. Raises UnknownTopic."""

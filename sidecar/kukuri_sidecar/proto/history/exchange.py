@@ -305,9 +305,17 @@ class HistoryExchange(Struct):
     def begin_handover(self, own_id: EndpointId) -> bool:
         """Have each ``poll`` look for our entries at the neighbours; return False if we have none."""
         self.leaver = own_id
-        if not any(may_have_own(self.store, kind, self._is_own) for kind in self.KINDS):
+        if not self.may_have_written(own_id):
             self.end_handover()
         return self.leaver is not None
+
+    def may_have_written(self, own_id: EndpointId) -> bool:
+        """Return False if a short look shows that we have nothing to hand over."""
+        leaver, self.leaver = self.leaver, own_id  # A state tells our entries by it.
+        try:
+            return any(may_have_own(self.store, kind, self._is_own) for kind in self.KINDS)
+        finally:
+            self.leaver = leaver
 
     def end_handover(self) -> None:
         """Stop looking."""

@@ -8,6 +8,7 @@ from msgspec import Meta, convert, field
 
 from kukuri_sidecar.common_types import (
     MAX_PEER_TEXT_CHARS,
+    DryRun,
     EndpointIdHex,
     EndpointIdText,
     Params,
@@ -141,6 +142,7 @@ class AccountRemoveParams(Params):
     """Params of `account.remove`."""
 
     endpoint_id: EndpointIdText
+    dry_run: DryRun = False
 
 
 class AccountRemoveResult(Result):
@@ -168,10 +170,19 @@ class AccountAddParams(Params):
     endpoint_id: Annotated[EndpointIdText | None, Meta(description="A `held` device.")] = None
 
 
+class AccountLeaveParams(Params):
+    """Params of `account.leave`."""
+
+    dry_run: DryRun = False
+
+
 class AccountLeaveResult(Result):
     """Result of `account.leave`."""
 
-    note: Annotated[str | None, Meta(description="Names the groups whose person's key is not stored here.")]
+    note: Annotated[
+        str | None,
+        Meta(description="Names the groups whose person's key is not stored here, and the links that end."),
+    ]
 
 
 class AccountDevice(Result):
@@ -297,8 +308,9 @@ async def account_remove(call: Call, params: AccountRemoveParams) -> AccountRemo
     The call waits a few seconds at most for others to hear of it. Repeat it to see what is still `pending`.
     """
     account, device = call.server.node.accounts.require(), read_endpoint_id(params.endpoint_id)
-    removal, note = await account.remove(device)
-    lists = removal.exposed, await account.completeness.incomplete(device), removal.pending, removal.unknown
+    removal, note = account.rehearse_removal(device) if params.dry_run else await account.remove(device)
+    partial = await account.completeness.incomplete(device, dry_run=params.dry_run)
+    lists = removal.exposed, partial, removal.pending, removal.unknown
     exposed, incomplete, pending, unknown = ([one.hex() for one in ids] for ids in lists)
     return AccountRemoveResult(exposed, incomplete, pending, unknown, note)
 
@@ -317,9 +329,12 @@ async def account_add(call: Call, params: AccountAddParams) -> AccountResult:
 
 
 @rpc("account.leave", errors=(ModeMismatch, StorageError), waits=True)
-async def account_leave(call: Call) -> AccountLeaveResult:
+async def account_leave(call: Call, params: AccountLeaveParams) -> AccountLeaveResult:
     """Take this device out of the account. It keeps its groups and, if unlocked, stores their keys."""
-    return AccountLeaveResult(await call.server.node.accounts.leave())
+    accounts = call.server.node.accounts
+    return AccountLeaveResult(
+        accounts.require().rehearse_leave() if params.dry_run else await accounts.leave()
+    )
 
 
 def _shown(call: Call) -> AccountResult:

@@ -11,6 +11,7 @@ from kukuri_sidecar.common_types import (
     PAGE_LIMIT,
     Cursor,
     DoubtReason,
+    DryRun,
     EndpointIdHex,
     GroupRole,
     Limit,
@@ -38,6 +39,7 @@ from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.groups.membership import Membership
+    from kukuri_sidecar.proto.group.group import Group
 
 _READ_ERRORS = (UnknownTopic, ModeMismatch)
 _WRITE_ERRORS = (*_READ_ERRORS, *OUTSIDE_GROUP, NotPermitted, UnknownMember, StorageError)
@@ -140,6 +142,7 @@ class GroupRemoveParams(GroupParams):
         bool,
         Meta(description="true: remove only this device. false: remove its person, with all their devices."),
     ] = False
+    dry_run: DryRun = False
 
 
 class GroupConfirmParams(GroupParams):
@@ -159,6 +162,7 @@ class GroupSetRoleParams(GroupParams):
 
     endpoint_id: Whom
     role: Annotated[Literal["admin", "member"], Meta(description="The new role of its person.")]
+    dry_run: DryRun = False
 
 
 class GroupInvitation(Result):
@@ -292,31 +296,36 @@ async def group_remove(call: Call, params: GroupRemoveParams) -> GroupChangeResu
 
     Use it also to turn down somebody who is in doubt.
     """
-    from kukuri_sidecar.node.groups.warnings import Departure, of_removal
+    from kukuri_sidecar.node.groups.warnings import Departure, OpenInvitations, of_removal
     from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
 
     name, membership = read_topic_id(params.endpoint_id, "endpoint_id"), _admitted(call, params)
-    group, topic = membership.group, membership.topic
+    group, topic = _to_change(membership, dry_run=params.dry_run), membership.topic
     if group.refuse_claims(name) and name not in group.log.by_key:
-        await membership.commit()
+        await _commit(membership, group)
         return GroupChangeResult("it stays out, but as the log does not know it, it may be listed again")
     targets = group.find(name)
     if params.device_only and targets[0].kind == "person":
         raise invalid("endpoint_id", "with device_only, the id of a device is expected, not that of a person")
     if not params.device_only:
         targets = [one for target in targets for one in group.find(target.person.key)]
-    notes, departure, is_handed_over = list(of_removal(membership, targets)), None, True
+    notes, departure, is_handed_over = list(of_removal(membership, group, targets)), None, True
     if group.own and (group.own in targets or group.own.person in targets):
-        departure = Departure(membership)
-        is_handed_over = await call.server.node.topics.hand_over(topic.topic_id)
+        departure = Departure(membership, group)
+        if params.dry_run:
+            is_handed_over = topic.could_hand_over()
+        else:
+            is_handed_over = await call.server.node.topics.hand_over(topic.topic_id)
         _admitted(call, params)  # It may have been removed meanwhile.
+    invitations = OpenInvitations(group)
     # Whoever has only left could return by an older invitation, so a removal is still of use.
     if not all(any(end in group.roster.counted for end in one.removals) for one in targets):
         is_superseded = call.server.node.enrolment.roll.is_superseded(name, membership)
         group.end(targets)
         if is_superseded:  # The log must say so, as the keeper that stays may be replaced in turn.
             group.invite("keeper", 1, group.wall_ms())
-    await membership.commit()
+    notes += invitations.warnings()
+    await _commit(membership, group)
     if departure:
         notes += departure.warnings(is_handed_over=is_handed_over)
     if not is_handed_over:
@@ -366,21 +375,25 @@ async def group_enrol(call: Call, params: GroupParams) -> GroupChangeResult:
 async def group_set_role(call: Call, params: GroupSetRoleParams) -> GroupChangeResult:
     """Make a person an admin, or a member again. Only the owner can, on a device with `has_person_key`.
 
-    The open invitations of a former admin are withdrawn.
+    The open invitations of a former admin are withdrawn, and `note` names them.
     """
+    from kukuri_sidecar.node.groups.warnings import OpenInvitations
+
     membership = _admitted(call, params)
-    group = membership.group
+    group = _to_change(membership, dry_run=params.dry_run)
     person = group.find(read_topic_id(params.endpoint_id, "endpoint_id"))[0].person
     if person.kind != "person" or not group.roster.is_active(person):
         raise UnknownMember("only a person who is in the group can have a role")
     if person is group.log.owner:
         raise NotPermitted("the owner's role cannot be changed", needs="nobody")
+    invitations = OpenInvitations(group)
     if params.role == "admin":
         group.appoint(person)
     elif offices := [one for one in group.log.offices(person) if not one.is_ended]:
         group.end(offices)
-    await membership.commit()
-    return GroupChangeResult(None)
+    note = "; ".join(invitations.warnings()) or None
+    await _commit(membership, group)
+    return GroupChangeResult(note)
 
 
 @rpc("group.invitations", errors=_READ_ERRORS)
@@ -460,6 +473,17 @@ def _admitted(call: Call, params: GroupParams) -> Membership:
     if not membership.group.is_in:
         raise membership.group.standing_error()
     return membership
+
+
+def _to_change(membership: Membership, *, dry_run: bool) -> Group:
+    from kukuri_sidecar.proto.group.rehearsal import copy_of
+
+    return copy_of(membership.group) if dry_run else membership.group
+
+
+async def _commit(membership: Membership, changed: Group) -> None:
+    if changed is membership.group:
+        await membership.commit()
 
 
 def _members(membership: Membership) -> GroupMembersResult:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
+    DryRun,
     MessageIdHex,
     Params,
     Result,
@@ -40,6 +41,7 @@ from kukuri_sidecar.rpc.methods.values import (
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.groups.warnings import Leave
     from kukuri_sidecar.node.topics.publisher import Published
     from kukuri_sidecar.node.topics.turns import Turn
     from kukuri_sidecar.wire.ids import TopicId
@@ -67,6 +69,7 @@ class TopicLeaveParams(Params):
             "case."
         ),
     ] = None
+    dry_run: DryRun = False
 
 
 class TopicLeaveResult(Result):
@@ -74,13 +77,17 @@ class TopicLeaveResult(Result):
 
     state: Annotated[
         TopicState,
-        Meta(description="`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains."),
+        Meta(
+            description="`left` or, with `forget: false`, `paused`. Unchanged if a cursor remains, and in a "
+            "dry run."
+        ),
     ]
     note: Annotated[
         str | UnsetType,
         Meta(
             description="A warning for the user, if there is one: no member may hold what this device has "
-            "written, a handover is unfinished, or the group has lost its last admin or this person's key."
+            "written, a handover is unfinished, or the group loses its last admin, its owner, open "
+            "invitations or this person's key."
         ),
     ] = UNSET
 
@@ -180,20 +187,20 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     person's key; `group.members` then lists the person as `away`. The wait includes the `pending_handovers`,
     and `note` names those that have not finished.
     """
-    from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
-
     topic_id = read_topic_id(params.topic_id, "topic_id")
     if topic_id == call.server.node.topics.hidden:
         raise UnknownTopic("this topic is not joined")
+    if params.dry_run:
+        return _rehearse_leave(call, topic_id, params)
     following = call.server.node.history.following
     if params.cursor_prefix is not None and following.release(topic_id, params.cursor_prefix):
         return TopicLeaveResult(state=literal(call.server.node.topics.list([topic_id])[0].state))
     membership = call.server.node.groups.open.get(topic_id)
     departure = None
     if params.forget and membership:
-        from kukuri_sidecar.node.groups.warnings import Departure
+        from kukuri_sidecar.node.groups.warnings import Leave
 
-        departure = Departure(membership)
+        departure = Leave(membership, membership.group)
     account = call.server.node.accounts.current
     if (
         params.forget
@@ -205,12 +212,36 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
             await call.server.node.topics.leave(topic_id)
         return TopicLeaveResult(state="left")
     left = await call.server.node.topics.leave(topic_id, forget=params.forget)
-    notes = list(departure.warnings(is_handed_over=left.is_handed_over)) if departure else []
-    if not left.is_handed_over:
-        notes.append(UNCONFIRMED)
+    note = _leave_note(departure, is_handed_over=left.is_handed_over)
     if params.remove_blobs:
         await call.server.node.blobs.transfers.remove_topic(topic_id)
-    return TopicLeaveResult(state=literal(left.state), note="; ".join(notes) or UNSET)
+    return TopicLeaveResult(state=literal(left.state), note=note)
+
+
+def _rehearse_leave(call: Call, topic_id: TopicId, params: TopicLeaveParams) -> TopicLeaveResult:
+    node, prefix = call.server.node, params.cursor_prefix
+    if not node.topics.find(topic_id):
+        account = node.accounts.current
+        if not (params.forget and account and account.would_decline(topic_id)):
+            node.topics.to_leave(topic_id, forget=params.forget)
+        return TopicLeaveResult(state="left")
+    result = TopicLeaveResult(state=literal(node.topics.list([topic_id])[0].state))
+    if not params.forget or (prefix is not None and node.history.following.has_others(topic_id, prefix)):
+        return result
+    departure = None
+    if membership := node.groups.open.get(topic_id):
+        from kukuri_sidecar.node.groups.warnings import Leave
+
+        departure = Leave.rehearsed(membership)
+    is_handed_over = node.topics.require(topic_id).could_hand_over()
+    return replace(result, note=_leave_note(departure, is_handed_over=is_handed_over))
+
+
+def _leave_note(departure: Leave | None, *, is_handed_over: bool) -> str | UnsetType:
+    from kukuri_sidecar.node.topics.leaving import UNCONFIRMED
+
+    notes = list(departure.warnings(is_handed_over=is_handed_over)) if departure else []
+    return "; ".join(notes if is_handed_over else [*notes, UNCONFIRMED]) or UNSET
 
 
 @rpc(

@@ -77,6 +77,11 @@ class Following:
                 return True
         return False
 
+    def has_others(self, topic_id: TopicId, prefix: str) -> bool:
+        """Return whether a topic has cursors that ``release`` would leave open."""
+        cursors = self.topics[topic_id].cursors.values() if topic_id in self.topics else ()
+        return any(one.name is None or not one.name.startswith(prefix) for one in cursors)
+
     def release(self, topic_id: TopicId, prefix: str) -> bool:
         """End a topic's cursors whose names begin with ``prefix``, and return whether it has others."""
         for one in list(self.topics[topic_id].cursors.values()) if topic_id in self.topics else ():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from copy import deepcopy
 from typing import Literal
 
 from msgspec.structs import replace
@@ -25,6 +26,7 @@ from kukuri_sidecar.proto.group.account.paper import Paper
 from kukuri_sidecar.proto.group.account.survey import Survey, has_removed
 from kukuri_sidecar.proto.group.group import Group
 from kukuri_sidecar.proto.group.log import Grant
+from kukuri_sidecar.proto.group.rehearsal import copy_of
 from kukuri_sidecar.wire.account import Ledger, binding
 from kukuri_sidecar.wire.group_log import Request, encode_record
 from kukuri_sidecar.wire.keys import SecretKey
@@ -63,6 +65,12 @@ class Account:
     def is_unlocked(self) -> bool:
         """Whether this device can sign as the paper device."""
         return self._paper is not None
+
+    def rehearsal(self, driver: Driver) -> Account:
+        """Return a copy for a dry run. ``driver`` must show copies of the groups."""
+        copy = Account(driver, copy_of(self.home), deepcopy(self.ledger))
+        copy._paper = self._paper and self._paper.copy_for(copy.home)
+        return copy
 
     def status(self) -> status.Status:
         """Return the devices and groups, with what is missing."""

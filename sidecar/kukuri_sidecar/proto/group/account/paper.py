@@ -29,6 +29,12 @@ class Paper(Group):
         self._links: dict[Grant, str] = {}  # Each with the name for its device.
         self._opened: dict[SealedKey, bytes] = {}
 
+    def copy_for(self, home: Group) -> Paper:
+        """Return the same signer for a copy of the home."""
+        copy = Paper(home, self.device, dict(self._labels))
+        copy._links = {home.log.grants[one.id]: name for one, name in self._links.items()}
+        return copy
+
     def link(
         self, role: Literal["device", "keeper"], expires_ms: int, device_name: str = ""
     ) -> tuple[bytes, bytes]:
