@@ -4,7 +4,7 @@ import pytest
 
 from e2e.groups import bring, create
 from peers import released
-from peers.sidecar import node
+from peers.sidecar import RpcError, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
@@ -23,7 +23,7 @@ async def test_0_7_0_refuses_every_dry_run_and_changes_nothing():
             ("account.remove", whom),
             ("account.leave", {}),
         ):
-            data = (await ada.answer(await ada.send(method, **params, dry_run=True)))["error"]["data"]
-            assert (data["kind"], data["path"]) == ("invalid_params", "dry_run")
+            with pytest.raises(RpcError, match="-32602 dry_run: Object contains unknown field"):
+                await ada.call(method, **params, dry_run=True)
         assert (await ada.call("group.members", topic_id=topic))["people"] == people
         assert (await ada.call("account.get"))["standing"] == "active"

@@ -31,10 +31,10 @@ def traces(laptop):
     node = laptop.sidecar.node
     groups = {room: one.group for room, one in node.groups.open.items()}
     account = node.accounts.current
-    # SQLite notes each reader in its shared memory.
+    # To read a database, SQLite makes an empty journal and notes the reader in its shared memory.
     files = (one for one in laptop._profile.rglob("*") if one.is_file() and not one.name.endswith("-shm"))
     return (
-        {one: one.read_bytes() for one in files},
+        {one.name: hash(content) for one in files if (content := one.read_bytes())},
         len(laptop.events),
         dict(laptop.router.bytes),
         {room: (list(one.log.by_id), list(one.keyring.secrets), one.keys) for room, one in groups.items()},
@@ -54,7 +54,8 @@ async def ask(laptop, method, **params):
     await sleep(0.001)
     before, began = traces(laptop), laptop.town.now
     result = await outcome(laptop, method, **params, dry_run=True)
-    assert traces(laptop) == before
+    for then, now in zip(before, traces(laptop), strict=True):
+        assert now == then, (method, params)
     assert laptop.town.now - began < 0.1  # Reading its own stores takes a few virtual milliseconds.
     return result
 
