@@ -2,6 +2,7 @@
 import { Backlog } from "./backlog.mjs";
 import { Checks } from "./checks.mjs";
 import { checkedName, NAME_KEY, nameEntry, nameIn } from "./lasting_names.mjs";
+import { explainDryRun } from "./older.mjs";
 import { State } from "./state.mjs";
 import { warn } from "./warnings.mjs";
 
@@ -182,6 +183,11 @@ export class Account {
   }
 
   /** @param {string} id */
+  previewRemove(id) {
+    return this.#preview("remove", { endpoint_id: id });
+  }
+
+  /** @param {string} id */
   async addRoom(id) {
     await this.#change("add", { topic_id: id });
   }
@@ -197,6 +203,11 @@ export class Account {
     return { note };
   }
 
+  async previewLeave() {
+    const { note = null } = await this.#preview("leave", {});
+    return { note };
+  }
+
   /** @param {string | null} typed */
   async setName(typed) {
     const name = checkedName(typed);
@@ -208,12 +219,22 @@ export class Account {
 
   /** The answer can overtake the event, and the caller expects to see its own change. @param {string} verb @param {object} params */
   async #change(verb, params) {
-    const result = await this.#node.call(`account.${verb}`, params).catch((error) => {
+    const result = await this.#call(verb, params);
+    await this.#view.refresh();
+    return result;
+  }
+
+  /** @param {string} verb @param {object} params */
+  #preview(verb, params) {
+    return this.#call(verb, { ...params, dry_run: true }).catch(explainDryRun);
+  }
+
+  /** @param {string} verb @param {object} params */
+  #call(verb, params) {
+    return this.#node.call(`account.${verb}`, params).catch((error) => {
       if (error.kind === "method_not_found") error.message += "; this sidecar is older than accounts: update it";
       throw error;
     });
-    await this.#view.refresh();
-    return result;
   }
 }
 

@@ -1,4 +1,5 @@
 /** Who is in a room that is a group, and the calls that change that. The rules are the sidecar's (docs/reference/groups.md). */
+import { explainDryRun } from "./older.mjs";
 import { checkOptions } from "./warnings.mjs";
 
 export const GROUP_TYPES = ["group.*"]; // a pattern, as not every sidecar has every type
@@ -13,6 +14,13 @@ export const personOf = ({ person }) => (person ? { person } : {});
 export function explainGroups(error) {
   if (error.kind === "method_not_found") error.message += "; this sidecar is older than groups: update it";
   throw error;
+}
+
+/** A misspelt `deviceOnly` would remove the whole person. */
+function removalOf(what, id, options = {}) {
+  const { deviceOnly = false, ...others } = options;
+  if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError(`${what} takes an id and { deviceOnly }`);
+  return { endpoint_id: id, device_only: deviceOnly };
 }
 
 export class Group {
@@ -100,11 +108,12 @@ export class Group {
     return this.#change("group.withdraw", { invitation_id: id });
   }
 
-  async remove(id, options = {}) {
-    // A misspelt `deviceOnly` would remove the whole person.
-    const { deviceOnly = false, ...others } = options;
-    if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError("remove takes an id and { deviceOnly }");
-    return await this.#change("group.remove", { endpoint_id: id, device_only: deviceOnly });
+  async remove(id, options) {
+    return await this.#change("group.remove", removalOf("remove", id, options));
+  }
+
+  async previewRemove(id, options) {
+    return await this.#preview("group.remove", removalOf("previewRemove", id, options));
   }
 
   confirm(id) {
@@ -119,8 +128,12 @@ export class Group {
     return this.#call("group.revert", { endpoint_id: id });
   }
 
-  async setRole(id, role) {
-    await this.#change("group.set_role", { endpoint_id: id, role });
+  setRole(id, role) {
+    return this.#change("group.set_role", { endpoint_id: id, role });
+  }
+
+  previewSetRole(id, role) {
+    return this.#preview("group.set_role", { endpoint_id: id, role });
   }
 
   async exportKey(options = {}) {
@@ -130,6 +143,10 @@ export class Group {
 
   #call(method, params) {
     return this.#node.inTopic(method, params).catch(explainGroups);
+  }
+
+  #preview(method, params) {
+    return this.#call(method, { ...params, dry_run: true }).catch(explainDryRun);
   }
 
   /** The answer can overtake the event, and the caller expects to see its own change. */

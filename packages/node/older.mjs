@@ -10,3 +10,12 @@ export function isUnknown(error, param) {
   if (param === "where" && /^where\b/.test(path) && /got `?object/.test(reason)) return true;
   return path === param && /unknown/i.test(reason);
 }
+
+/**
+ * Adds what to do to the error of a sidecar without dry runs. The call is never repeated without the field, as that is the act.
+ * @param {any} error @returns {never}
+ */
+export function explainDryRun(error) {
+  if (isUnknown(error, "dry_run")) error.message += "; this sidecar is older than previews, and has changed nothing: update it";
+  throw error;
+}

@@ -483,6 +483,10 @@ export class Room {
     return this.#group.remove(id, options);
   }
 
+  previewRemove(id, options) {
+    return this.#group.previewRemove(id, options);
+  }
+
   confirm(id) {
     return this.#group.confirm(id);
   }
@@ -499,23 +503,31 @@ export class Room {
     return this.#group.setRole(id, role);
   }
 
+  previewSetRole(id, role) {
+    return this.#group.previewSetRole(id, role);
+  }
+
   exportKey(options) {
     return this.#group.exportKey(options);
   }
 
   async leave(options = {}) {
     checkOptions("leave", options, ["removeFiles"]);
-    await this.#end(true, options?.removeFiles);
+    return { note: (await this.#end(true, options?.removeFiles)) ?? null };
   }
 
-  [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {
-    return this.#end(false);
+  previewLeave() {
+    return this.#node.previewLeave();
+  }
+
+  async [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {
+    await this.#end(false);
   }
 
   async #end(forget, removeFiles) {
     await this.#backlog.drain();
     await this.#loops.settle();
-    await this.#node.leave(forget, removeFiles);
+    return await this.#node.leave(forget, removeFiles);
   }
 
   async #hear(event) {

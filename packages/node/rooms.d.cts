@@ -601,6 +601,8 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   withdraw(id: string): Promise<{ note: string | null }>;
   /** Removes a keeper, or a person by its id or that of a device; with `deviceOnly` that device alone. `note` is a warning in English. */
   remove(id: string, options?: { deviceOnly?: boolean }): Promise<{ note: string | null }>;
+  /** Returns the note that `remove` would give, and changes nothing. */
+  previewRemove(id: string, options?: { deviceOnly?: boolean }): Promise<{ note: string | null }>;
   /** Brings back one of `inDoubt`. `note` is a warning in English. */
   confirm(id: string): Promise<{ note: string | null }>;
   /** Gets this group one of the configuration's `keepers`. It returns at once, and `keepers` changes later. */
@@ -608,11 +610,15 @@ export interface Room<Data = any, Value = any, DataIn = any, ValueIn = any> {
   /** Writes back the values that late writes of `id` have replaced or deleted. */
   revert(id: string): Promise<{ restored: number; skipped: number }>;
   /** Only the owner can. `id` is that of a person or of one of its devices. */
-  setRole(id: string, role: "admin" | "member"): Promise<void>;
+  setRole(id: string, role: "admin" | "member"): Promise<Noted>;
+  /** Returns the note that `setRole` would give, and changes nothing. */
+  previewSetRole(id: string, role: "admin" | "member"): Promise<{ note: string | null }>;
   /** Returns a secret that never expires, with which `join` restores this person. `forget` also erases the key here: save it first. */
   exportKey(options?: { forget?: boolean }): Promise<string>;
   /** Leaves for good and deletes the history; this device is then no longer a member of a group. To keep the history, close the node instead. `removeFiles` also frees the room's files in the store. */
-  leave(options?: { removeFiles?: boolean }): Promise<void>;
+  leave(options?: { removeFiles?: boolean }): Promise<Noted>;
+  /** Returns the note that `leave` would give as far as it is known now, and changes nothing. */
+  previewLeave(): Promise<{ note: string | null }>;
   /** `await using` ends the iterators and deletes nothing. It pauses the topic until the next `join`, unless that is remembered or open in another window. */
   [Symbol.asyncDispose](): Promise<void>;
 }
@@ -661,6 +667,9 @@ export interface AccountRoomInfo {
   note: string | null;
 }
 
+/** `note` is a warning in English. `void` lets programs go on passing the call where a `Promise<void>` is expected. */
+export type Noted = { note: string | null } & void;
+
 export interface AccountInfo {
   /** Null without an account. */
   standing: AccountResult["standing"];
@@ -693,12 +702,16 @@ export interface Account<Value = any> {
   fetch(deviceId: string, options?: { onProgress?: (progress: FetchProgress) => void; signal?: AbortSignal }): Promise<Omit<AccountFetchResult, "unreadable"> & { unreadable: UnreadableFile[] }>;
   /** Removes a device from the account and all its groups, for good. Show the user what it returns. */
   remove(deviceId: string): Promise<AccountRemoveResult>;
+  /** Returns what `remove` would as far as it is known now, and changes nothing. */
+  previewRemove(deviceId: string): Promise<AccountRemoveResult>;
   /** Shares a `local` group with the other devices, or enters an `offered` one. */
   addRoom(roomId: string): Promise<void>;
   /** Lets a `held` device get groups again. */
   release(deviceId: string): Promise<void>;
   /** Leaves the account and keeps the groups. `note` is a warning in English. */
   leave(): Promise<{ note: string | null }>;
+  /** Returns the note that `leave` would give, and changes nothing. */
+  previewLeave(): Promise<{ note: string | null }>;
   /** Names the person in all groups with the option `names`, except where they have a different name. */
   setName(name: string | null): Promise<void>;
 }

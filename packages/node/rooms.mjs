@@ -5,7 +5,7 @@ import { clearFiles } from "./files.mjs";
 import { explainGroups, GROUP_TYPES } from "./group.mjs";
 import { Joins } from "./joins.mjs";
 import { Notifications } from "./notifications.mjs";
-import { isUnknown } from "./older.mjs";
+import { explainDryRun, isUnknown } from "./older.mjs";
 import { REQUEST_TYPES } from "./requests.mjs";
 import { Room } from "./room.mjs";
 import { isLikelyMistake, joinParams, localOptions, paramsOf, warnIfPublic } from "./room_options.mjs";
@@ -17,6 +17,7 @@ const TYPES = ["topic.member", "topic.published", "topic.gap", "topic.mismatch",
 const STATE_TYPES = ["state.changed", "state.synced", "node.changed"]; // The last tells of a new key of the node.
 const MESSAGE_BYTES = 256 * 1024;
 const BEFORE_OFFLINE_MS = 2000; // Ours: short, as the user wants silence and later writes are stored all the same.
+const BEFORE_PREVIEW_MS = 2000; // Ours: the user waits for a question.
 const NO_CURSOR = 2 ** 31 - 1;
 const OPTIONAL = { free_files: "frees no files", index: "keeps no index" }; // params without which a room still works
 const OLDER = "the sidecar is older than this client, so loops may repeat own messages: update it";
@@ -476,7 +477,16 @@ export class Rooms {
             entry.room.note = left?.note ?? null;
             if (left?.note) warn(left.note);
             if (removeFiles) await clearFiles(this.call, () => this.#all("blob.list", {}, "blobs"), entry.room);
+            return left?.note;
           }),
+        previewLeave: async () => {
+          // The note counts the writes that are still on their way to the sidecar, as `leave` waits for them.
+          await entry.inside.backlog.stored(BEFORE_PREVIEW_MS);
+          requireJoined();
+          // `inTopic` would join a topic again that another window has left.
+          const told = await this.call("topic.leave", { topic_id, dry_run: true }).catch((error) => (error.kind === "unknown_topic" ? null : explainDryRun(error)));
+          return { note: told?.note ?? null };
+        },
       },
       joined,
     );

@@ -67,3 +67,7 @@ await explicit.send({ n: "1" });
 declare const own: StandardSchema<number>;
 // @ts-expect-error Without an input type, a write takes what is read.
 await (await node.join("a", { schema: { messages: own } })).send("1");
+
+// Until 0.7.0 these resolved to nothing.
+export const acts: Array<() => Promise<void>> = [() => room.leave(), () => room.setRole("a", "admin")];
+export const notes: Array<string | null> = [(await room.leave()).note, (await room.setRole("a", "admin")).note, (await room.previewLeave()).note];

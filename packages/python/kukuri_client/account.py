@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Literal
 
-from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval
+from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval, removal_of
 from kukuri_client.rooms.room import Listener
 from kukuri_client.rooms.state import LOG
 from kukuri_client.state import State, _Node
@@ -63,9 +63,11 @@ class Account:
         told = self._change("remove", endpoint_id=device_id)
         if "incomplete" not in told:  # Version 0.6.0 cannot tell, so no group counts as whole.
             told["incomplete"] = [one.id for one in (self.get()).rooms]
-        return DeviceRemoval(
-            told["exposed"], told["pending"], told["unknown"], told["incomplete"], told.get("note")
-        )
+        return removal_of(told)
+
+    def preview_remove(self, device_id: str) -> DeviceRemoval:
+        """Return what ``remove`` would as far as it is known now, and change nothing."""
+        return removal_of(self._node._run(self._state.preview("remove", endpoint_id=device_id)))
 
     def add_room(self, room_id: str) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
@@ -80,6 +82,11 @@ class Account:
         note: str | None = (self._change("leave")).get("note")
         if note:
             LOG.warning("%s", note)
+        return note
+
+    def preview_leave(self) -> str | None:
+        """Return the warning that ``leave`` would give, and change nothing."""
+        note: str | None = (self._node._run(self._state.preview("leave"))).get("note")
         return note
 
     def set_name(self, name: str | None) -> None:

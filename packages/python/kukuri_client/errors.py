@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -54,6 +55,19 @@ def is_unknown(error: RpcError, param: str) -> bool:
     if param == "where" and path.startswith("where") and re.search("got `?object", reason):
         return True
     return path == param and "unknown" in reason.lower()
+
+
+@contextmanager
+def needs_dry_run() -> Iterator[None]:
+    """Add what to do to the error of a sidecar without dry runs. Without the field, it would act."""
+    try:
+        yield
+    except RpcError as error:
+        if is_unknown(error, "dry_run"):
+            error.args = (
+                f"{error}; this sidecar is older than previews, and has changed nothing: update it",
+            )
+        raise
 
 
 def explained(error: dict[str, Any], method: str, params: Mapping[str, Any]) -> dict[str, Any]:

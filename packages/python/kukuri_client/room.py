@@ -459,6 +459,11 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.group.remove(whom, device_only))
 
+    def preview_remove(self, whom: str, *, device_only: bool = False) -> str | None:
+        """Return the warning that ``remove`` would give, and change nothing."""
+        steps = self._state.group.preview("group.remove", endpoint_id=whom, device_only=device_only)
+        return self._node._run(steps)
+
     def confirm(self, whom: str) -> str | None:
         """Bring back one of ``in_doubt``. Return a warning in English, or None."""
         return self._node._run(self._state.group.confirm(whom))
@@ -471,9 +476,16 @@ class Room(RoomBase):
         """Write back the values that late writes have replaced. Return the numbers restored and skipped."""
         return self._node._run(self._state.group.revert(whom))
 
-    def set_role(self, whom: str, role: Literal["admin", "member"]) -> None:
-        """Change the role of a person, given by its id or that of a device. Only the owner can."""
-        self._node._run(self._state.group.set_role(whom, role))
+    def set_role(self, whom: str, role: Literal["admin", "member"]) -> str | None:
+        """Change the role of a person, given by its id or that of a device. Return a warning, or None.
+
+        Only the owner can.
+        """
+        return self._node._run(self._state.group.set_role(whom, role))
+
+    def preview_set_role(self, whom: str, role: Literal["admin", "member"]) -> str | None:
+        """Return the warning that ``set_role`` would give, and change nothing."""
+        return self._node._run(self._state.group.preview("group.set_role", endpoint_id=whom, role=role))
 
     def export_key(self, *, forget: bool = False) -> str:
         """Return a secret that never expires, with which ``join`` restores this person.
@@ -482,12 +494,17 @@ class Room(RoomBase):
         """
         return self._node._run(self._state.group.export_key(forget))
 
-    def leave(self, *, remove_files: bool = False) -> None:
+    def leave(self, *, remove_files: bool = False) -> str | None:
         """Leave for good and delete the history, with ``remove_files`` also the files in the store.
 
         This device then stops being a member of a group. To keep the history, close the node instead.
+        Return a warning in English, or None.
         """
-        self._node._run(self._node._state.leave(self._state, remove_files))
+        return self._node._run(self._node._state.leave(self._state, remove_files))
+
+    def preview_leave(self) -> str | None:
+        """Return the warning that ``leave`` would give as far as it is known now, and change nothing."""
+        return self._node._run(self._state.preview_leave())
 
 
 class Messages(Iterator[Message]):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from kukuri_client.aio.state import AsyncState, _Node
-from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval
+from kukuri_client.rooms.account import AccountInfo, AccountState, DeviceFetch, DeviceRemoval, removal_of
 from kukuri_client.rooms.room import Listener
 from kukuri_client.rooms.state import LOG
 
@@ -64,9 +64,11 @@ class AsyncAccount:
         told = await self._change("remove", endpoint_id=device_id)
         if "incomplete" not in told:  # Version 0.6.0 cannot tell, so no group counts as whole.
             told["incomplete"] = [one.id for one in (await self.get()).rooms]
-        return DeviceRemoval(
-            told["exposed"], told["pending"], told["unknown"], told["incomplete"], told.get("note")
-        )
+        return removal_of(told)
+
+    async def preview_remove(self, device_id: str) -> DeviceRemoval:
+        """Return what ``remove`` would as far as it is known now, and change nothing."""
+        return removal_of(await self._node._run(self._state.preview("remove", endpoint_id=device_id)))
 
     async def add_room(self, room_id: str) -> None:
         """Share a ``local`` group with the other devices, or enter an ``offered`` one."""
@@ -81,6 +83,11 @@ class AsyncAccount:
         note: str | None = (await self._change("leave")).get("note")
         if note:
             LOG.warning("%s", note)
+        return note
+
+    async def preview_leave(self) -> str | None:
+        """Return the warning that ``leave`` would give, and change nothing."""
+        note: str | None = (await self._node._run(self._state.preview("leave"))).get("note")
         return note
 
     async def set_name(self, name: str | None) -> None:

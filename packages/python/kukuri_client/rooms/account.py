@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
-from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.errors import RpcError, SidecarExit, needs_dry_run
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.lasting_names import LastingNames, checked_name, name_entry, name_in
 from kukuri_client.rooms.room import Listener
@@ -197,15 +197,15 @@ class AccountState:
         """Call a method of the account."""
         if params.get("name") is None:  # Version 0.6.0 would refuse it.
             params.pop("name", None)
-        try:
-            result = yield Call(f"account.{verb}", params)
-        except RpcError as error:
-            if error.kind == "method_not_found":
-                error.args = (f"{error}; this sidecar is older than accounts: update it",)
-            raise
+        result = yield from _call(verb, params)
         with suppress(RpcError, RuntimeError, SidecarExit, TimeoutError):  # The result must not be lost.
             yield from self.read()
         return result
+
+    def preview(self, verb: str, **params: object) -> Steps[Any]:
+        """Return the result of a dry run."""
+        with needs_dry_run():
+            return (yield from _call(verb, {**params, "dry_run": True}))
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Call a method for the settings."""
@@ -240,6 +240,22 @@ class AccountState:
                 listeners[listener] = self._info
                 self._node.tell(listener, self._info)
         return self._info
+
+
+def removal_of(told: Json) -> DeviceRemoval:
+    """Read a result of ``account.remove``."""
+    return DeviceRemoval(
+        told["exposed"], told["pending"], told["unknown"], told["incomplete"], told.get("note")
+    )
+
+
+def _call(verb: str, params: Json) -> Steps[Any]:
+    try:
+        return (yield Call(f"account.{verb}", params))
+    except RpcError as error:
+        if error.kind == "method_not_found":
+            error.args = (f"{error}; this sidecar is older than accounts: update it",)
+        raise
 
 
 def _info_of(told: Json, name: str | None, own_id: str) -> AccountInfo:

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol
 
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, is_unknown
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, is_unknown, needs_dry_run
 from kukuri_client.rooms.steps import Call, Steps, Turn
 from kukuri_client.session import TIMEOUT_S, Json
 
@@ -205,9 +205,15 @@ class Group:
         told = yield from self._change("group.revert", endpoint_id=whom)
         return told["restored"], told["skipped"]
 
-    def set_role(self, whom: str, role: str) -> Steps[None]:
-        """Make a person an admin or a member."""
-        yield from self._change("group.set_role", endpoint_id=whom, role=role)
+    def set_role(self, whom: str, role: str) -> Steps[str | None]:
+        """Make a person an admin or a member, and return the sidecar's note."""
+        return (yield from self._change("group.set_role", endpoint_id=whom, role=role)).get("note")
+
+    def preview(self, method: str, **params: object) -> Steps[str | None]:
+        """Return the note of a dry run."""
+        with _needs_groups(), needs_dry_run():
+            told: Json = yield from self._room.call(method, **params, dry_run=True)
+        return told.get("note")
 
     def export_key(self, forget: bool) -> Steps[str]:
         """Return the key of this node's person."""

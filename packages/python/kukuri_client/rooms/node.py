@@ -235,10 +235,11 @@ class NodeState:
                 yield from self.current_run()  # It raises if the sidecar does not come back.
                 yield from self._follow(room, loop)
 
-    def leave(self, room: RoomState, remove_files: bool) -> Steps[None]:
-        """Leave a room for good."""
+    def leave(self, room: RoomState, remove_files: bool) -> Steps[str | None]:
+        """Leave a room for good, and return the sidecar's note."""
 
-        def work() -> Steps[None]:
+        def work() -> Steps[str | None]:
+            note: str | None = None
             if room.why_over == CLOSED:
                 LOG.warning("leave does nothing after close: leave the room first")
             if self._rooms.get(room.id) is room:
@@ -246,18 +247,19 @@ class NodeState:
                 yield from room.streams.free()
                 try:
                     left = yield Call("topic.leave", {"topic_id": room.id})
-                    room.note = None
-                    _note(room, left.get("note"))
+                    room.note, note = None, left.get("note")
+                    _note(room, note)
                 except RpcError as error:
                     if error.kind != "unknown_topic":
                         raise
                 if remove_files:
                     yield from _clear_files(room)
+            return note
 
         yield from room.sending.pass_by()
         yield from room.shared.writing.pass_by()
         yield from self.settle(room)
-        yield from self._turn.take(work())
+        return (yield from self._turn.take(work()))
 
     def _enter(self, params: Json, options: EntryOptions, *, is_own: bool = True) -> Steps[RoomState]:
         run = yield from self._restore()

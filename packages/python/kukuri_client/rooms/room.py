@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Protocol, Union
 
-from kukuri_client.errors import RpcError
+from kukuri_client.errors import RpcError, needs_dry_run
 from kukuri_client.rooms.checks import Checks
 from kukuri_client.rooms.copies import copy_of
 from kukuri_client.rooms.diagnosis import Diagnosis, diagnosis_of
@@ -350,6 +350,20 @@ class RoomState:
         """Raise RuntimeError once the room is over: by now its id may name another one, even a public one."""
         if self.why_over:
             raise RuntimeError(self.why_over)
+
+    def preview_leave(self) -> Steps[str | None]:
+        """Return the note of a dry run. It counts the writes under way, as leaving waits for them."""
+        yield from self.sending.pass_by()
+        yield from self.shared.writing.pass_by()
+        self.require_joined()
+        try:
+            with needs_dry_run():  # `call` would join a topic again that was left past the room.
+                told: Json = yield Call("topic.leave", {"topic_id": self.id, "dry_run": True})
+        except RpcError as error:
+            if error.kind != "unknown_topic":
+                raise
+            return None
+        return told.get("note")
 
     def call(self, method: str, **params: Any) -> Steps[Any]:
         """Call a method for this topic."""
