@@ -32,6 +32,7 @@ FORKED = {
     "own_writes",
     "page_feeds",
     "page_guards",
+    "previews",
     "provide",
     "requests",
     "restart",
@@ -43,7 +44,7 @@ FORKED = {
 # Of those, these get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
-    "early",
+    *("early", "previews"),
 }
 SUFFIX = ".test.mjs"
 

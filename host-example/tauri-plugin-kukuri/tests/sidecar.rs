@@ -10,6 +10,8 @@ mod feeds;
 mod page;
 #[path = "sidecar/permissions.rs"]
 mod permissions;
+#[path = "sidecar/previews.rs"]
+mod previews;
 #[path = "sidecar/restore.rs"]
 mod restore;
 #[path = "sidecar/sealed.rs"]
