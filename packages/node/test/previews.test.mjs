@@ -82,7 +82,7 @@ if (!OLDER) {
     await room.leave();
   });
 
-  test("a dry run needs the permission of the act, and no other spelling reaches it", LIMIT, async (t) => {
+  test("a dry run needs the permission of the act, and a misspelt one is refused", LIMIT, async (t) => {
     const { id: topic_id, person: endpoint_id } = await host.create("guarded");
     const reader = await page(t);
     for (const method of ["topic.leave", "group.remove", "group.set_role", "account.remove", "account.leave"]) {
@@ -91,10 +91,13 @@ if (!OLDER) {
     const window = await page(t, "talk", "group.remove", "group.set_role");
     await assert.rejects(window.call("group.export", { topic_id }), REFUSED);
     await assert.rejects(window.call("topic.leave", { topic_id, remove_blobs: true, dry_run: true }), REFUSED);
-    for (const wrong of [{ dryRun: true }, { "dry-run": true }, { dry_run: "true" }, { dry_run: 1 }, { dry_run: null }]) {
+    for (const wrong of [{ dryRun: true }, { "dry-run": true }, { dry_run: "true" }, { dry_run: 1 }]) {
       await assert.rejects(window.call("topic.leave", { topic_id, ...wrong }), { kind: "invalid_params" });
     }
     assert.deepEqual(await rolesIn({ id: topic_id }), ["owner"]);
+    // A null counts as left out, so this is the act.
+    await assert.rejects(reader.call("topic.leave", { topic_id, dry_run: null }), REFUSED);
+    assert.equal((await window.call("topic.leave", { topic_id, dry_run: null })).state, "left");
   });
 
   test("the account keeps its devices through previews", LIMIT, async (t) => {
