@@ -6,6 +6,7 @@ import type { ComponentProps, ReactElement } from "react";
 
 import type { AccountInfo, CountOptions, FoldedMessage, Room, RoomEntry, RoomMember, RoomMessage, RoomPerson, SharedFile } from "./rooms.d.cts";
 import type { AccountActions, FileProgress, InRoom, MaybeRoom, NodeSource, OfflineSwitch, Paging, RoomInfo, RoomsActions, RoomsOptions, Snapshot, SyncInfo, UnreadFilters, WindowOptions } from "./stores.d.mts";
+import type { Binding } from "./tinybase.d.mts";
 
 export type { RoomInfo, Snapshot, Status, SyncInfo } from "./stores.d.mts";
 
@@ -46,6 +47,8 @@ export declare function useName(room: MaybeRoom, person: string | null | undefin
 export declare function useSync(room: MaybeRoom): Snapshot<SyncInfo | undefined>;
 /** A URL for `<img>` or `<video>`, which is valid while the component is mounted. It waits for a member that has the file. */
 export declare function useFileUrl(room: MaybeRoom, file: SharedFile | null | undefined): Snapshot<string | undefined, FileProgress>;
+/** Binds a TinyBase store while the component is mounted. `open` creates a store, calls `bindStore` and returns both, which become `data`. It runs again only for another room. */
+export declare function useBinding<R extends Room<any, any, any, any>, Opened extends { store: object; binding: Binding }>(room: R | null | undefined, open: (room: R) => Promise<Opened>): Snapshot<Opened | undefined, { canUndo: boolean; canRedo: boolean }>;
 /** Moves a mark to the newest of `messages` that the user has seen. Returns the `ref` for their list, whose rows need `data-message-id`. */
 export declare function useMarkRead(room: MaybeRoom, messages: readonly RoomMessage[], mark?: string, filters?: UnreadFilters): (list: object | null) => void;
 /** `run` does what the user has asked for, and says whether that worked. If not, it logs the error, and `problem` is its `userMessage` until the next run. */

@@ -1,7 +1,8 @@
 /** The stores as React hooks. Types are in react.d.mts. */
-import { useEffect, useState, useSyncExternalStore } from "react";
+import { useEffect, useMemo, useState, useSyncExternalStore } from "react";
 
 import * as stores from "./stores.mjs";
+import { bindingStore } from "./stores/binding.mjs";
 
 export { Button, Form, useAction } from "./react_actions.mjs";
 
@@ -40,6 +41,13 @@ export const useName = (room, person) => useStore(stores.nameStore(room, person)
 export const useSync = (room) => useStore(stores.syncStore(room));
 /** @type {typeof Api.useFileUrl} */
 export const useFileUrl = (room, file) => useStore(stores.fileUrlStore(room, file));
+
+/** @type {typeof Api.useBinding} */
+export function useBinding(room, open) {
+  // oxlint-disable-next-line react-hooks/exhaustive-deps -- `open` may be written inline.
+  const snapshot = useStore(useMemo(() => bindingStore(room, open), [room]));
+  return snapshot.error ? { ...snapshot, data: undefined, canUndo: false, canRedo: false } : snapshot; // An ended binding stores no edits.
+}
 
 /** @type {typeof Api.useMarkRead} */
 export function useMarkRead(room, messages, mark, filters) {

@@ -5,7 +5,7 @@
 import type { Room } from "./rooms.d.cts";
 
 export interface BindingError extends Error {
-  /** `invalid`, `row_deleted`, `row_hidden`, `row_id`, `row_too_large`, or the kind of the sidecar's error. */
+  /** `invalid`, `row_deleted`, `row_hidden`, `row_id`, `row_too_large`, or the kind of the sidecar's error. `altered` and `unknown_middleware` are warnings. */
   kind?: string;
   /** What was rolled back. The keys lack the prefix, and `undefined` is a deletion. */
   changes?: [key: string, value: unknown][];
@@ -14,16 +14,19 @@ export interface BindingError extends Error {
 export interface BindOptions {
   /** Where the store lies in the state. It ends with "/". The default is "db/". */
   prefix?: string;
-  /** Gets each change that was rolled back, and errors of reading. The default is `console.error`. */
+  /** Gets each transaction that was rolled back, warnings, and errors of reading. The default is `console.error`. */
   onError?: (error: BindingError) => void;
 }
 
 export interface Binding {
   /** Resolves when all changes are stored on this device. Rejects if one was rolled back since the last call. */
   saved(): Promise<void>;
-  /** Takes back this binding's latest transaction, except for cells that were changed since. Returns false if nothing is left. */
+  /** Takes back this binding's latest step, except for cells that were changed since. Returns false if nothing is left. */
   undo(): boolean;
   redo(): boolean;
+  /** Whether `undo()` would change something now. */
+  canUndo(): boolean;
+  canRedo(): boolean;
   /** Erases the hidden cells of rows that were deleted at least 30 days ago, and returns the number of those rows. */
   sweep(options?: { olderThanMs?: number }): number;
   /** Ends the binding. Changes that are on their way are still stored, and it rejects if one of them fails. */

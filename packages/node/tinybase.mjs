@@ -2,17 +2,21 @@
 import { createStore } from "tinybase/store";
 
 import { requireRoom } from "./stores/core.mjs";
-import { changesOf, homeOf, idsOf } from "./tables/format.mjs";
+import { changesOf, homeOf, keyOf } from "./tables/format.mjs";
+import { tapDeletions } from "./tables/internals.mjs";
 import { Rows } from "./tables/rows.mjs";
 import { readTransaction } from "./tables/transaction.mjs";
 import { Undo } from "./tables/undo.mjs";
+import { View } from "./tables/view.mjs";
 import { checkOptions } from "./warnings.mjs";
 
-/** @import { Row, Store } from "tinybase/store" */
+/** @import { Store } from "tinybase/store" */
 /** @import { Binding, BindOptions } from "./tinybase.d.mts" */
 
 const SWEEP_AFTER_MS = 30 * 86_400_000; // Sooner, a sweep could delete a row again that somebody has restored offline.
 const REPAINT_MS = 50;
+const ALTERED = "a mutating listener has changed how stored data shows on this device: use middleware, which runs only for own changes";
+const UNHEARD = "deleting a row's last cell will delete the row, as the store's middleware was not found: create it after bindStore";
 /** A store with two bindings would copy one room's rows into the other. @type {WeakSet<Store>} */
 const bound = new WeakSet();
 
@@ -28,7 +32,7 @@ export async function bindStore(store, room, options = {}) {
   checkOptions("bindStore", options, ["prefix", "onError"]);
   const { prefix = "db/", onError = console.error } = options;
   if (typeof prefix !== "string" || !prefix.endsWith("/")) throw new TypeError('the prefix is text that ends with "/"');
-  if (bound.has(store)) throw new TypeError("this store is already bound: create one for each binding");
+  if (bound.has(store)) throw new TypeError("this store is already bound: create one for each binding, and in React use useBinding");
   requireRoom(room);
   requireEmpty(store);
 
@@ -43,11 +47,13 @@ export async function bindStore(store, room, options = {}) {
   let saving = null;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;
-  let [schema, probe, hasBegun, isPainting] = ["", createStore(), false, false];
+  /** @type {ReturnType<typeof tapDeletions> | undefined} */
+  let tap;
+  /** The rows that the open transaction has deleted as a whole. @type {Set<string>} */
+  const deleted = new Set();
+  let [schema, view, hasBegun, isPainting, wasAltered] = ["", new View(store), false, false, false];
 
   const report = (/** @type {any} */ error) => queueMicrotask(() => onError(error));
-  /** @param {string} table @param {Row} row */
-  const isValid = (table, row) => probe.delTables().setRow(table, "", row).hasTables();
 
   /** @param {Error & { kind?: string, details?: object }} cause @param {import("./unseen.mjs").Change[]} changes */
   function rollBack(cause, changes) {
@@ -59,29 +65,25 @@ export async function bindStore(store, room, options = {}) {
     report(error);
   }
 
-  /** @param {string} home */
-  function paintOne(home) {
-    const [[table, id], values] = [idsOf(home), rows.read(home)];
-    if (id === undefined) return values.has(home) ? store.delValue(table).setValue(table, values.get(home)) : store.delValue(table);
-    if (values.get(home) !== true) return store.delRow(table, id);
-    values.delete(home);
-    const row = Object.fromEntries(Array.from(values, ([key, value]) => [decodeURIComponent(key.slice(home.length + 1)), value]));
-    // TinyBase ignores an invalid row, which would leave the old one on show until the next start.
-    return store.hasRow(table, id) && !isValid(table, row) ? store.delRow(table, id) : store.setRow(table, id, row);
-  }
-
   function paint() {
     clearTimeout(timer);
     if (listeners.length === 0 || rows.dirty.size === 0) return;
     if (isPainting) return queueMicrotask(paint);
     [isPainting, hasBegun] = [true, false];
     try {
+      /** @type {[home: string, isShown: () => boolean][]} */
+      const checks = [];
       store.transaction(() => {
         if (!hasBegun) return; // Inside a transaction that the app holds open, the changes would count as its own.
-        rows.dirty.forEach(paintOne);
+        for (const home of rows.dirty) checks.push([home, view.show(home, rows.read(home))]);
         rows.dirty.clear();
         rows.hidden.clear();
       });
+      const altered = !wasAltered && checks.find(([, isShown]) => !isShown());
+      if (altered) {
+        wasAltered = true;
+        report(Object.assign(new Error(`"${altered[0]}": ${ALTERED}`), { kind: "altered" }));
+      }
     } catch (error) {
       report(error);
     }
@@ -92,7 +94,7 @@ export async function bindStore(store, room, options = {}) {
   function takeNewSchema() {
     const now = store.getSchemaJson();
     if (now === schema) return false;
-    [schema, probe] = [now, createStore().setTablesSchema(JSON.parse(now)[0])];
+    [schema, view] = [now, new View(store)];
     for (const home of rows.homes) rows.dirty.add(home);
     return true;
   }
@@ -100,20 +102,29 @@ export async function bindStore(store, room, options = {}) {
   function onTransaction() {
     if (isPainting) return;
     queueMicrotask(paint);
-    const { edits, refusal } = readTransaction(store, rows, isValid);
+    const { edits, refusal } = readTransaction(store, rows, view, (home) => deleted.has(home) || !tap?.isHeard);
     if (takeNewSchema()) for (const home of edits.keys()) rows.dirty.add(home);
     else if (refusal) rollBack(refusal, [...edits.values()].flatMap(changesOf));
     else if (edits.size > 0) steps.record(rows.commit(edits));
   }
 
+  function onStart() {
+    hasBegun = true;
+    deleted.clear();
+  }
+
   function begin() {
     requireEmpty(store);
-    listeners.push(store.addStartTransactionListener(() => (hasBegun = true)), store.addDidFinishTransactionListener(onTransaction));
+    tap = tapDeletions(store);
+    tap.onDelRow = (table, id) => deleted.add(keyOf(table, id));
+    if (!tap.isHeard) report(Object.assign(new Error(UNHEARD), { kind: "unknown_middleware" }));
+    listeners.push(store.addStartTransactionListener(onStart), store.addDidFinishTransactionListener(onTransaction));
     takeNewSchema();
   }
 
   function end() {
     if (!stop.signal.aborted) bound.delete(store);
+    if (!stop.signal.aborted && tap) tap.onDelRow = undefined;
     stop.abort();
     for (const id of listeners.splice(0)) store.delListener(id);
   }
@@ -152,6 +163,8 @@ export async function bindStore(store, room, options = {}) {
     saved: () => (saving ??= save()),
     undo: () => revert("undo"),
     redo: () => revert("redo"),
+    canUndo: () => !stop.signal.aborted && steps.canUndo(),
+    canRedo: () => !stop.signal.aborted && steps.canRedo(),
     sweep({ olderThanMs = SWEEP_AFTER_MS } = {}) {
       const homes = stop.signal.aborted ? [] : rows.leftovers(Date.now() - olderThanMs);
       return rows.commit(new Map(homes.map((home) => [home, new Map([[home, false]])]))).length;

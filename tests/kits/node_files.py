@@ -40,11 +40,12 @@ FORKED = {
     "state",
     "streams",
     "tables",
+    "tables_edits",
 }
 # Of those, these get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
-    *("early", "previews"),
+    *("early", "previews", "tables_edits"),
 }
 SUFFIX = ".test.mjs"
 

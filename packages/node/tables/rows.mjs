@@ -8,7 +8,7 @@ import { changesOf, fits, homeOf, isKey, isRow, sizeOf, sum } from "./format.mjs
 /**
  * @typedef {Map<string, Map<string, any>>} Edits The new values of keys, by their home.
  * @typedef {{ home: string, keys: { key: string, before: any, after: any }[] }[]} Step What a commit has changed.
- * @typedef {{ changes: Change[], size: number[], onEnd?: (value?: unknown) => void }} Part A transaction, or one row of a large one. It is stored whole or not at all.
+ * @typedef {{ changes: Change[], size: number[], error?: Error, onEnd?: () => void }} Part A transaction, or one row of a large one. It is stored whole or not at all.
  */
 
 const TRIES = 3; // A write that kills the sidecar must not do so for ever.
@@ -114,7 +114,8 @@ export class Rows {
       this.#unseen.add(part.changes);
       this.#queue.push(part);
     }
-    this.#room.waitUntil(new Promise((resolve) => (parts[parts.length - 1].onEnd = resolve)));
+    const sent = new Promise((resolve) => (parts[parts.length - 1].onEnd = () => resolve(this.#dropFailed(parts))));
+    this.#room.waitUntil(sent);
     this.sending ??= Promise.resolve().then(() => this.#sendAll());
     return step;
   }
@@ -128,6 +129,13 @@ export class Rows {
     if (entry) this.#stored.set(home, keys.set(key, entry));
     else if (keys.delete(key) && keys.size === 0) this.#stored.delete(home);
     this.dirty.add(home);
+  }
+
+  /** A transaction fails once, however many of its parts do. @param {Part[]} parts */
+  #dropFailed(parts) {
+    const failed = parts.filter(({ error }) => error);
+    for (const { changes } of failed) this.#unseen.drop(changes);
+    if (failed[0]?.error) this.#onFailed(failed[0].error, failed.flatMap(({ changes }) => changes));
   }
 
   async #sendAll() {
@@ -158,8 +166,7 @@ export class Rows {
         return;
       }
       for (const [key, value] of values) if (value === true && key === homeOf(key) && isRow(key)) this.#unborn.set(key, error);
-      this.#unseen.drop(parts[0].changes);
-      this.#onFailed(error, parts[0].changes);
+      parts[0].error = error;
     }
   }
 }

@@ -1,8 +1,9 @@
 /** Turns a finished TinyBase transaction into edits of keys, and finds what must be refused. */
 import { keyOf } from "./format.mjs";
 
-/** @import { Row, Store } from "tinybase/store" */
+/** @import { Store } from "tinybase/store" */
 /** @import { Edits, Rows } from "./rows.mjs" */
+/** @import { View } from "./view.mjs" */
 
 const REASONS = {
   invalid: "the store's schema refuses it",
@@ -15,8 +16,8 @@ const REASONS = {
 /** TinyBase puts the default in place of an invalid value, which would erase the stored one. @param {unknown[]} [invalid] */
 const wasReplaced = (invalid) => invalid?.some((one) => one !== undefined);
 
-/** @param {Store} store @param {Rows} rows @param {(table: string, row: Row) => boolean} isValid */
-export function readTransaction(store, rows, isValid) {
+/** @param {Store} store @param {Rows} rows @param {View} view @param {(home: string) => boolean} wasDeleted by `delRow` or its kin */
+export function readTransaction(store, rows, view, wasDeleted) {
   const [, , cells, badCells, values, badValues, , rowIds] = store.getTransactionLog();
   /** @type {{ edits: Edits, refusal?: Error }} */
   const result = { edits: new Map() };
@@ -33,7 +34,14 @@ export function readTransaction(store, rows, isValid) {
       const before = rows.read(home);
       const isNew = before.get(home) !== true;
       if (!store.hasRow(table, id)) {
-        if (!isNew && !rows.hidden.has(home)) result.edits.set(home, new Map([[home, false]]));
+        if (isNew || rows.hidden.has(home)) continue;
+        if (wasDeleted(home)) result.edits.set(home, new Map([[home, false]]));
+        else {
+          // TinyBase drops a row with its last cell, but others may have cells in it that this store does not show.
+          result.edits.set(home, new Map(Object.keys(changed).map((cell) => [keyOf(table, id, cell), undefined])));
+          rows.dirty.add(home);
+          if (view.needsCells(table)) refuse(home, "invalid");
+        }
         continue;
       }
       const row = store.getRow(table, id);
@@ -41,12 +49,14 @@ export function readTransaction(store, rows, isValid) {
       /** @type {Map<string, unknown>} */
       const wanted = new Map(names.map((cell) => [keyOf(table, id, cell), row[cell]]));
       result.edits.set(home, isNew ? wanted.set(home, true) : wanted);
+      // A row that only lacked visible cells can be filled again, unless that overwrites a cell unseen.
+      const wasHidden = () => rowIds[table]?.[id] === 1 && (view.needsCells(table) || [...wanted.keys()].some((key) => before.has(key)));
       if (before.get(home) === false) refuse(home, "row_deleted");
       else if (isNew && /^\d+$/.test(id)) refuse(home, "row_id");
-      else if (!isNew && before.size > 1 && (rowIds[table]?.[id] === 1 || rows.hidden.has(home))) {
+      else if (!isNew && before.size > 1 && (wasHidden() || rows.hidden.has(home))) {
         rows.hidden.add(home);
         refuse(home, "row_hidden");
-      } else if (!isValid(table, row) || (!isNew && names.some((cell) => wasReplaced(badCells[table]?.[id]?.[cell])))) refuse(home, "invalid");
+      } else if (!view.isValid(table, row) || (!isNew && names.some((cell) => wasReplaced(badCells[table]?.[id]?.[cell])))) refuse(home, "invalid");
       else if (rows.outgrows(home, wanted)) refuse(home, "row_too_large");
     }
   }

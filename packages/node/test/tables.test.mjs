@@ -173,7 +173,7 @@ test("typing with pauses under a second is one step, and 100 steps are kept", as
     assert.deepEqual([countSteps(), ada.store.hasValues()], [steps, false]);
   }
   for (const count of [99, 100, 101]) {
-    for (const n of range(count)) ada.store.setValue("n", n);
+    for (const n of range(count)) ada.store.setValue(`n${n}`, count);
     assert.equal(countSteps(), Math.min(count, 100));
   }
 });

@@ -21,25 +21,31 @@ import { bind, config, eventually, groupOf, startNodes } from "../testing/tables
 const MAIN = `
 import { connect } from "kukuri-sidecar/page";
 import { useEntries, useEntry } from "kukuri-sidecar/react";
-import { StrictMode } from "react";
+import { StrictMode, useState } from "react";
 import { createRoot } from "react-dom/client";
-import { openBook } from "./book.js";
 import { Book } from "./Book.jsx";
 
 const [room] = await (await connect()).remembered();
-const book = await openBook(room, reportError);
+function Closable() {
+  const [isOpen, setOpen] = useState(true);
+  return <><button onClick={() => setOpen(!isOpen)}>Switch</button><Book room={isOpen ? room : null} /></>;
+}
 const field = (id, entry) => entry && <input id={id} value={entry.value} onChange={({ target }) => room.state.set(id, target.value)} />;
 const Hooks = () => <>{field("one", useEntry(room, "one").data)}{field("many", useEntries(room, "many").data[0])}</>;
-createRoot(document.querySelector("main")).render(<StrictMode><Hooks /><Book {...book} /></StrictMode>);`;
+createRoot(document.querySelector("main")).render(<StrictMode><Hooks /><Closable /></StrictMode>);`;
 const TYPED = `
 import type { Room } from "kukuri-sidecar";
+import { useBinding } from "kukuri-sidecar/react";
 import { bindStore, type Binding } from "kukuri-sidecar/tinybase";
+import { useBinding as useInTauri } from "tauri-plugin-kukuri-api/react";
 import { bindStore as inTauri } from "tauri-plugin-kukuri-api/tinybase";
 import { createStore } from "tinybase";
 import { createStore as createTyped } from "tinybase/with-schemas";
 declare const room: Room<string, number>;
 const binding: Binding = await bindStore(createStore(), room, { onError: ({ kind }) => kind?.length });
 await bindStore(createTyped().setTablesSchema({ t: { x: { type: "number" } } }), room);
+useBinding(room, async () => ({ store: createStore(), binding, more: 1 })).data?.more.toFixed();
+useInTauri(null, async () => ({ store: createStore(), binding })).canUndo satisfies boolean;
 // @ts-expect-error
 await inTauri({}, null!);
 // @ts-expect-error
@@ -81,15 +87,22 @@ await page.goto(origin);
 const ben = await (await load("book.js")).openBook(benRoom, assert.ifError);
 const click = (name) => page.getByRole("button", { name }).click();
 
-test("the guide's app adds, sums, deletes and undoes, in under 60 lines", async () => {
-  assert.ok((files["book.js"] + files["Book.jsx"]).split("\n").length < 60);
+test("the guide's app adds, sums, deletes and undoes, under StrictMode and in under 70 lines", async () => {
+  assert.ok((files["book.js"] + files["Book.jsx"]).split("\n").length < 70);
+  const enabled = () => Promise.all(["Undo", "Redo"].map((name) => page.getByRole("button", { name }).isEnabled()));
+  assert.deepEqual(await enabled(), [false, false]);
   await click("Add");
   await page.locator("[type=number]").fill("250");
   for (const [button, total] of [["Delete", "0.00"], ["Undo", "2.50"], ["Redo", "0.00"]]) {
     await click(button);
     await page.getByText(`Total: ${total}`).waitFor();
     await eventually(() => Object.values(ben.store.getTable("expenses")).map(({ cents }) => cents), button === "Undo" ? [250] : []);
+    assert.deepEqual(await enabled(), [true, button === "Undo"]);
   }
+  await click("Switch");
+  await page.getByText("Total").waitFor({ state: "detached" });
+  await click("Switch");
+  assert.deepEqual(await enabled(), [false, false]);
 });
 
 for (const [name, selector, key] of [["useEntry", "#one", "one"], ["useEntries", "#many", "many"], ["the binding", "p > input:first-child", "app/expenses/a/title"]]) {

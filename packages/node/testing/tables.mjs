@@ -7,8 +7,8 @@ export { getUniqueId } from "tinybase/common";
 export * from "./nodes.mjs";
 
 /** `rows` gives the table "t", and `stored` the keys that the sidecar has. */
-export async function bind(room, prefix = "db/", cells = null) {
-  const [store, errors] = [createStore(), []];
+export async function bind(room, prefix = "db/", cells = null, store = createStore()) {
+  const errors = [];
   if (cells) store.setTablesSchema({ t: cells });
   const binding = await bindStore(store, room, { prefix, onError: (error) => errors.push(error) });
   const stored = async () => Object.fromEntries((await room.state.list({ prefix })).map(({ key, value }) => [key.slice(prefix.length), value]));
