@@ -15,7 +15,7 @@ import { checkOptions } from "./warnings.mjs";
 
 const SWEEP_AFTER_MS = 30 * 86_400_000; // Sooner, a sweep could delete a row again that somebody has restored offline.
 const REPAINT_MS = 50;
-const ALTERED = "a mutating listener has changed how stored data shows on this device: use middleware, which runs only for own changes";
+const ALTERED = "a mutating listener has changed how stored data shows on this device: stamp rows in middleware, and create that after bindStore";
 const UNHEARD = "deleting a row's last cell will delete the row, as the store's middleware was not found: create it after bindStore";
 /** A store with two bindings would copy one room's rows into the other. @type {WeakSet<Store>} */
 const bound = new WeakSet();
@@ -70,6 +70,7 @@ export async function bindStore(store, room, options = {}) {
     if (listeners.length === 0 || rows.dirty.size === 0) return;
     if (isPainting) return queueMicrotask(paint);
     [isPainting, hasBegun] = [true, false];
+    const resume = tap?.suspend?.(); // What mutating listeners write in response would pass through the middleware.
     try {
       /** @type {[home: string, isShown: () => boolean][]} */
       const checks = [];
@@ -87,6 +88,7 @@ export async function bindStore(store, room, options = {}) {
     } catch (error) {
       report(error);
     }
+    resume?.();
     isPainting = false;
     if (!hasBegun) timer = setTimeout(paint, REPAINT_MS); // No listener hears of a transaction that ends by throwing.
   }

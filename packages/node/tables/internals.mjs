@@ -5,7 +5,7 @@ import { createMiddleware as ofTypedModule } from "tinybase/middleware/with-sche
 import { createMiddleware as ofTypedMain } from "tinybase/with-schemas";
 
 /** @import { Store } from "tinybase/store" */
-/** @typedef {{ onDelRow?: (table: string, id: string) => void, isHeard: boolean }} Tap */
+/** @typedef {{ onDelRow?: (table: string, id: string) => void, isHeard: boolean, suspend?: () => () => void }} Tap */
 
 const [SET_MIDDLEWARE, SET_OR_DEL_CELL, SET_OR_DEL_VALUE] = [4, 5, 6]; // places in `store._`
 const WILL_DEL_ROW = 9; // its place among the arguments of `setMiddleware`
@@ -40,7 +40,10 @@ function findMiddleware(store) {
   return found.find(Boolean);
 }
 
-/** The tap outlasts every middleware. `isHeard` is false while the store has an earlier one that cannot be found. @param {Store} store */
+/**
+ * The tap outlasts every middleware. While the store has one from before the tap, there is no `suspend`, and `isHeard` says whether it was found.
+ * @param {Store} store
+ */
 export function tapDeletions(store) {
   const known = taps.get(store);
   if (known) return known;
@@ -53,10 +56,17 @@ export function tapDeletions(store) {
   };
   const [inner, earlier] = [Object(store)._, findMiddleware(store)];
   const setMiddleware = inner[SET_MIDDLEWARE];
+  /** @type {Function[]} */
+  let current = [];
   inner[SET_MIDDLEWARE] = (/** @type {Function[]} */ ...callbacks) => {
     const allows = callbacks[WILL_DEL_ROW] ?? (() => true);
     callbacks[WILL_DEL_ROW] = (/** @type {string} */ table, /** @type {string} */ id) => allows(table, id) && hear(table, id);
     tap.isHeard = true;
+    current = callbacks;
+    tap.suspend = () => {
+      setMiddleware();
+      return () => setMiddleware(...current);
+    };
     setMiddleware(...callbacks);
   };
   if (earlier) tap.isHeard = Boolean(earlier.addWillDelRowCallback(hear));

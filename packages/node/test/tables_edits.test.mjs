@@ -78,10 +78,10 @@ test("an earlier middleware of another copy of TinyBase keeps working, with a wa
   assert.deepEqual([await stored(ada), kinds(ada)], [{ "t/a": true, "t/a/x": 2, "t/b": false }, ["unknown_middleware"]]);
 });
 
-test("others' changes bypass middleware", async () => {
-  const ada = await fresh();
-  const ben = await bind(benRoom, ada.prefix);
-  const middleware = createMiddleware(ben.store).addWillSetRowCallback((_, __, row) => ({ ...row, by: "ben" }));
+test("others' changes bypass even a middleware that is older than the binding", async () => {
+  const [ada, store] = [await fresh(), createStore()];
+  const middleware = createMiddleware(store).addWillSetRowCallback((_, __, row) => ({ ...row, by: "ben" }));
+  const ben = await bind(benRoom, ada.prefix, null, store);
   middleware.addWillSetCellCallback((_, __, cell, value) => (cell === "by" ? "ben" : value)).addWillSetValueCallback(() => "ben");
   for (const what of ["Row", "Cell", "Value"]) middleware[`addWillDel${what}Callback`](() => false);
   ada.store.setContent([{ t: { a: { by: "ada", x: 1 }, b: { x: 1 } } }, { by: "ada", x: 1 }]);
@@ -102,6 +102,20 @@ test("a mutating listener that alters others' cells is reported once, and writes
     ada.store.setRow("t", id, row);
     await until(() => ben.store.hasRow("t", id));
     assert.deepEqual([await stored(ben), kinds(ben)], [await ada.stored(), expected]);
+  }
+});
+
+test("what a listener writes in response bypasses the middleware, or is reported if that is older than the binding", async () => {
+  for (const [isEarly, by, expected] of [[false, "ada", []], [true, "ben", ["altered"]]]) {
+    const [ada, store] = [await fresh(), createStore()];
+    const stamp = () => createMiddleware(store).addWillSetRowCallback((_, __, row) => ({ ...row, by: "ben" }));
+    if (isEarly) stamp();
+    const ben = await bind(benRoom, ada.prefix, null, store);
+    if (!isEarly) stamp();
+    store.addCellListener("t", null, "x", (_, table, id) => store.setCell(table, id, "seen", true), true);
+    ada.store.setRow("t", "a", { x: 1, by: "ada" });
+    await until(store.hasTables);
+    assert.deepEqual([ben.rows(), kinds(ben), await stored(ben)], [{ a: { x: 1, by, seen: true } }, expected, await ada.stored()]);
   }
 });
 
