@@ -5,18 +5,70 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tauri::utils::platform::target_triple;
+use serde_json::Value;
+use tauri::utils::config::parse::read_from;
+use tauri::utils::platform::{Target, resource_dir, target_triple};
+use tauri::{AppHandle, Manager, Runtime};
 
 use crate::error::{Error, Result};
 
 /// PyInstaller's mark at the end of what it makes.
 const FROZEN: &[u8] = b"MEI\x0c\x0b\x0a\x0b\x0e";
+/// A debug build that is not made for a bundle, as by `tauri dev`.
+const IS_DEVELOPMENT: bool = cfg!(debug_assertions) && tauri::is_dev();
 
 /// Tries `option`, `$KUKURI_SIDECAR_BIN`, the app's bundle and `$PATH`. The crate itself contains no program.
 pub(crate) fn find(option: Option<&Path>, resources: Option<&Path>) -> Result<PathBuf> {
-    let variable = env::var_os("KUKURI_SIDECAR_BIN").filter(|path| !path.is_empty()).map(PathBuf::from);
-    let bundled = places(env::current_exe().ok().as_deref(), resources);
-    search(option, variable.as_deref(), &bundled, &env::var_os("PATH").unwrap_or_default())
+    // `cargo run` sets it, and so does `tauri dev`.
+    let project = env::var_os("CARGO_MANIFEST_DIR").filter(|_| IS_DEVELOPMENT);
+    let mut bundled = project.map(|project| sources(project.as_ref())).unwrap_or_default();
+    bundled.extend(places(env::current_exe().ok().as_deref(), resources));
+    search(option, variable().as_deref(), &bundled, &env::var_os("PATH").unwrap_or_default())
+}
+
+/// As `find`, for a program that gets the storage key: in a packaged app, the bundle outranks the variable.
+pub(crate) fn find_for_key(option: Option<&Path>, resources: Option<&Path>) -> Result<PathBuf> {
+    if option.is_none()
+        && !IS_DEVELOPMENT
+        && let Some(bundled) =
+            places(env::current_exe().ok().as_deref(), resources).into_iter().find(|path| is_frozen(path))
+    {
+        if variable().is_some() {
+            eprintln!("KUKURI_SIDECAR_BIN is ignored, as only the app's own program may get the storage key");
+        }
+        return Ok(bundled);
+    }
+    find(option, resources)
+}
+
+/// The app's resources. Tauri falls back to `$APPDIR`, which must not choose who gets the storage key.
+pub(crate) fn resources<R: Runtime>(app: &AppHandle<R>, has_key: bool) -> Option<PathBuf> {
+    if !has_key {
+        return app.path().resource_dir().ok();
+    }
+    let env = &mut app.env();
+    #[cfg(target_os = "linux")]
+    env.appdir.take(); // An AppImage's resources are found from its executable.
+    resource_dir(app.package_info(), env).ok()
+}
+
+fn variable() -> Option<PathBuf> {
+    env::var_os("KUKURI_SIDECAR_BIN").filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+/// Where `bundle.resources` takes the program from. A rebuild writes over the copy, which crashes it if it runs.
+fn sources(project: &Path) -> Vec<PathBuf> {
+    // The configuration that is compiled into an app lacks its resources.
+    let Ok((config, _)) = read_from(Target::current(), project) else { return Vec::new() };
+    let source_of = |copy: PathBuf| match &config["bundle"]["resources"] {
+        Value::Array(_) => Some(project.join(copy)),
+        Value::Object(map) => map.iter().find_map(|(source, target)| {
+            let inside = copy.strip_prefix(target.as_str()?).ok()?;
+            Some(project.join(source).join(inside)).filter(|path| path.is_file())
+        }),
+        _ => None,
+    };
+    places(None, Some(Path::new(""))).into_iter().filter_map(source_of).collect()
 }
 
 fn search(
@@ -144,6 +196,29 @@ mod tests {
         ];
         assert_eq!(places, expected.map(with_suffix).map(PathBuf::from));
         assert!(super::places(None, None).is_empty());
+    }
+
+    #[test]
+    fn a_project_has_it_where_its_resources_come_from() {
+        let root = env::temp_dir().join(format!("kukuri-sources-{}", std::process::id()));
+        let [mapped, listed] = ["vendor/program", "sidecar"].map(|folder| {
+            fs::create_dir_all(root.join(folder)).unwrap();
+            let file = root.join(folder).join(with_suffix("kukuri-sidecar"));
+            fs::write(&file, FROZEN).unwrap();
+            file
+        });
+        assert!(sources(&root).is_empty());
+        for (resources, expected) in [
+            (r#"{ "icons/": "", "vendor/program/": "sidecar/" }"#, Some(mapped)),
+            (r#"["sidecar/"]"#, Some(listed)),
+            (r#"{ "vendor/program/": "other/" }"#, None),
+            ("null", None),
+        ] {
+            let config = format!(r#"{{ "bundle": {{ "resources": {resources} }} }}"#);
+            fs::write(root.join("tauri.conf.json"), config).unwrap();
+            assert_eq!(search(None, None, &sources(&root), OsStr::new("")).ok(), expected);
+        }
+        fs::remove_dir_all(root).unwrap();
     }
 
     #[test]

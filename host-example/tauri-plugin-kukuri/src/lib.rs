@@ -9,6 +9,7 @@
 mod cancel;
 mod commands;
 mod deny;
+mod ending;
 mod error;
 mod feed;
 mod find;
@@ -104,8 +105,9 @@ fn build<R: Runtime>(
             });
             let kukuri = Kukuri::new(initialize, config.unwrap_or_else(|| json!({})));
             app.manage(kukuri.clone());
-            let resources = app.path().resource_dir().ok();
+            app.resources_table().add(ending::Ending(kukuri.clone()));
             let key = if ephemeral { StorageKey::default() } else { key_of(app.clone()) };
+            let resources = find::resources(app, key.is_used());
             let places = restore::Places { profile, program, resources, key: key.clone() };
             app.manage(places.clone());
             let mut has_started = false;

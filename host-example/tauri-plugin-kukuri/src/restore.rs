@@ -31,7 +31,8 @@ pub(crate) fn other_profiles(profile: &Path) -> PathBuf {
 
 impl Places {
     pub(crate) fn find_program(&self) -> Result<PathBuf> {
-        crate::find::find(self.program.as_deref(), self.resources.as_deref())
+        let find = if self.key.is_used() { crate::find::find_for_key } else { crate::find::find };
+        find(self.program.as_deref(), self.resources.as_deref())
     }
 
     /// It uses a process of its own, as the app's may be unable to open a damaged profile.

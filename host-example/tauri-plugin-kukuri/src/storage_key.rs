@@ -22,6 +22,10 @@ impl StorageKey {
         Self { supply: Some(Arc::new(supply)), known: Arc::default() }
     }
 
+    pub(crate) fn is_used(&self) -> bool {
+        self.supply.is_some()
+    }
+
     /// None if the app does not seal its profile.
     pub(crate) async fn get(&self) -> Result<Option<Value>> {
         let Some(supply) = self.supply.clone() else { return Ok(None) };

@@ -6,6 +6,9 @@ mod calls;
 mod deny;
 #[path = "sidecar/feeds.rs"]
 mod feeds;
+#[cfg(target_os = "linux")]
+#[path = "sidecar/life.rs"]
+mod life;
 #[path = "sidecar/page.rs"]
 mod page;
 #[path = "sidecar/permissions.rs"]
