@@ -1,6 +1,7 @@
 """Write the files that the repository's own package.json exports: `npm_folder.py OUT FROZEN_FOLDER`.
 
 An install from git or from a folder yields a single package, so the platform package is nested in the client.
+It is not put into `node_modules` there, because electron-builder skips such a folder.
 """
 
 import shutil
@@ -15,7 +16,7 @@ def main(out: Path, frozen: Path) -> None:
     target, program = read_program(frozen)
     shutil.rmtree(out, ignore_errors=True)
     unpack(npm_sources(NODE, {"version": VERSION}), out)
-    unpack(node_program(VERSION, target, without_links(program)), out / "node_modules" / target.npm_name)
+    unpack(node_program(VERSION, target, without_links(program)), out / target.npm_name)
     print(needs(target, program), file=sys.stderr)  # `npm pack` prints its result on stdout.
 
 

@@ -24,15 +24,42 @@ function findSidecar(binary, env = process.env) {
     else throw new Error(`${what}: ${whyNot(unpacked(path))}`);
   }
   const entry = entryScript();
-  const found =
-    inApplication(entry, tried) ??
-    inPackage(runtime.filename, tried) ??
-    inPackage(typeof __filename === "string" ? __filename : undefined, tried) ??
-    inPackage(entry, tried) ??
-    onPath(env, tried);
+  let found = inApplication(entry, tried);
+  for (const script of scripts(entry)) found ??= inPackage(script, tried);
+  found ??= onPath(env, tried);
   if (found) return found;
   const unusable = [...tried].find((line) => line.endsWith(NOT_EXECUTABLE));
   throw new Error(unusable ?? `${NAME} not found for ${process.platform} ${process.arch}.\n  ${[...tried].join("\n  ")}\n${ADVICE}`);
+}
+
+/**
+ * Returns the program inside a packaged Electron app, if it has one. Only that may get a storage key.
+ * Packages outside the bundle do not count, as NODE_PATH can lead to them.
+ */
+function bundledProgram() {
+  if (!process.resourcesPath || process.defaultApp) return undefined;
+  const { dirname, join, sep } = runtime.path;
+  const entry = entryScript();
+  const roots = [process.resourcesPath, join(dirname(process.execPath), "sidecar")].flatMap((root) => [root, realPath(root)]);
+  const packages = scripts(entry).flatMap(importers).map(platformProgram).filter(Boolean);
+  const inside = [...applicationPrograms(entry), ...packages].filter((path) => isFile(path) && roots.some((root) => path.startsWith(root + sep)));
+  return inside.find(isProgram) ?? inside[0];
+}
+
+/** Returns the options of a sidecar that will get a storage key: the environment does not choose its program. */
+function forStorageKey(options) {
+  const binary = !options.command && !options.binary && bundledProgram();
+  if (!binary) return options;
+  if ((options.env ?? process.env).KUKURI_SIDECAR_BIN) {
+    process.emitWarning("KUKURI_SIDECAR_BIN is ignored, as only the app's own program may get the storage key", "KukuriWarning");
+  }
+  return { ...options, binary };
+}
+
+/** Throws if the search has led to `program` although the app has its own. A running process cannot be exchanged. */
+function checkMayGetKey(program) {
+  const bundled = bundledProgram();
+  if (bundled && bundled !== program) throw new Error(`only ${bundled} may get the storage key, not ${program}: unset KUKURI_SIDECAR_BIN, or use Kukuri.open`);
 }
 
 /** Returns the real path of the application's main script, if there is one. */
@@ -46,27 +73,43 @@ function entryScript() {
   return resolveFrom(process.execPath, resolve(process.argv[1]));
 }
 
-function inApplication(entry, tried) {
+function applicationPrograms(entry) {
   const { dirname, join } = runtime.path;
   const folders = [process.resourcesPath, dirname(process.execPath), entry && dirname(entry)].filter(Boolean).map((parent) => join(parent, "sidecar"));
   // Electron Forge cannot rename the platform package's folder when it copies it.
   if (process.resourcesPath) folders.push(join(process.resourcesPath, "program"));
-  for (const folder of folders) {
-    const path = unpacked(join(folder, PROGRAM));
+  return folders.map((folder) => unpacked(join(folder, PROGRAM)));
+}
+
+function inApplication(entry, tried) {
+  for (const path of applicationPrograms(entry)) {
     if (isProgram(path)) return path;
     tried.add(`bundled with the app: ${whyNot(path)}`);
   }
 }
 
+/** The files from which the platform package is looked for. */
+function scripts(entry) {
+  const own = typeof __filename === "string" ? __filename : undefined;
+  return [runtime.filename, own, entry].filter((script) => script && runtime.path.isAbsolute(script));
+}
+
+/** With pnpm or an install from git, only the client package can resolve the platform package. */
+const importers = (script) => [resolveFrom(script, NAME), script].filter(Boolean);
+
+/** An install from git has the platform package as a plain folder of the client. */
+function platformProgram(importer) {
+  const main = resolveFrom(importer, `./${PLATFORM_PACKAGE}/`) ?? resolveFrom(importer, PLATFORM_PACKAGE);
+  return main && unpacked(main);
+}
+
 /** Returns the program of the platform package that is installed for `script`. */
 function inPackage(script, tried) {
-  if (!script || !runtime.path.isAbsolute(script)) return undefined;
-  // With pnpm or an install from git, only the client package can resolve the platform package.
-  for (const importer of [resolveFrom(script, NAME), script].filter(Boolean)) {
-    const main = resolveFrom(importer, PLATFORM_PACKAGE);
-    if (main && isProgram(unpacked(main))) return unpacked(main);
+  for (const importer of importers(script)) {
+    const main = platformProgram(importer);
+    if (main && isProgram(main)) return main;
     const misses = main
-      ? [whyNot(unpacked(main))]
+      ? [whyNot(main)]
       : runtime.Module.createRequire(importer).resolve.paths(PLATFORM_PACKAGE).map((folder) => `not in ${folder}`);
     for (const miss of misses) tried.add(`npm package ${PLATFORM_PACKAGE}: ${miss}`);
   }
@@ -105,6 +148,7 @@ function unpacked(path) {
   return process.versions.electron ? path.replace(/\.asar(\.unpacked)*(?=[\\/])/, ".asar.unpacked") : path;
 }
 
+const realPath = (path) => (runtime.fs.existsSync(path) ? runtime.fs.realpathSync(path) : path);
 const isProgram = (path) => isFile(path, POSIX);
 const whyNot = (path) => (isFile(path) ? `${path} ${NOT_EXECUTABLE}` : `no program at ${path}`);
 
@@ -127,4 +171,4 @@ function isFrozen(path) {
   }
 }
 
-module.exports = { findSidecar };
+module.exports = { checkMayGetKey, findSidecar, forStorageKey };

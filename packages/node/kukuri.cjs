@@ -1,5 +1,6 @@
 /** Starts a sidecar for rooms. The rooms themselves are ES modules, because pages of Tauri load the same files. */
 const { RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
+const { forStorageKey } = require("./find.cjs");
 const { copyOf } = require("./kept_settings.cjs");
 const { tidyName } = require("./names.cjs");
 const { KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
@@ -14,7 +15,7 @@ const EVENTS_AHEAD = 256; // few, because each may be a large message
 const Kukuri = {
   async open(given = {}) {
     const known = knownOptions("Kukuri.open", given, OPTIONS);
-    const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, storageKey: _, ...options } = known;
+    const { app, network, dataDir, ephemeral = Boolean(network && !dataDir), config, storageKey, ...options } = known;
     if (!app) throw new TypeError('Kukuri.open needs the name of your application: { app: "garden" }');
     const [{ eventFilter, Rooms }, { Streams }] = await Promise.all([import("./rooms.mjs"), import("./streams.mjs")]);
     const params = { api_version: 1, client: { name: app }, config: copyOf(merged(network?.config, config)), ...sealing(given) };
@@ -32,7 +33,7 @@ const Kukuri = {
       rooms?.stopped();
       options.onDown?.(...why);
     };
-    const kept = Sidecar.keep(prepare, { ...options, onDown });
+    const kept = Sidecar.keep(prepare, { ...(storageKey ? forStorageKey(options) : options), onDown });
     await kept.start();
     const call = (...args) => kept.call(...args);
     const [filter, info] = await Promise.all([eventFilter(call, NAME), call("node.info")]).catch((error) => kept.close().then(() => Promise.reject(error)));
@@ -61,7 +62,8 @@ const Kukuri = {
   async restore(path, given = {}) {
     const { app, dataDir, password, newDevice } = knownOptions("Kukuri.restore", given, [...OPTIONS, "password", "newDevice"]);
     const params = { path: runtime.path.resolve(path), password, app, data_dir: dataDir && runtime.path.resolve(dataDir), ...sealing(given) };
-    const sidecar = Sidecar.spawn(Object.fromEntries(SPAWN_OPTIONS.map((name) => [name, given[name]])));
+    const options = Object.fromEntries(SPAWN_OPTIONS.map((name) => [name, given[name]]));
+    const sidecar = Sidecar.spawn(given.storageKey ? forStorageKey(options) : options);
     try {
       return await sidecar.call("profile.restore", { ...params, new_device: newDevice });
     } finally {

@@ -1,5 +1,5 @@
 const { explained, RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
-const { findSidecar } = require("./find.cjs");
+const { checkMayGetKey, findSidecar } = require("./find.cjs");
 const { KeptSidecar } = require("./keep.cjs");
 const { LineSplitter } = require("./lines.cjs");
 const { CALL_OPTIONS, KEEP_OPTIONS, knownOptions, SPAWN_OPTIONS } = require("./options.cjs");
@@ -14,6 +14,7 @@ const STDERR_TAIL = 8192; // characters kept for error texts
 /** One running sidecar process. */
 class Sidecar {
   #child;
+  #found; // the program, unless the app has named it
   #initialize; // sends `initialize` in the way of a KeptSidecar
   #pending = new Map(); // request id → { method, params, resolve, reject, onResult }
   #subscriptions = new Map();
@@ -43,6 +44,7 @@ class Sidecar {
     this.#initialize = initialize;
     const { command, binary, args = [], env, onLog, onProtocolError } = knownOptions("Sidecar.spawn", given, SPAWN_OPTIONS);
     const [program, ...rest] = command ?? [findSidecar(binary, env ?? process.env), ...args];
+    if (!command && !binary) this.#found = program;
     // Its own process group, so that the last step of close() reaches whatever it started.
     const options = {
       stdio: ["pipe", "pipe", "pipe"],
@@ -167,6 +169,7 @@ class Sidecar {
   async #request(method, params, timeoutMs, signal, onResult) {
     signal?.throwIfAborted();
     if (this.#failure) throw this.#failure;
+    if (this.#found && params?.storage_key_hex) checkMayGetKey(this.#found);
     const id = ++this.#lastId;
     let timer, abort, timeout;
     try {

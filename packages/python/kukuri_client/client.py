@@ -38,9 +38,9 @@ class Sidecar:
         ``log`` is a logger, or a function that takes each log line. By default the log goes to our stderr.
         The function must not raise, and in the async client it must not block either.
         """
-        self._process: subprocess.Popen[bytes] = subprocess.Popen(
-            launch.arguments(command), **launch.options(env, log)
-        )
+        line = launch.arguments(command)
+        self._found = None if command else line[0]
+        self._process: subprocess.Popen[bytes] = subprocess.Popen(line, **launch.options(env, log))
         self._outbox: SimpleQueue[bytes | None] = SimpleQueue()  # None closes the sidecar's stdin
         self._session = Session(self._outbox.put)
         self._reader = _start_thread(self._read)
@@ -93,6 +93,7 @@ class Sidecar:
         return self._call
 
     def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        launch.check_receiver(params, self._found)
         return self._request(method, params, timeout_of(method, timeout_s))
 
     def subscribe(

@@ -55,17 +55,28 @@ def find_sidecar() -> str:
     raise FileNotFoundError(f"kukuri-sidecar not found.\n{places}{ADVICE}")
 
 
+def bundled_program() -> str | None:
+    """Return the program inside a frozen application, if it has one. Only that may get a storage key."""
+    if not getattr(sys, "frozen", False):
+        return None
+    return next((str(path) for _, path in _own_candidates() if os.path.isfile(path)), None)
+
+
 def require_executable(program: str) -> None:
     """Name the cause, where the system would only say "Permission denied". A bare name is left to $PATH."""
     if os.path.dirname(program) and os.path.isfile(program) and not os.access(program, os.X_OK):
         raise PermissionError(errno.EACCES, f"{program} {NOT_EXECUTABLE}")
 
 
-def _candidates() -> Iterator[tuple[str, Path]]:
-    """Yield (label for the error message, path) for the application and then the installed package."""
+def _own_candidates() -> Iterator[tuple[str, Path]]:
     for folder in _application_folders():
         yield "application", folder / "sidecar" / PROGRAM
     yield "this package", BUNDLED
+
+
+def _candidates() -> Iterator[tuple[str, Path]]:
+    """Yield (label for the error message, path) for the application and then the installed package."""
+    yield from _own_candidates()
     # A zipapp has its own copy of the client, so an installed wheel is in a different place.
     for package in distributions(name="kukuri-sidecar"):
         yield "installed package", Path(str(package.locate_file(f"kukuri_client/sidecar/{PROGRAM}")))
@@ -76,7 +87,10 @@ def _candidates() -> Iterator[tuple[str, Path]]:
 def _application_folders() -> Iterator[Path]:
     """Yield the folders of the application's resources, executable and entry script."""
     # PyInstaller names its resource folder in sys._MEIPASS, py2app in $RESOURCEPATH.
-    if getattr(sys, "frozen", False) and (resources := getattr(sys, "_MEIPASS", os.getenv("RESOURCEPATH"))):
+    # Under any other freezer, that variable would come from whoever starts the application.
+    frozen = getattr(sys, "frozen", False)
+    of_py2app = os.getenv("RESOURCEPATH") if frozen == "macosx_app" else None
+    if frozen and (resources := getattr(sys, "_MEIPASS", of_py2app)):
         yield Path(resources)
     if sys.executable:
         yield Path(sys.executable).parent

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from kukuri_client.account import Account
 from kukuri_client.client import Sidecar
-from kukuri_client.launch import Command
+from kukuri_client.launch import Command, command_for
 from kukuri_client.logs import Log
 from kukuri_client.notifications import Notifications
 from kukuri_client.provide import Provider
@@ -106,7 +106,7 @@ class Kukuri:
         keychain. An empty value, even None, is an error.
         """
         params = initialize_params(app, network, data_dir, ephemeral, config) | sealing(storage_key)
-        return cls(params, command, env, log, on_down, first_pause_s)
+        return cls(params, command_for(params, command), env, log, on_down, first_pause_s)
 
     @property
     def id(self) -> str:
@@ -200,7 +200,7 @@ class Kukuri:
         more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
         more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
-        with Sidecar(command, env=env, log=log) as sidecar:
+        with Sidecar(command_for(more, command), env=env, log=log) as sidecar:
             return sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Union
 
-from kukuri_client.find import find_sidecar, require_executable
+from kukuri_client.find import bundled_program, find_sidecar, require_executable
 
 if TYPE_CHECKING:
     from kukuri_client.logs import Log
@@ -26,6 +27,28 @@ def arguments(command: Command | None) -> list[str]:
     line = [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
     require_executable(line[0])
     return line
+
+
+def command_for(params: Mapping[str, object], command: Command | None) -> Command | None:
+    """Return the command for a sidecar that gets ``params``. No variable chooses who gets a storage key."""
+    if command or not params.get("storage_key_hex"):
+        return command
+    bundled = bundled_program()
+    if bundled and os.environ.get("KUKURI_SIDECAR_BIN"):
+        logging.getLogger("kukuri").warning(
+            "KUKURI_SIDECAR_BIN is ignored, as only the app's own program may get the storage key"
+        )
+    return [bundled] if bundled else None
+
+
+def check_receiver(params: Mapping[str, object], found: str | None) -> None:
+    """Refuse a storage key for a program that the search has ``found`` although the app has its own."""
+    bundled = bundled_program() if found and params.get("storage_key_hex") else None
+    if bundled and bundled != found:
+        raise PermissionError(
+            f"only {bundled} may get the storage key, not {found}: "
+            "unset KUKURI_SIDECAR_BIN, or use Kukuri.open"
+        )
 
 
 def options(env: dict[str, str] | None, log: Log | None) -> dict[str, Any]:

@@ -40,6 +40,7 @@ class AsyncSidecar:
         log: logs.Log | None = None,
     ) -> None:
         self._command, self._env, self._log = command, env, log
+        self._found: str | None = None
         self._started: Process | None = None
         self._outbox: deque[bytes | None] = deque()  # None closes the sidecar's stdin
         self._session = Session(self._queue)
@@ -86,6 +87,7 @@ class AsyncSidecar:
         return self._call
 
     async def _call(self, method: str, /, *, timeout_s: float | None = None, **params: Any) -> Any:
+        launch.check_receiver(params, self._found)
         return await self._request(method, params, timeout_of(method, timeout_s))
 
     async def subscribe(
@@ -142,7 +144,9 @@ class AsyncSidecar:
         await checkpoint_if_cancelled()
         with anyio.CancelScope(shield=True):
             options = launch.options(self._env, self._log)
-            self._started = await anyio.open_process(launch.arguments(self._command), **options)
+            line = launch.arguments(self._command)
+            self._found = None if self._command else line[0]
+            self._started = await anyio.open_process(line, **options)
         for serve in (self._read, self._write, self._read_log):
             # The tasks are shielded, because `close` needs the pipes after the application is cancelled.
             self._pumps.append(anyio.CancelScope(shield=True))

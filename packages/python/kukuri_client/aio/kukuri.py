@@ -17,7 +17,7 @@ from kukuri_client.aio.provide import AsyncProvider
 from kukuri_client.aio.room import AsyncMessages, AsyncRoom
 from kukuri_client.aio.subscription import AsyncNodeSubscription, AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
-from kukuri_client.launch import Command
+from kukuri_client.launch import Command, command_for
 from kukuri_client.logs import Log
 from kukuri_client.providers import Handler, OnError, Registration
 from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
@@ -79,6 +79,7 @@ class AsyncKukuri:
     ) -> AsyncIterator[AsyncKukuri]:
         """Start a sidecar with the profile of ``app``. Its log goes to the logger ``kukuri``."""
         params = initialize_params(app, network, data_dir, ephemeral, config) | sealing(storage_key)
+        command = command_for(params, command)
         node = AsyncKukuri(has_profile=not params.get("ephemeral"))
 
         async def prepare(sidecar: AsyncSidecar) -> None:
@@ -190,7 +191,7 @@ class AsyncKukuri:
         more: dict[str, Any] = {"new_device": True} if new_device else {}  # Older sidecars refuse the name.
         more.update(sealing(storage_key))
         folder = full_path(data_dir) if data_dir else None
-        async with AsyncSidecar(command, env=env, log=log) as sidecar:
+        async with AsyncSidecar(command_for(more, command), env=env, log=log) as sidecar:
             return await sidecar.call(
                 "profile.restore", path=full_path(path), password=password, app=app, data_dir=folder, **more
             )
