@@ -24,12 +24,14 @@ FORKED = {
     "backlog",
     "diagnose",
     "early",
+    "electron_guide",
     "feed",
     "files",
     "inspector",
     "keep",
     "keychain",
     "own_writes",
+    "packaged",
     "page_feeds",
     "page_guards",
     "previews",
@@ -45,7 +47,7 @@ FORKED = {
 # Of those, these get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
-    *("early", "previews", "tables_edits"),
+    *("early", "electron_guide", "packaged", "previews", "tables_edits"),
 }
 SUFFIX = ".test.mjs"
 

@@ -37,7 +37,8 @@ test("SvelteKit renders the guide's page, which then connects", LIMIT, async (t)
 /** Electron's program is not on npm. This prints the window's preload script, and closes the window once it loads. */
 const ELECTRON = `Object.assign(process, { type: "browser", resourcesPath: process.cwd() });
 const nothing = () => {};
-const app = Object.assign(new (require("events"))(), { whenReady: async () => {}, requestSingleInstanceLock: () => true, quit: nothing });
+const app = Object.assign(new (require("events"))(), { whenReady: async () => {}, requestSingleInstanceLock: () => true, exit: nothing });
+app.quit = () => app.emit("will-quit", { preventDefault: nothing });
 function BrowserWindow({ webPreferences }) {
   process.stdout.write(webPreferences.preload);
   this.webContents = { ipc: { on: nothing }, on: nothing, setWindowOpenHandler: nothing, loadFile: () => app.emit("window-all-closed") };
