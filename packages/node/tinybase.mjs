@@ -3,7 +3,7 @@ import { createStore } from "tinybase/store";
 
 import { requireRoom } from "./stores/core.mjs";
 import { changesOf, homeOf, keyOf } from "./tables/format.mjs";
-import { tapDeletions } from "./tables/internals.mjs";
+import { hasKnownInternals, tapDeletions } from "./tables/internals.mjs";
 import { Rows } from "./tables/rows.mjs";
 import { readTransaction } from "./tables/transaction.mjs";
 import { Undo } from "./tables/undo.mjs";
@@ -33,6 +33,7 @@ export async function bindStore(store, room, options = {}) {
   const { prefix = "db/", onError = console.error } = options;
   if (typeof prefix !== "string" || !prefix.endsWith("/")) throw new TypeError('the prefix is text that ends with "/"');
   if (bound.has(store)) throw new TypeError("this store is already bound: create one for each binding, and in React use useBinding");
+  if (!hasKnownInternals(createStore())) throw new Error("bindStore does not work with this version of TinyBase: use 10.0, or update kukuri-sidecar");
   requireRoom(room);
   requireEmpty(store);
 

@@ -73,3 +73,18 @@ export function tapDeletions(store) {
   else if (!hasMiddleware(store)) inner[SET_MIDDLEWARE]();
   return tap;
 }
+
+/** Tries all of this on an empty store, as a later TinyBase may have moved what is not public. @param {Store} store */
+export function hasKnownInternals(store) {
+  /** @type {string[]} */
+  const heard = [];
+  try {
+    tapDeletions(store).onDelRow = (_, id) => heard.push(id);
+    for (const id of ["emptied", "deleted", "kept"]) putCell(store, "table", id, "cell", 1);
+    putValue(store, "value", 1);
+    store.delCell("table", "emptied", "cell").delRow("table", "deleted");
+  } catch {
+    return false;
+  }
+  return heard.join() === "deleted" && store.getJson() === '[{"table":{"kept":{"cell":1}}},{"value":1}]';
+}

@@ -4,6 +4,7 @@ import { after, test } from "node:test";
 
 import { createStore } from "tinybase/store";
 
+import { hasKnownInternals } from "../tables/internals.mjs";
 import { until } from "../testing/ports.mjs";
 import { bind, eventually, groupOf, range, startNodes } from "../testing/tables.mjs";
 
@@ -167,4 +168,13 @@ test("a failed transaction of many writes is reported once, with all that was lo
   reader.store.setTable("t", Object.fromEntries(range(130).map((n) => [`r${n}`, { x: n }])));
   await assert.rejects(reader.saved());
   assert.deepEqual([reader.errors.map(({ changes }) => changes.length), reader.rows()], [[260], {}]);
+});
+
+test("a TinyBase that has moved its private functions is noticed before it gets any data", () => {
+  assert.equal(hasKnownInternals(createStore()), true);
+  for (const move of [(inner) => inner.shift(), (inner) => inner.unshift(() => {}), (inner) => inner.splice(0)]) {
+    const store = createStore();
+    move(store._);
+    assert.equal(hasKnownInternals(store), false);
+  }
 });
