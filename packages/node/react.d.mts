@@ -53,7 +53,12 @@ export declare function useBinding<R extends Room<any, any, any, any>, Opened ex
 export declare function useMarkRead(room: MaybeRoom, messages: readonly RoomMessage[], mark?: string, filters?: UnreadFilters): (list: object | null) => void;
 /** `run` does what the user has asked for, and says whether that worked. If not, it logs the error, and `problem` is its `userMessage` until the next run. */
 export declare function useAction(): { run: (action: () => unknown) => Promise<boolean>; problem: string };
+/** A function is called at each click. If it fails, the reason is shown and nothing is done. */
+export type Question = string | (() => string | Promise<string>);
 /** A `<button>` that shows why its action has failed. With `ask`, it first puts that question in a `<dialog>`. */
-export declare function Button(props: { action: () => unknown; ask?: string } & Omit<ComponentProps<"button">, "onClick">): ReactElement;
-/** One line of text and a button. If saving fails, the text stays and the reason is shown. `ask` is as in `Button`. */
-export declare function Form(props: { label: string; button: string; initial?: string; ask?: string; onSave: (text: string) => unknown }): ReactElement;
+export declare function Button(props: { action: () => unknown; ask?: Question } & Omit<ComponentProps<"button">, "onClick">): ReactElement;
+/**
+ * A text field and a button. If saving fails, the text stays and the reason is shown. `ask` is as in `Button`.
+ * With `multiline`, Shift+Enter begins a new line. `draftKey` keeps unsaved text under that key of `sessionStorage`.
+ */
+export declare function Form(props: { label: string; button: string; initial?: string; multiline?: boolean; draftKey?: string; ask?: Question; onSave: (text: string) => unknown }): ReactElement;

@@ -117,8 +117,8 @@ export function offlineStore(node) {
 export function roomStore(given) {
   return storeOf(given, "room", { data: /** @type {Api.RoomInfo | undefined} */ (undefined) }, ({ get, set, defer }, room) => {
     const show = () => {
-      const { name, standing, person, role, inDoubt } = room;
-      set({ data: reuse(get().data, { name, standing, person, role, inDoubt, mine: room.state.mine }) });
+      const { name, standing, person, role, inDoubt, away } = room;
+      set({ data: reuse(get().data, { name, standing, person, role, inDoubt, away, mine: room.state.mine }) });
     };
     for (const event of /** @type {const} */ (["name", "standing", "people", "members"])) defer(room.on(event, show));
   });
