@@ -3,7 +3,7 @@ import { kukuri } from "kukuri-sidecar/vite";
 import { defineConfig } from "vite";
 
 const ONLY_THIS_COMPUTER = true;
-const permissions = ["default", "talk", "files", "account", "group.create", "group.invite"];
+const permissions = ["default", "talk", "files", "account", "group.create", "group.invite", "group.confirm", "group.remove", "group.set_role"];
 
 export default defineConfig(({ mode }) => {
   const network = ONLY_THIS_COMPUTER || mode === "test" ? "test" : undefined;

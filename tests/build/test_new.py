@@ -139,11 +139,11 @@ def test_the_node_template_is_the_list_of_the_readme() -> None:
     assert shown == files(README)["list.mjs"]
 
 
-def test_the_chat_has_at_most_440_lines() -> None:
+def test_the_chat_has_at_most_520_lines() -> None:
     project = new_files.project_files(new_files.TEMPLATES["react"], "app", "")
     assert (
         sum(data.count(b"\n") for name, data in project.items() if name.endswith((".ts", ".tsx", ".css")))
-        <= 440
+        <= 520
     )
 
 

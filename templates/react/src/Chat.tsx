@@ -1,11 +1,13 @@
-import { type Kukuri, userMessage } from "kukuri-sidecar/page";
+import { type Kukuri, type RoomInvitation, userMessage } from "kukuri-sidecar/page";
 import { Button, Form, useAccount, useAction, useMarkRead, useMessages } from "kukuri-sidecar/react";
 import { useName, usePeople, useRoom, useSync, useUnread } from "kukuri-sidecar/react";
-import { useRef, useState } from "react";
+import { useEffect, useRef, useState } from "react";
 
 import { Copy } from "./Copy";
 import { Message } from "./Message";
-import { type Group, leave, MAX_PICTURE_MB, type Tell } from "./model";
+import { type Group, leave, MAX_PICTURE_MB, type Tell, withNote } from "./model";
+import { labelOf, NameForm } from "./Names";
+import { People } from "./People";
 
 type Props = { node: Promise<Kukuri>; room: Group };
 
@@ -14,31 +16,47 @@ export function Chat({ node, room, tell }: Props & { tell: Tell }) {
   const { data: messages, error, hasOlder, loadOlder } = useMessages(room, { folded: true });
   const people = usePeople(room).data;
   const unread = useUnread(room).data;
-  const unsent = useSync(room).data?.unsent ? " Some changes are only on this device." : ""; // Edits count too.
+  const unsent = useSync(room).data?.unsent; // Edits count too.
   const list = useMarkRead(room, messages);
   const scroller = useRef<HTMLElement>(null);
   const [invitation, setInvitation] = useState("");
-  const warning = room.isLastAdmin && people.length > 1 ? " Without you, nobody can invite people." : "";
+  const isUnheard = useUnheard(room, invitation);
+  const [showsPeople, showPeople] = useState(false);
+  const askLeave = async () => withNote("Leave, and delete your copy?", (await room.previewLeave()).note);
   return <main>
     <title>{unread > 0 ? `(${unread}) ${name}` : `${name}`}</title>
     <header>
-      <h2>{name} <small>{people.map((one) => one.name ?? "Somebody").join(", ")}</small></h2>
-      <small>{unsent}</small>
+      <h2>{name} <small>{people.map((one) => labelOf(people, one.person, one.name)).join(", ")}</small></h2>
+      {unsent && <small>Some changes are only on this device.</small>}
       {role && role !== "member" && <Button action={() => room.invite().then(setInvitation)}>Invite</Button>}
-      <Button ask={`Leave, and delete your copy?${unsent}${warning}`} action={() => leave(room, tell)}>Leave</Button>
+      <button onClick={() => showPeople(!showsPeople)}>{showsPeople ? "Messages" : "People"}</button>
+      <Button ask={askLeave} action={() => leave(room, tell)}>Leave</Button>
     </header>
     {invitation && <aside>
       <span>This invitation admits one person.</span>
       <Copy label="Invitation" text={invitation} profile="ben" />
       <button onClick={() => setInvitation("")}>Close</button>
     </aside>}
-    <section ref={scroller}><div ref={list}>
+    {isUnheard && <aside role="status">Stay online: so far, only this device can let in whom you have invited.</aside>}
+    {showsPeople ? <People room={room} tell={tell} /> : <section ref={scroller}><div ref={list}>
       {hasOlder && <button onClick={loadOlder}>Older messages</button>}
       {messages.map((one, at) => <Message key={one.id} room={room} message={one} lastTime={messages[at - 1]?.time} />)}
-    </div></section>
+    </div></section>}
     {error && <p role="alert">{userMessage(error)}</p>}
-    <footer><Composer node={node} room={room} onSent={() => scroller.current?.scrollTo(0, 0)} /></footer>
+    <footer>{showsPeople && role ? <NameForm node={node} room={room} label="Your new name" />
+      : <Composer node={node} room={room} onSent={() => scroller.current?.scrollTo(0, 0)} />}</footer>
   </main>;
+}
+
+/** Whether an open invitation has reached no other device yet. A new `invitation` makes it look again. */
+function useUnheard(room: Group, invitation: string) {
+  const [all, setAll] = useState<RoomInvitation[]>([]);
+  useEffect(() => {
+    const look = () => void room.invitations().then(setAll, () => setAll([]));
+    const stops = [room.on("heard", look), room.on("people", look)]; // `people` also fires at once.
+    return () => stops.forEach((stop) => stop());
+  }, [room, invitation]);
+  return all.some(({ role, state, heard }) => role === "member" && state === "open" && heard === false);
 }
 
 function Composer({ node, room, onSent }: Props & { onSent: () => void }) {
@@ -47,11 +65,6 @@ function Composer({ node, room, onSent }: Props & { onSent: () => void }) {
   const account = useAccount(node);
   const hasName = Boolean(myName.data ?? account.data?.name); // The account's name is copied into each group.
   const { run, problem } = useAction();
-
-  async function saveName(text: string) {
-    await room.setName(text);
-    if (account.data?.standing === "active") await account.setName(text);
-  }
 
   async function share(input: HTMLInputElement) {
     const file = input.files?.[0];
@@ -63,10 +76,11 @@ function Composer({ node, room, onSent }: Props & { onSent: () => void }) {
   if (standing === "waiting") return <p>Waiting for a member to let you in…</p>;
   if (standing === "in_doubt") return <p>An admin has to confirm this device.</p>;
   if (standing !== "active") return <p>You are not in this group ({standing}). Ask for a new invitation.</p>;
-  if (!hasName) return myName.status === "ready" && <Form label="Your name" button="Save" onSave={saveName} />;
+  if (!hasName) return myName.status === "ready" && <NameForm node={node} room={room} label="Your name" />;
   return <>
     <label>Picture<input type="file" accept="image/*" onChange={(event) => run(() => share(event.target))} /></label>
-    <Form label="Message" button="Send" onSave={(text) => room.send({ text }).then(onSent)} />
+    <Form multiline label="Message" button="Send" draftKey={`draft/${room.id}`}
+      onSave={(text) => room.send({ text }).then(onSent)} />
     {problem && <p role="alert">{problem}</p>}
   </>;
 }

@@ -3,10 +3,11 @@ import { Button, Form, useAccount, useName } from "kukuri-sidecar/react";
 import { useEffect, useState } from "react";
 
 import { Copy, CopyButton } from "./Copy";
-import type { Group, Tell } from "./model";
+import { type Group, type Tell, withNote } from "./model";
 import { FinishMove, MoveHere } from "./Move";
 
 type Props = { node: Promise<Kukuri>; room?: Group; pasted: string; tell: Tell; hidden: boolean };
+type Removal = Awaited<ReturnType<Kukuri["account"]["remove"]>>;
 const JOIN = "Is this from a device of your own? Its owner can act as you in every group that you join from now on.";
 const REMOVE = "Remove this device from all your groups, for good?";
 const LEAVE = "Leave the account? This device keeps its groups.";
@@ -30,18 +31,23 @@ export function Devices({ node, room, pasted, tell, hidden }: Props) {
     setLink("");
   }
 
-  async function remove(device: string) {
-    const { exposed, incomplete, pending, unknown } = await account.remove(device);
+  function explain({ exposed, incomplete, pending, unknown }: Removal) {
     const nameOf = (id: string) => info?.rooms.find((group) => group.id === id)?.name ?? id.slice(0, 8);
     const names = (ids: string[]) => ids.map(nameOf).join(", ");
-    setLink("");
-    tell([
+    return [
       exposed.length > 0 && `It has your key of ${names(exposed)}, so a thief could return there.`,
       incomplete.length > 0 && `It may hold messages or files of ${names(incomplete)} that this device lacks.`,
       pending.length > 0 && `Stay online: nobody has heard of this yet in ${names(pending)}.`,
       unknown.length > 0 && `These devices act as you, but are not in your account: ${names(unknown)}.`,
-    ].filter(Boolean).join(" "));
+    ].filter(Boolean).join(" ");
   }
+
+  async function askRemove(device: string) {
+    const preview = await (await node).account.previewRemove(device);
+    return withNote(`${REMOVE} ${explain(preview)}`, preview.note);
+  }
+  const remove = (device: string) => account.remove(device).then(explain).then(tell).then(() => setLink(""));
+  const askLeave = async () => withNote(LEAVE, (await (await node).account.previewLeave()).note);
 
   if (hidden) return null; // It stays mounted, so that a look at a group does not lose a new secret.
   if (!info) return <main className="welcome">{error ? userMessage(error) : "Starting…"}</main>;
@@ -74,7 +80,8 @@ export function Devices({ node, room, pasted, tell, hidden }: Props) {
         {unlocked && standing === "held" && <Button action={() => account.release(id)}>Release</Button>}
         {own && <FinishMove node={node} id={id} tell={tell} />}
         {unlocked && !own && ["active", "held"].includes(standing) && <MoveHere node={node} id={id} tell={tell} />}
-        {unlocked && !own && standing !== "removed" && <Button ask={REMOVE} action={() => remove(id)}>Remove</Button>}
+        {unlocked && !own && standing !== "removed" &&
+          <Button ask={() => askRemove(id)} action={() => remove(id)}>Remove</Button>}
       </li>)}</ul>
       {unlocked && <Form label="Name of the new device" button="Link a device"
         onSave={(name) => account.link({ name }).then(setLink)} />}
@@ -82,7 +89,7 @@ export function Devices({ node, room, pasted, tell, hidden }: Props) {
       {unlocked && link && <Copy label="Link" text={link} profile="laptop" />}
       {!unlocked && standing !== "removed" &&
         <Form label="Your secret, to link, move or remove" button="Unlock" onSave={unlock} />}
-      <Button ask={LEAVE} action={async () => tell((await account.leave()).note)}>Leave the account</Button>
+      <Button ask={askLeave} action={async () => tell((await account.leave()).note)}>Leave the account</Button>
     </>}
   </main>;
 }

@@ -1,8 +1,9 @@
 import { type FoldedMessage, userMessage } from "kukuri-sidecar/page";
-import { Button, Form, useFileUrl, useName } from "kukuri-sidecar/react";
+import { Button, Form, useFileUrl } from "kukuri-sidecar/react";
 import { memo, useState } from "react";
 
 import type { Group, Post } from "./model";
+import { useLabel } from "./Names";
 
 type Props = { room: Group; message: FoldedMessage<Post>; lastTime?: number };
 const dayOf = new Intl.DateTimeFormat([], { dateStyle: "full" }).format;
@@ -11,7 +12,7 @@ const hourOf = new Intl.DateTimeFormat([], { timeStyle: "short" }).format;
 // An unchanged message stays the same object, so with `memo` a new one renders only its own row.
 export const Message = memo(function Message({ room, message, lastTime }: Props) {
   const { id, data: { text, file }, person, time, edited, reactions, delivery } = message;
-  const author = useName(room, person).data ?? "Somebody";
+  const author = useLabel(room, person);
   const { data: url, error } = useFileUrl(room, file);
   const [isEditing, setEditing] = useState(false);
   const isMine = person === room.person;
@@ -21,7 +22,7 @@ export const Message = memo(function Message({ room, message, lastTime }: Props)
     <article className={isMine ? "mine" : undefined} data-message-id={id} data-delivery={delivery}>
       <small><b>{author}</b> {hourOf(time)}{edited && " · edited"}{delivery === "queued" && " · not sent yet"}</small>
       {file && (url ? <img src={url} alt={file.name} /> : <p>{error ? userMessage(error) : "Fetching a picture…"}</p>)}
-      {isEditing ? <Form label="New text" button="Save" initial={text} onSave={save} /> : text && <p>{text}</p>}
+      {isEditing ? <Form multiline label="New text" button="Save" initial={text} onSave={save} /> : text && <p>{text}</p>}
       <div>
         {["👍", "❤️", "🎉"].map((emoji) => {
           const { count, own = false } = reactions.find((one) => one.emoji === emoji) ?? {};

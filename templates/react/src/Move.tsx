@@ -2,7 +2,7 @@ import type { Kukuri, Room } from "kukuri-sidecar/page";
 import { Button, useAccount, useSettings } from "kukuri-sidecar/react";
 import { useState } from "react";
 
-import { leave, type Tell } from "./model";
+import { leave, type Tell, withNote } from "./model";
 
 type Props = { node: Promise<Kukuri>; id: string; tell: Tell };
 const FETCH = "Fetch everything from that device? Stop using it, and keep both online.";
@@ -37,8 +37,13 @@ export function FinishMove({ node, id, tell }: Props) {
   const [moved] = useSettings(node, `moved/${id}`).data;
   const target = useAccount(node).data?.devices.find((one) => one.id === moved?.author && one.standing === "active");
   const isWhole = !Object.values(moved?.value ?? {}).includes(null);
+  const movedRooms = async () => (await (await node).remembered()).filter((room) => typeof moved?.value[room.id] === "string");
+  async function ask(question: string, leavesAccount: boolean) {
+    for (const room of await movedRooms()) question = withNote(question, (await room.previewLeave()).note, `${room.name}`);
+    return leavesAccount ? withNote(question, (await (await node).account.previewLeave()).note) : question;
+  }
   async function finish(leavesAccount: boolean) {
-    const rooms = (await (await node).remembered()).filter((room) => typeof moved?.value[room.id] === "string");
+    const rooms = await movedRooms();
     const isSame = await Promise.all(rooms.map(async (room) => (await lastPost(room, id)) === moved?.value[room.id]));
     if (isSame.includes(false)) throw new Error("You have written here since. Repeat the move on the new device.");
     await Promise.all(rooms.map((room) => leave(room, tell)));
@@ -46,10 +51,10 @@ export function FinishMove({ node, id, tell }: Props) {
     tell((await (await node).account.leave()).note ?? "You have moved. Groups that are still listed here have not.");
   }
   if (!target) return null;
-  return (
-    <>
-      <Button ask={isWhole ? FINISH : PARTLY} action={() => finish(isWhole)}>Finish the move to {target.name ?? "your new device"}</Button>
-      {!isWhole && <Button ask={GIVE_UP} action={() => finish(true)}>Give up the incomplete groups</Button>}
-    </>
-  );
+  return <>
+    <Button ask={() => ask(isWhole ? FINISH : PARTLY, isWhole)} action={() => finish(isWhole)}>
+      Finish the move to {target.name ?? "your new device"}
+    </Button>
+    {!isWhole && <Button ask={() => ask(GIVE_UP, true)} action={() => finish(true)}>Give up the incomplete groups</Button>}
+  </>;
 }

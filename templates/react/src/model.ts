@@ -13,8 +13,13 @@ export type Post = z.infer<typeof post>;
 export type Group = Room<Post>;
 export type Tell = (note: string | null) => void;
 
+/** Adds the note of a preview, which says what the act would do, to the question before it. */
+export const withNote = (question: string, note: string | null, about = "Note") =>
+  note ? `${question}\n\n${about}: ${note}.` : question;
+
 /** The group is off the screen before leaving has ended, so the outcome goes to `tell`. */
 export async function leave(room: Group, tell: Tell) {
   const note = await room.leave().then(() => room.note, userMessage);
+  sessionStorage.removeItem(`draft/${room.id}`);
   if (note) tell(`Leaving ${room.name}: ${note}`);
 }
