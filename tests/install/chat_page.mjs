@@ -202,7 +202,7 @@ try {
   await type("Message", "Goodbye");
   await row("Goodbye").waitFor();
   await click("Leave");
-  await page.getByRole("dialog").getByText("Some changes are only on this device").waitFor();
+  await page.getByRole("dialog").getByText("some may be lost").waitFor();
   await click("Yes");
   await says(/^Leaving Garden: .*some may be lost/);
   await page.screenshot({ path: "left.png" });

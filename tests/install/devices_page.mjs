@@ -15,6 +15,7 @@ const type = (page, label, text) => field(page, label).fill(text).then(() => fie
 const click = (page, name) => page.getByRole("button", { name }).first().click();
 const confirm = (page, name) => click(page, name).then(() => click(page, "Yes"));
 const sees = (page, text) => page.getByText(text).first().waitFor();
+const asks = (page, text) => page.getByRole("dialog").getByText(text).waitFor();
 
 async function open(profile) {
   const page = await browser.newPage();
@@ -97,8 +98,11 @@ try {
   await ada.getByRole("heading", { name: "Choir Ada" }).waitFor();
 
   await click(ada, "Devices");
-  await confirm(ada, "Remove");
-  await sees(ada, "It has your key of Choir,");
+  await click(ada, "Remove");
+  await asks(ada, /It has your key of Choir,.*Note: in /s);
+  await ada.screenshot({ path: "remove-device.png" });
+  await click(ada, "Yes");
+  await ada.getByRole("alert").getByText("It has your key of Choir,").waitFor();
   await click(laptop, "Garden");
   await sees(laptop, "You are not in this group (removed)");
   await Promise.all([laptop.close(), ben.close()]);
@@ -122,7 +126,14 @@ try {
   await confirm(fresh, "Move from it");
   await sees(fresh, "Finish the move under Devices");
   await hearsOfMove(ada, adaNode, freshNode);
-  await confirm(ada, "Finish the move to New one");
+  await click(ada, "Garden");
+  await click(ada, "Invite");
+  await field(ada, "Invitation").waitFor();
+  await click(ada, "Devices");
+  await click(ada, "Finish the move to New one");
+  await asks(ada, /Garden: .*ends open invitations/);
+  await ada.screenshot({ path: "move-note.png" });
+  await click(ada, "Yes");
   await field(ada, "Name of this device").waitFor();
   await sees(ada, "You have moved");
   assert.deepEqual(await adaNode.remembered(), []);
@@ -141,6 +152,7 @@ try {
   await click(last, "Yes");
   await sees(last, /Some groups are incomplete.*Unreadable there: rake\.txt/);
   await hearsOfMove(fresh, freshNode, await nodeOf("last"));
+  await freshNode.account.link(); // Leaving the account would end it.
   const left = async () => [(await freshNode.remembered()).map(({ name }) => name), (await freshNode.account.get()).standing];
   await click(fresh, "Finish the move to Last one");
   await sees(fresh, "It stays in the account");
@@ -148,6 +160,9 @@ try {
   await click(fresh, "Yes");
   await sees(fresh, "still listed here have not moved");
   assert.deepEqual(await left(), [["Shed"], "active"]);
+  await click(fresh, "Leave the account");
+  await asks(fresh, /Note: /);
+  await click(fresh, "Cancel");
   await confirm(fresh, "Give up the incomplete groups");
   await field(fresh, "Name of this device").waitFor();
   assert.deepEqual(await left(), [["Shed"], null]);

@@ -79,7 +79,7 @@ def test_the_chat_installs_again_builds_and_passes_its_test(projects: Projects) 
     projects.run("react", "npm ci && npm run build")
     assert re.search(r"\bpass 1\n", projects.run("react", "npm test"))
     browser = ROOT / "packages/node/testing/chromium.mjs"
-    for script in ("devices_page.mjs", "chat_page.mjs"):
+    for script in ("devices_page.mjs", "people_page.mjs", "chat_page.mjs"):
         shutil.copy(Path(__file__).with_name(script), projects.folder("react"))
         print(projects.run("react", f"node {script} {quote(browser.as_uri())}"))
 

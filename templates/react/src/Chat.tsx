@@ -22,7 +22,7 @@ export function Chat({ node, room, tell }: Props & { tell: Tell }) {
   const [invitation, setInvitation] = useState("");
   const isUnheard = useUnheard(room, invitation);
   const [showsPeople, showPeople] = useState(false);
-  const askLeave = async () => withNote("Leave, and delete your copy?", (await room.previewLeave()).note);
+  const askLeave = () => room.previewLeave().then(({ note }) => withNote("Leave, and delete your copy?", note));
   return <main>
     <title>{unread > 0 ? `(${unread}) ${name}` : `${name}`}</title>
     <header>
@@ -37,7 +37,7 @@ export function Chat({ node, room, tell }: Props & { tell: Tell }) {
       <Copy label="Invitation" text={invitation} profile="ben" />
       <button onClick={() => setInvitation("")}>Close</button>
     </aside>}
-    {isUnheard && <aside role="status">Stay online: so far, only this device can let in whom you have invited.</aside>}
+    {isUnheard && <aside role="status">Stay online: no other device has heard of your invitation yet.</aside>}
     {showsPeople ? <People room={room} tell={tell} /> : <section ref={scroller}><div ref={list}>
       {hasOlder && <button onClick={loadOlder}>Older messages</button>}
       {messages.map((one, at) => <Message key={one.id} room={room} message={one} lastTime={messages[at - 1]?.time} />)}
@@ -62,8 +62,7 @@ function useUnheard(room: Group, invitation: string) {
 function Composer({ node, room, onSent }: Props & { onSent: () => void }) {
   const { standing, person } = useRoom(room).data ?? room;
   const myName = useName(room, person);
-  const account = useAccount(node);
-  const hasName = Boolean(myName.data ?? account.data?.name); // The account's name is copied into each group.
+  const accountName = useAccount(node).data?.name; // It is copied into each group.
   const { run, problem } = useAction();
 
   async function share(input: HTMLInputElement) {
@@ -76,7 +75,7 @@ function Composer({ node, room, onSent }: Props & { onSent: () => void }) {
   if (standing === "waiting") return <p>Waiting for a member to let you in…</p>;
   if (standing === "in_doubt") return <p>An admin has to confirm this device.</p>;
   if (standing !== "active") return <p>You are not in this group ({standing}). Ask for a new invitation.</p>;
-  if (!hasName) return myName.status === "ready" && <NameForm node={node} room={room} label="Your name" />;
+  if (!myName.data && !accountName) return myName.status === "ready" && <NameForm node={node} room={room} label="Your name" />;
   return <>
     <label>Picture<input type="file" accept="image/*" onChange={(event) => run(() => share(event.target))} /></label>
     <Form multiline label="Message" button="Send" draftKey={`draft/${room.id}`}

@@ -1,4 +1,4 @@
-import { type Kukuri, userMessage } from "kukuri-sidecar/page";
+import { type AccountRemoveResult, type Kukuri, userMessage } from "kukuri-sidecar/page";
 import { Button, Form, useAccount, useName } from "kukuri-sidecar/react";
 import { useEffect, useState } from "react";
 
@@ -7,7 +7,6 @@ import { type Group, type Tell, withNote } from "./model";
 import { FinishMove, MoveHere } from "./Move";
 
 type Props = { node: Promise<Kukuri>; room?: Group; pasted: string; tell: Tell; hidden: boolean };
-type Removal = Awaited<ReturnType<Kukuri["account"]["remove"]>>;
 const JOIN = "Is this from a device of your own? Its owner can act as you in every group that you join from now on.";
 const REMOVE = "Remove this device from all your groups, for good?";
 const LEAVE = "Leave the account? This device keeps its groups.";
@@ -31,7 +30,7 @@ export function Devices({ node, room, pasted, tell, hidden }: Props) {
     setLink("");
   }
 
-  function explain({ exposed, incomplete, pending, unknown }: Removal) {
+  function explain({ exposed, incomplete, pending, unknown }: AccountRemoveResult) {
     const nameOf = (id: string) => info?.rooms.find((group) => group.id === id)?.name ?? id.slice(0, 8);
     const names = (ids: string[]) => ids.map(nameOf).join(", ");
     return [
@@ -42,12 +41,9 @@ export function Devices({ node, room, pasted, tell, hidden }: Props) {
     ].filter(Boolean).join(" ");
   }
 
-  async function askRemove(device: string) {
-    const preview = await (await node).account.previewRemove(device);
-    return withNote(`${REMOVE} ${explain(preview)}`, preview.note);
-  }
-  const remove = (device: string) => account.remove(device).then(explain).then(tell).then(() => setLink(""));
-  const askLeave = async () => withNote(LEAVE, (await (await node).account.previewLeave()).note);
+  const askRemove = (id: string) => account.previewRemove(id).then((it) => withNote(`${REMOVE} ${explain(it)}`, it.note));
+  const remove = (id: string) => account.remove(id).then(explain).then(tell).then(() => setLink(""));
+  const askLeave = () => account.previewLeave().then(({ note }) => withNote(LEAVE, note));
 
   if (hidden) return null; // It stays mounted, so that a look at a group does not lose a new secret.
   if (!info) return <main className="welcome">{error ? userMessage(error) : "Starting…"}</main>;

@@ -52,9 +52,8 @@ export function FinishMove({ node, id, tell }: Props) {
   }
   if (!target) return null;
   return <>
-    <Button ask={() => ask(isWhole ? FINISH : PARTLY, isWhole)} action={() => finish(isWhole)}>
-      Finish the move to {target.name ?? "your new device"}
-    </Button>
+    <Button ask={() => ask(isWhole ? FINISH : PARTLY, isWhole)}
+      action={() => finish(isWhole)}>Finish the move to {target.name ?? "your new device"}</Button>
     {!isWhole && <Button ask={() => ask(GIVE_UP, true)} action={() => finish(true)}>Give up the incomplete groups</Button>}
   </>;
 }

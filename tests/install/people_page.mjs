@@ -1,0 +1,137 @@
+/** Runs in a project of the React template: Ada manages her group in the page, and the two others are programs. Pictures go into the project. */
+import assert from "node:assert/strict";
+
+import { createServer } from "vite";
+
+const { startBrowser } = await import(process.argv[2]);
+const browser = await startBrowser();
+const server = await createServer({ mode: "test", logLevel: "warn", server: { host: "127.0.0.1", port: 0 } });
+const page = await browser.newPage();
+const field = (label) => page.getByLabel(label, { exact: true });
+const type = (label, text) => field(label).fill(text).then(() => field(label).press("Enter"));
+const click = (name, within = page) => within.getByRole("button", { name, exact: true }).click();
+const row = (text) => page.locator("li", { hasText: text });
+const asks = (text) => page.getByRole("dialog").getByText(text).waitFor();
+const shoot = (name) => page.screenshot({ path: `${name}.png` });
+const stayOnline = page.getByRole("status").getByText("Stay online");
+const until = (room, isSo) => new Promise((resolve) => room.on("people", () => isSo() && resolve()));
+const tagOf = (room) => `Ben #${room.person.slice(0, 8)}`;
+
+async function enter(node, invitation, options) {
+  const room = await node.join(invitation, { names: true, ...options });
+  await room.setName("Ben");
+  return room;
+}
+
+try {
+  page.setDefaultTimeout(60_000);
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  await page.goto(`${(await server.listen()).resolvedUrls.local[0]}?profile=ada`);
+  const [adaNode, benNode, cemNode] = await Promise.all(["ada", "ben", "cem"].map(server.config.plugins.find(({ name }) => name === "kukuri").api.node));
+  await type("Name of a new group", "Garden");
+  await type("Your name", "Ada");
+
+  // The inviter is told to stay, also after a reload, until the invitation is used.
+  await click("Invite");
+  await stayOnline.waitFor();
+  await shoot("stay-online");
+  const invitation = await field("Invitation").inputValue();
+  await page.reload();
+  await stayOnline.waitFor();
+  const ben = await enter(benNode, invitation);
+  await stayOnline.waitFor({ state: "detached" });
+  const [ada] = await adaNode.remembered();
+
+  // Pasted lines stay lines, in a draft, a message and an edit.
+  await page.evaluate(() => navigator.clipboard.writeText("Beans\nPeas"));
+  await field("Message").press("ControlOrMeta+v");
+  await field("Message").press("Shift+Enter");
+  await field("Message").pressSequentially("Kale");
+  await click("+ Create or join");
+  await type("Name of a new group", "Choir");
+  await page.getByRole("heading", { name: "Choir" }).waitFor();
+  await type("Your name", "Ada");
+  assert.equal(await field("Message").inputValue(), "");
+  await field("Message").fill("Only for the choir");
+  for (const name of ["Leave", "Yes"]) await click(name);
+  await page.waitForFunction(() => !Object.values(sessionStorage).includes("Only for the choir"));
+  await page.reload();
+  assert.equal(await field("Message").inputValue(), "Beans\nPeas\nKale");
+  await shoot("draft");
+  await field("Message").press("Enter");
+  assert.equal((await ben.messages().next()).value.data.text, "Beans\nPeas\nKale");
+  await click("Edit");
+  assert.equal(await field("New text").inputValue(), "Beans\nPeas\nKale");
+  await page.reload();
+  assert.equal(await field("Message").inputValue(), "");
+
+  // Another member who has heard of an invitation lets Ada go.
+  await adaNode.setOffline(true);
+  await click("Invite");
+  await stayOnline.waitFor();
+  const second = await field("Invitation").inputValue();
+  await click("Close");
+  await adaNode.setOffline(false);
+  await stayOnline.waitFor({ state: "detached" });
+
+  // Cem, who calls himself Ben too, uses it while she withdraws it.
+  await adaNode.setOffline(true);
+  await ada.withdraw((await ada.invitations()).find(({ state }) => state === "open").id);
+  const cem = await enter(cemNode, second, { peers: [(await benNode.call("node.ticket")).ticket] });
+  await cem.send({ text: "Hello from the other Ben" });
+  await ben.send({ text: "Hello from the first Ben" });
+  await cem.synced({ sent: true });
+  const [benTag, cemTag] = [ben, cem].map(tagOf);
+  await click("People");
+  await row(/member, offline/).waitFor();
+  await adaNode.setOffline(false);
+  await row(/member, here/).waitFor();
+  await row("in doubt").waitFor();
+  await shoot("in-doubt");
+  await click("Confirm", row("in doubt"));
+  await click("Yes");
+  await row(`${cemTag} member`).waitFor();
+  await click("Messages");
+  for (const [tag, text] of [[benTag, "first"], [cemTag, "other"]]) await page.locator("article", { hasText: new RegExp(`^${tag}.*${text} Ben`) }).waitFor();
+  await shoot("namesakes");
+
+  // She changes her name, and appoints Ben. Demoting him would end his invitation.
+  await click("People");
+  await type("Your new name", "Ada L.");
+  await until(ben, () => ben.people.some(({ name }) => name === "Ada L."));
+  assert.equal(await row("Ada L. (you)").getByRole("button").count(), 0);
+  await click("Make admin", row(benTag));
+  await click("Yes");
+  await until(ben, () => ben.role === "admin");
+  const heard = new Promise((resolve) => ben.on("heard", resolve));
+  await ben.invite({ uses: 50 });
+  await heard;
+  await ada.synced();
+  await click("Make member", row(benTag));
+  await asks(/ends open invitations.*50 uses left/);
+  await shoot("demote");
+  await click("Cancel");
+  assert.equal(ada.people.find(({ person }) => person === ben.person).role, "admin");
+
+  // So would any removal. Cem goes away with his key saved, and is listed until she removes him.
+  await cem.exportKey({ forget: true });
+  await cem.leave();
+  await row(`${cemTag} member, away`).waitFor();
+  await shoot("people");
+  await click("Remove", row(cemTag));
+  await asks(/ends open invitations.*50 uses left/);
+  await click("Yes");
+  await row(cemTag).waitFor({ state: "detached" });
+
+  // The owner learns what her leaving would do while she can still stay.
+  await click("Leave");
+  await asks("the owner's last device");
+  await shoot("leave");
+  await click("Cancel");
+  await click("Remove", row("admin"));
+  await click("Yes");
+  await until(ben, () => ben.standing === "removed");
+  assert.deepEqual(browser.errors, []);
+} finally {
+  await Promise.all([browser.close(), server.close()]);
+}
