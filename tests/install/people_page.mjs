@@ -49,7 +49,6 @@ try {
   await field("Message").pressSequentially("Kale");
   await click("+ Create or join");
   await type("Name of a new group", "Choir");
-  await page.getByRole("heading", { name: "Choir" }).waitFor();
   await type("Your name", "Ada");
   assert.equal(await field("Message").inputValue(), "");
   await field("Message").fill("Only for the choir");
@@ -118,6 +117,9 @@ try {
   await cem.leave();
   await row(`${cemTag} member, away`).waitFor();
   await shoot("people");
+  await click("Make admin", row(cemTag));
+  await click("Yes");
+  await row(`${cemTag} admin, away`).waitFor();
   await click("Remove", row(cemTag));
   await asks(/ends open invitations.*50 uses left/);
   await click("Yes");
@@ -131,6 +133,23 @@ try {
   await click("Remove", row("admin"));
   await click("Yes");
   await until(ben, () => ben.standing === "removed");
+
+  // She can also leave a group that has removed her, and one that has not let her in yet.
+  const shed = await cemNode.create("Shed");
+  const invitations = [await shed.invite(), await (await cemNode.create("Pond")).invite()];
+  await click("+ Create or join");
+  await type("Paste an invitation", invitations[0]);
+  await field("Your name").waitFor();
+  await shed.remove(adaNode.id);
+  await page.getByText("You are not in this group").waitFor();
+  for (const name of ["Leave", "Yes"]) await click(name);
+  await page.getByRole("heading", { name: "Garden" }).waitFor();
+  await cemNode.setOffline(true);
+  await click("+ Create or join");
+  await type("Paste an invitation", invitations[1]);
+  await page.getByText("Waiting for a member").waitFor();
+  for (const name of ["Leave", "Yes"]) await click(name);
+  await page.getByRole("heading", { name: "Garden" }).waitFor();
   assert.deepEqual(browser.errors, []);
 } finally {
   await Promise.all([browser.close(), server.close()]);

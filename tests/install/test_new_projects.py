@@ -78,10 +78,13 @@ def test_no_file_leads_out_of_the_project(projects: Projects, template: str) -> 
 def test_the_chat_installs_again_builds_and_passes_its_test(projects: Projects) -> None:
     projects.run("react", "npm ci && npm run build")
     assert re.search(r"\bpass 1\n", projects.run("react", "npm test"))
+
+
+@pytest.mark.parametrize("script", ["devices_page.mjs", "people_page.mjs", "chat_page.mjs"])
+def test_the_chat_works_in_chromium(projects: Projects, script: str) -> None:
     browser = ROOT / "packages/node/testing/chromium.mjs"
-    for script in ("devices_page.mjs", "people_page.mjs", "chat_page.mjs"):
-        shutil.copy(Path(__file__).with_name(script), projects.folder("react"))
-        print(projects.run("react", f"node {script} {quote(browser.as_uri())}"))
+    shutil.copy(Path(__file__).with_name(script), projects.folder("react"))
+    print(projects.run("react", f"node {script} {quote(browser.as_uri())}"))
 
 
 def test_the_printed_command_serves_the_chat(projects: Projects) -> None:

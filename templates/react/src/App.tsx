@@ -4,14 +4,14 @@ import { type ComponentProps, useEffect, useState } from "react";
 
 import { Chat } from "./Chat";
 import { Devices } from "./Devices";
-import { type Group, OPTIONS, type Tell } from "./model";
+import { type Group, OPTIONS, shortenIds, type Tell } from "./model";
 
 export function App({ node }: { node: Promise<Kukuri> }) {
   const { status, data: rooms, error, create, join } = useRooms(node, OPTIONS);
   const [chosen, choose] = useState(sessionStorage.getItem("chosen") ?? "");
   const [pasted, setPasted] = useState("");
   const [notes, setNotes] = useState<string[]>([]);
-  const tell: Tell = (note) => note && setNotes((earlier) => [...earlier, note]);
+  const tell: Tell = (note) => note && setNotes((earlier) => [...earlier, shortenIds(note)]);
   const hasAccount = Boolean(useAccount(node).data?.standing);
   useEffect(() => sessionStorage.setItem("chosen", chosen), [chosen]);
   if (error) return <main className="welcome">{userMessage(error)}<details>{error.message}</details></main>;

@@ -37,7 +37,7 @@ export function Chat({ node, room, tell }: Props & { tell: Tell }) {
       <Copy label="Invitation" text={invitation} profile="ben" />
       <button onClick={() => setInvitation("")}>Close</button>
     </aside>}
-    {isUnheard && <aside role="status">Stay online: no other device has heard of your invitation yet.</aside>}
+    {isUnheard && <aside role="status"><b>Stay online.</b> No other device has heard of your invitation yet.</aside>}
     {showsPeople ? <People room={room} tell={tell} /> : <section ref={scroller}><div ref={list}>
       {hasOlder && <button onClick={loadOlder}>Older messages</button>}
       {messages.map((one, at) => <Message key={one.id} room={room} message={one} lastTime={messages[at - 1]?.time} />)}

@@ -50,8 +50,7 @@ export function FinishMove({ node, id, tell }: Props) {
     if (!leavesAccount) return tell("The groups that are still listed here have not moved. Repeat the move on the new device.");
     tell((await (await node).account.leave()).note ?? "You have moved. Groups that are still listed here have not.");
   }
-  if (!target) return null;
-  return <>
+  return target && <>
     <Button ask={() => ask(isWhole ? FINISH : PARTLY, isWhole)}
       action={() => finish(isWhole)}>Finish the move to {target.name ?? "your new device"}</Button>
     {!isWhole && <Button ask={() => ask(GIVE_UP, true)} action={() => finish(true)}>Give up the incomplete groups</Button>}

@@ -26,11 +26,11 @@ function Row({ room, tell, id, person, state, role, deviceOnly }: Props) {
   const mayManage = role !== "owner" && (room.role === "owner" || (room.role === "admin" && role !== "admin"));
   const newRole = role === "admin" ? "member" : "admin";
   const whom = deviceOnly ? `this device of ${name}` : name;
-  const askRole = () => room.previewSetRole(id, newRole).then(({ note }) => withNote(`Make ${name} ${newRole}?`, note));
+  const askRole = () => room.previewSetRole(id, newRole).then(({ note }) => withNote(`Change ${name} to ${newRole}?`, note));
   const askRemove = () => room.previewRemove(id, { deviceOnly }).then(({ note }) => withNote(`Remove ${whom}?`, note));
   return <li>
     <span>{name}{person === room.person && " (you)"} <small>{role && `${role}, `}{state}</small></span>
-    {mayManage && !role && <Button ask={`Do you trust ${whom}?`} action={() => room.confirm(id)}>Confirm</Button>}
+    {mayManage && state.endsWith("in doubt") && <Button ask={`Do you trust ${whom}?`} action={() => room.confirm(id)}>Confirm</Button>}
     {mayManage && role && room.role === "owner" && <Button ask={askRole} action={() => room.setRole(id, newRole)}>Make {newRole}</Button>}
     {mayManage && <Button ask={askRemove} action={async () => tell((await room.remove(id, { deviceOnly })).note)}>Remove</Button>}
   </li>;

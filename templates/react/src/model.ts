@@ -13,9 +13,10 @@ export type Post = z.infer<typeof post>;
 export type Group = Room<Post>;
 export type Tell = (note: string | null) => void;
 
+export const shortenIds = (text: string) => text.replace(/\b[0-9a-f]{64}\b/g, (id) => id.slice(0, 8));
 /** Adds the note of a preview, which says what the act would do, to the question before it. */
 export const withNote = (question: string, note: string | null, about = "Note") =>
-  note ? `${question}\n\n${about}: ${note}.` : question;
+  note ? `${question}\n\n${about}: ${shortenIds(note)}.` : question;
 
 /** The group is off the screen before leaving has ended, so the outcome goes to `tell`. */
 export async function leave(room: Group, tell: Tell) {
