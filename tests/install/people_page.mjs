@@ -143,13 +143,13 @@ try {
   await shed.remove(adaNode.id);
   await page.getByText("You are not in this group").waitFor();
   for (const name of ["Leave", "Yes"]) await click(name);
-  await page.getByRole("heading", { name: "Garden" }).waitFor();
+  await page.getByRole("heading", { name: "Garden", level: 2 }).waitFor();
   await cemNode.setOffline(true);
   await click("+ Create or join");
   await type("Paste an invitation", invitations[1]);
   await page.getByText("Waiting for a member").waitFor();
   for (const name of ["Leave", "Yes"]) await click(name);
-  await page.getByRole("heading", { name: "Garden" }).waitFor();
+  await page.getByRole("heading", { name: "Garden", level: 2 }).waitFor();
   assert.deepEqual(browser.errors, []);
 } finally {
   await Promise.all([browser.close(), server.close()]);

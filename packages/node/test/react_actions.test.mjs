@@ -14,7 +14,7 @@ function mount(t) {
   const element = document.body.appendChild(document.createElement("div"));
   const root = createRoot(element);
   t.after(() => act(() => root.unmount()));
-  return { find: (selector) => element.querySelector(selector), show: (type, props) => act(async () => root.render(createElement(type, props))) };
+  return { find: (selector) => element.querySelector(selector), show: async (type, props) => await act(async () => root.render(createElement(type, props))) };
 }
 
 test("a question that fails shows why, and leads to neither the dialog nor the action", async (t) => {
