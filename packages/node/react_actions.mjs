@@ -59,10 +59,10 @@ export function Button({ action, ask, ...attributes }) {
   return h(Fragment, null, button, dialog, alertOf(problem));
 }
 
-/** A storage that is absent, blocked or full must not stop the typing. @param {(storage: Storage) => string | null | void} use */
-function inSession(use) {
+/** A storage that is absent, blocked or full must not stop the typing. @param {(storage: Storage) => string | null | void} access */
+function inSession(access) {
   try {
-    return use(sessionStorage) ?? null;
+    return access(sessionStorage) ?? null;
   } catch {
     return null;
   }

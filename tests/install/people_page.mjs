@@ -102,10 +102,8 @@ try {
   await click("Make admin", row(benTag));
   await click("Yes");
   await until(ben, () => ben.role === "admin");
-  const heard = new Promise((resolve) => ben.on("heard", resolve));
   await ben.invite({ uses: 50 });
-  await heard;
-  await ada.synced();
+  while (!(await ada.invitations()).some(({ uses }) => uses === 50)) await ada.synced(); // No event tells her of it.
   await click("Make member", row(benTag));
   await asks(/ends open invitations.*50 uses left/);
   await shoot("demote");
@@ -124,6 +122,7 @@ try {
   await asks(/ends open invitations.*50 uses left/);
   await click("Yes");
   await row(cemTag).waitFor({ state: "detached" });
+  await page.getByRole("alert").getByText(`Removing ${cemTag}: `).waitFor();
 
   // The owner learns what her leaving would do while she can still stay.
   await click("Leave");

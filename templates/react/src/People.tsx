@@ -19,7 +19,6 @@ export function People({ room, tell }: { room: Group; tell: Tell }) {
 }
 
 type Props = { room: Group; tell: Tell; id: string; person: string; state: string; role?: string; deviceOnly?: boolean };
-
 /** Somebody in doubt has no `role`. The buttons only follow the rules, which the sidecar enforces. */
 function Row({ room, tell, id, person, state, role, deviceOnly }: Props) {
   const name = useLabel(room, person);
@@ -28,10 +27,11 @@ function Row({ room, tell, id, person, state, role, deviceOnly }: Props) {
   const whom = deviceOnly ? `this device of ${name}` : name;
   const askRole = () => room.previewSetRole(id, newRole).then(({ note }) => withNote(`Change ${name} to ${newRole}?`, note));
   const askRemove = () => room.previewRemove(id, { deviceOnly }).then(({ note }) => withNote(`Remove ${whom}?`, note));
+  const remove = () => room.remove(id, { deviceOnly }).then(({ note }) => tell(note && `Removing ${whom}: ${note}`));
   return <li>
     <span>{name}{person === room.person && " (you)"} <small>{role && `${role}, `}{state}</small></span>
     {mayManage && state.endsWith("in doubt") && <Button ask={`Do you trust ${whom}?`} action={() => room.confirm(id)}>Confirm</Button>}
     {mayManage && role && room.role === "owner" && <Button ask={askRole} action={() => room.setRole(id, newRole)}>Make {newRole}</Button>}
-    {mayManage && <Button ask={askRemove} action={async () => tell((await room.remove(id, { deviceOnly })).note)}>Remove</Button>}
+    {mayManage && <Button ask={askRemove} action={remove}>Remove</Button>}
   </li>;
 }
