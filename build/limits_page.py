@@ -2,6 +2,7 @@
 
 A placeholder names a constant (``{rpc/feed.py MAX_BYTES}``), a configuration field (``{limits.topics}``) or
 an option of ``serve`` (``{relay --max-clients}``). It may end in a key of ``UNITS``, such as ``:bytes``.
+The page gives the name of a field or option after its value.
 """
 
 import argparse
@@ -19,7 +20,7 @@ ROOT = Path(__file__).parents[1]
 TEMPLATE = ROOT / "build" / "limits.md.in"
 PAGE = ROOT / "docs/limits.md"
 COMMAND = ".venv/bin/python build/limits_page.py"
-PLACEHOLDER = re.compile(r"\{(?:([\w/.-]+) )?([\w.-]+)(?::(\w+))?\}")
+PLACEHOLDER = re.compile(r"\{(?:([\w/.-]+) )?([\w.-]+)(?::(\w+))?\}(/s| a second)?")
 SIZES = {"TiB": 1 << 40, "GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10}
 TIMES = {"days": 86_400, "h": 3_600, "min": 60}
 UNITS: dict[str | None, Callable[[Any], str]] = {
@@ -61,26 +62,19 @@ def value_of(place: str | None, name: str) -> object:
 
 
 def filled(placeholder: re.Match[str]) -> str:
-    place, name, unit = placeholder.groups()
+    place, name, unit, rate = placeholder.groups()
     try:
-        return UNITS[unit](value_of(place, name))
+        text = UNITS[unit](value_of(place, name)) + (rate or "")
     except (AttributeError, KeyError, ModuleNotFoundError) as exc:
         raise LookupError(f"build/{TEMPLATE.name}: the code has no {placeholder[0]}") from exc
-
-
-def row(line: str) -> str:
-    """Fill in the placeholders, and append a cell that says where their values are set."""
-    names: dict[str, list[str]] = {}
-    for place, name, _ in PLACEHOLDER.findall(line):
-        names.setdefault(f" in `{place}`" if place.endswith(".py") else "", []).append(f"`{name}`")
-    cell = "; ".join(", ".join(group) + where for where, group in names.items())
-    return f"{PLACEHOLDER.sub(filled, line)} {cell} |" if names else line
+    is_setting = not (place or "").endswith(".py")
+    return f"{text} (`{name}`)" if is_setting else text
 
 
 def render() -> str:
     """Return the page. Raises LookupError for a placeholder that the code does not have."""
     head = f"<!-- Generated from build/{TEMPLATE.name} and the code by `{COMMAND}`. -->"
-    return "\n".join([head, *map(row, TEMPLATE.read_text("utf-8").splitlines()), ""])
+    return "\n".join([head, PLACEHOLDER.sub(filled, TEMPLATE.read_text("utf-8"))])
 
 
 def drift() -> list[str]:
