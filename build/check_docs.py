@@ -1,10 +1,11 @@
-"""Fail on dead links, dead citations, unknown `make` commands and an outdated docs/limits.md."""
+"""Fail on dead links and citations, unknown `make` commands, broken tables and an outdated docs/limits.md."""
 
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
 from functools import cache
+from itertools import pairwise
 from pathlib import Path
 
 import limits_page
@@ -21,6 +22,9 @@ TARGET = re.compile(r"(?<!\S)[a-z][\w-]*(?!\S)")
 # A file name without a folder is only an example.
 FILE = re.compile(r"[\w.-]+(?:/[\w.-]+)+\.(?:py|toml|mjs|rs|sh|json|yml)\b")
 DOCUMENT = re.compile(r"(?<![\w/.*-])[\w.][\w./-]*\.md(?!\.?\w)(?:#[\w-]+)?")
+BAR = re.compile(r"(?<!\\)\|")  # GitHub ends a cell at every bar that is not escaped, even inside code
+DELIMITER_ROW = re.compile(r"(?=.*\|)\|? *:?-+:? *(?:\| *:?-+:? *)*\|?")
+AFTER_TABLE = re.compile(r"$|<!--|</?(?:details|div)\b|(?:#+|[-*+]|\d+\.) ")  # an empty line or another block
 
 
 def main(root: Path) -> int:
@@ -32,7 +36,7 @@ def main(root: Path) -> int:
 
 
 def check(root: Path, path: Path) -> Iterator[str]:
-    """Yield each reference of the file that leads nowhere."""
+    """Yield each reference of the file that leads nowhere, and each broken row of a table."""
     if not path.exists() or (path.suffix not in {".md", *SOURCES} and path.name != "Makefile"):
         return
     text = path.read_text("utf-8")
@@ -44,6 +48,7 @@ def check(root: Path, path: Path) -> Iterator[str]:
                 yield f"dead link {link}"
         for code in (*inline, *(block[0] for block in FENCED.finditer(text))):
             yield from (f"unknown command make {name}" for name in made(code) if name not in targets(root))
+        yield from broken_rows(text)
         cited = DOCUMENT.findall(re.sub(rf"\[[^\]]*{LINK.pattern}", "", text))
         if not path.is_relative_to(root / "host-example"):  # its guides name files of the reader's own app
             cited += FILE.findall(" ".join(inline))
@@ -54,6 +59,25 @@ def check(root: Path, path: Path) -> Iterator[str]:
         is_output = name.startswith(".cache/")
         if not is_output and not any(exists(folder, name) for folder in folders):
             yield f"dead citation {name}"
+
+
+def broken_rows(text: str) -> Iterator[str]:
+    """Yield each row with too many cells, which GitHub silently drops, or with too few."""
+    prose = FENCED.sub(lambda block: "\n" * block[0].count("\n"), text)
+    lines = [line.lstrip(" >").rstrip() for line in prose.split("\n")]
+    columns = 0
+    for number, (line, following) in enumerate(pairwise([*lines, ""]), 1):
+        if AFTER_TABLE.match(line):
+            columns = 0
+        elif not columns and DELIMITER_ROW.fullmatch(following):
+            columns = cells(line)
+        elif columns and cells(line) != columns:
+            yield f"the table has {columns} columns, but line {number} has {cells(line)}"
+
+
+def cells(row: str) -> int:
+    parts = BAR.split(row)
+    return len(parts) - (parts[0] == "") - (parts[-1] == "")  # The outer bars are optional.
 
 
 def made(code: str) -> Iterator[str]:

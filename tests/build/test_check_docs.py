@@ -60,6 +60,42 @@ def test_live_references_pass(tmp_path: Path) -> None:
     assert check_docs.main(repository(tmp_path, PAGE, text)) == 0
 
 
+TABLE = "| a | b |\n|---|:-:|\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "cells"),
+    [
+        (TABLE + "| 1 |\n", 3, 1),
+        (TABLE + "| 1 | 2 |\n| 1 | 2 | 3 |", 4, 3),
+        (TABLE + "| `x | y` | 2 |\n", 3, 3),
+        (TABLE + "Prose without an empty line before it.\n", 3, 1),
+        ("| a | b |\n|---|---|---|\n", 2, 3),
+        ("```\ncode\n```\n\n  a | b\n  --- | ---\n  1 | 2 | 3\n", 7, 3),
+    ],
+)
+def test_a_broken_row_fails(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str, line: int, cells: int
+) -> None:
+    assert check_docs.main(repository(tmp_path, PAGE, text)) == 1
+    assert capsys.readouterr().err == f"{PAGE}: the table has 2 columns, but line {line} has {cells}\n"
+
+
+def test_escaped_bars_empty_cells_and_bars_outside_tables_pass(tmp_path: Path) -> None:
+    text = (
+        f"{TABLE}| `x \\| y` | 2 \\| 3 |\n| | |\n1 | 2 \\|\n<!-- end -->\n\n"
+        f"{TABLE}\n`a | b | c`\n\nHeading\n---\na | b\n```\n{TABLE}| 1 |\n```\n"
+    )
+    assert check_docs.main(repository(tmp_path, PAGE, text)) == 0
+
+
+def test_only_a_limit_that_can_be_changed_is_named() -> None:
+    page = limits_page.render()
+    assert "| writes of one IP address | 10/s (`--puts-per-s`) |" in page
+    assert "| rooms on one device | 64 (`limits.topics`) |" in page
+    assert "MAX_BATCH" not in page
+
+
 @pytest.mark.long
 def test_the_script_exits_with_the_failure(tmp_path: Path) -> None:
     root = repository(tmp_path, PAGE, "`make gone`")
