@@ -66,10 +66,11 @@ def table(result: dict[str, Any]) -> str:
     ]
     for budget in load():
         verdict = judge(budget, figures, {})
-        is_headline = (budget.row, budget.figure, budget.unit) in HEADLINES.values()
-        measured = "[above](#at-a-glance)" if is_headline else _amount(verdict.value, budget.unit)
-        amounts = f"{measured} | {_amount(verdict.scaled, budget.unit)}"
-        lines.append(f"| {budget.label} | {amounts} | {'**broken**' if verdict.failure else 'kept'} |")
+        measured = _amount(verdict.value, budget.unit) or "not measured"
+        if verdict.failure:
+            measured = f"**{measured}**"
+        bound = f"{budget.bound.removeprefix('at most ')} {budget.unit}"
+        lines.append(f"| {budget.label} | {measured} | {_amount(verdict.scaled, budget.unit)} | {bound} |")
     return "\n".join(lines) + "\n"
 
 

@@ -128,9 +128,10 @@ def test_a_baseline_counts_on_its_own_processor_only(kept, copy, machine, expect
 def test_accepting_shows_a_broken_budget_on_the_page_and_still_fails(kept, copy, tmp_path):
     assert gate("--from", kept(at_the_bounds(program=4, reference=2)), "--accept", folder=copy)[0] == 1
     page = (tmp_path / "docs/performance.md").read_text()
-    assert "| Start to the first answer | 800 ms | 400 ms | **broken** |" in page
+    assert "| Start to the first answer | **800 ms** | 400 ms | 200 ms |" in page
     assert "| Start, until `initialize` is answered | 2,600 ms |" in page
-    assert page.count("2,600 ms") == 1
+    assert "| Start to the answer of `initialize` | **2,600 ms** | 1,300 ms | 650 ms |" in page
+    assert "| Stream: rate beside the iroh wheel | 0.50 times |  | at least 0.5 times |" in page
     assert json.loads((copy / "accepted.json").read_text())["machine"] == MACHINE
 
 

@@ -2,7 +2,7 @@
 
     make town ARGS="--only stories --first 7 --seeds 1 -v"
 
-Exits with 1 if a meeting is late, or a promise or a budget is broken. docs/performance.md has the method.
+Exits with 1 if a meeting is late, or a promise or a budget is broken. docs/robustness.md lists the parts.
 """
 
 import argparse
