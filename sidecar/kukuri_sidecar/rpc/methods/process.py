@@ -63,7 +63,8 @@ class InitializeParams(Params):
     ephemeral: Annotated[
         bool,
         Meta(
-            description="true: use no profile. The node gets a new identity, and nothing is written to disk."
+            description="true: use no profile. The node gets a new identity, and remembers nothing. Files, "
+            "as of `blob.add`, go into a temporary folder, which stays only if the process is killed."
         ),
     ] = False
     secret_key_hex: Annotated[
@@ -217,7 +218,7 @@ async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
     warnings = [*opened.warnings, *node.history.warnings, *node.shared_states.warnings]
     if params.ephemeral and params.data_dir is not None:
         warnings.append(
-            "`data_dir` is ignored, as `ephemeral` is true: this node has no profile and saves nothing"
+            "`data_dir` is ignored, as `ephemeral` is true: this node has no profile and remembers nothing"
         )
     return InitializeResult(
         api_version=API_VERSION,

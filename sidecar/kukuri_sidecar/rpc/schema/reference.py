@@ -106,7 +106,8 @@ who joins a topic of the same name is found automatically, on the local network 
 
 - Params are passed by name. An unknown param is an error; one with a default may be left out.
 - `null` means "left out", unless it has [a meaning of its own](docs/reference/input.md#null).
-- A result always has all its fields; a value that does not exist is `null`.
+- In a result, a value that does not exist is usually `null`. A few fields, such as the `note` of
+  `topic.publish`, are left out instead; the schema does not list them as required.
 - Ids are 64 lower-case hex digits. Messages are standard base64 with padding.
 - Times are integers in the unit that ends the name, mostly milliseconds (`_ms`). Points in time are Unix
   time.
@@ -345,14 +346,8 @@ def _config(schemas: Json) -> Iterator[str]:
         "## Configuration",
         "",
         'Pass the fields as nested objects: `dht.mode` is set by `{"dht": {"mode": "client"}}`. All are',
-        "optional, and all can be changed with `config.set` while the node runs. If a field is set in",
-        "several places, the last one in this list counts:",
-        "",
-        "1. a file that ships with the application, named by the option `--config`",
-        "2. `config.json` in the profile, also written by `config.set` with `persist`",
-        "3. `config` of `initialize`, and `config.set`",
-        "4. environment variables, such as `KUKURI_SIDECAR_DHT__MODE=client` for `dht.mode`. They lock",
-        "   the field: `config.set` cannot change it.",
+        "optional, and all can be changed with `config.set` while the node runs.",
+        "[Configuration](../docs/configuration.md) says where else a field can be set, and which place wins.",
         "",
         "| Field | Default | Type | Description |",
         "|---|---|---|---|",
