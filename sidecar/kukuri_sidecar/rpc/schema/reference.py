@@ -142,11 +142,16 @@ belongs to a second sidecar.
 """
 
 
+def _from_here(text: str) -> str:
+    """Make links relative to the reference, as source files cite pages from the root."""
+    return text.replace("](docs/", "](../docs/")
+
+
 def reference(document: Mapping[str, Json], docs: Mapping[str, str], transcripts: Iterable[str]) -> str:
     """Return the API reference as Markdown. ``docs`` maps each method name to its docstring."""
     schemas = document["components"]["schemas"]
     examples = _examples(transcripts)
-    head = _HEAD.replace("](docs/", "](../docs/")  # Source files cite pages from the root.
+    head = _from_here(_HEAD)
     methods = {method["name"]: method for method in document["methods"]}
     groups = _grouped(list(methods))
     lines = [head, "## Methods", "", *_overview(groups), ""]
@@ -347,7 +352,7 @@ def _config(schemas: Json) -> Iterator[str]:
         "",
         'Pass the fields as nested objects: `dht.mode` is set by `{"dht": {"mode": "client"}}`. All are',
         "optional, and all can be changed with `config.set` while the node runs.",
-        "[Configuration](../docs/configuration.md) says where else a field can be set, and which place wins.",
+        _from_here("[Configuration](docs/configuration.md) says where else a field can be set."),
         "",
         "| Field | Default | Type | Description |",
         "|---|---|---|---|",
