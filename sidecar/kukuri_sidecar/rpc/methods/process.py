@@ -63,8 +63,8 @@ class InitializeParams(Params):
     ephemeral: Annotated[
         bool,
         Meta(
-            description="true: use no profile. The node gets a new identity, and remembers nothing. Files, "
-            "as of `blob.add`, go into a temporary folder, which stays only if the process is killed."
+            description="true: use no profile. The node gets a new identity, and remembers nothing. "
+            "`blob.add` still writes files to a temporary folder, which stays only if the process is killed."
         ),
     ] = False
     secret_key_hex: Annotated[
