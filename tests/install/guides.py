@@ -7,7 +7,6 @@ from peers.sidecar import ROOT
 
 TAURI = ROOT / "host-example" / "tauri-plugin-kukuri" / "README.md"
 README = ROOT / "README.md"
-STATE = ROOT / "docs/shopping-list.md"
 NODE, PYTHON = ROOT / "packages/node/README.md", ROOT / "packages/python/README.md"
 
 
@@ -34,3 +33,10 @@ def ways() -> dict[str, str]:
     """Return the install commands that docs/install.md calls tested, by test id."""
     table = (ROOT / "docs/install.md").read_text("utf-8")
     return {way: line for line, way in re.findall(r"`([^`]+)` \| tested \(`(.+?)`\)", table)}
+
+
+def shopping_list() -> dict[str, str]:
+    """Return the two programs of a shopping list on a room's shared state, by file name."""
+    return {
+        path.stem: path.read_text("utf-8") for path in Path(__file__).with_name("shopping_list").glob("*.in")
+    }

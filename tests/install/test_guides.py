@@ -13,7 +13,7 @@ from shlex import quote
 
 import pytest
 
-from install.guides import NODE, PYTHON, README, STATE, TAURI, apps, blocks, commands, files, ways
+from install.guides import NODE, PYTHON, README, TAURI, apps, blocks, commands, files, shopping_list, ways
 from install.projects import NODE_TYPES, RUNTIMES, TOOLS, YARNS, EmptyProject, clone
 from install.tutorial import Reader
 from kukuri_sidecar import __version__
@@ -257,7 +257,7 @@ def test_the_example_of_the_readme_shares_its_list_with_a_second_copy(installed:
 @pytest.mark.parametrize("way", ["npm-build", "npm-folder", "npm-git"])
 def test_the_javascript_passes_strict_tsc(installed: Installed, way: str) -> None:
     project, code = installed(way), files(NODE) | {"readme.mjs": blocks(README, "js")[0]}
-    code |= {"typed.mts": TYPED, "list.mjs": files(STATE)["list.mjs"]}
+    code |= {"typed.mts": TYPED, "list.mjs": shopping_list()["list.mjs"]}
     project.write(code)
     options = f"--strict --noEmit --checkJs --module node16 {NODE_TYPES}"
     assert project.run(f"{quote(str(TOOLS))}/.bin/tsc {options} {' '.join(code)}") == ""
@@ -266,7 +266,7 @@ def test_the_javascript_passes_strict_tsc(installed: Installed, way: str) -> Non
 @pytest.mark.long
 def test_the_python_passes_strict_mypy(installed: Installed) -> None:
     mypy = f"{quote(sys.executable)} -m mypy --strict --python-executable venv/bin/python"
-    installed("pip-git").write({"list.py": files(STATE)["list.py"]})
+    installed("pip-git").write({"list.py": shopping_list()["list.py"]})
     assert "Success" in installed("pip-git").run(f"{mypy} list.py {' '.join(files(PYTHON))}")
 
 

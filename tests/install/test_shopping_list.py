@@ -1,4 +1,4 @@
-"""The shopping list of docs/shopping-list.md, executed as written, in a year of a family's life."""
+"""A shopping list in JavaScript and in Python, which share one list, in a year of a family's life."""
 
 import json
 import os
@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from kukuri_client import Kukuri, TestNetwork
 
-from install.guides import STATE, commands, files
+from install.guides import shopping_list
 from install.projects import EmptyProject, Terminal
 from kits.cases import slow
 from kits.pidfd import pidfd_open
@@ -25,8 +25,9 @@ from peers.sidecar import DEADLINE_S, ROOT
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh and signals")]
 
 PASSWORD = "five words of your own"
+KEEPER = "kukuri-sidecar serve keeper --data-dir keeper --invitations invitations.txt"
 ENTRY_BYTES = 300  # what the sidecar adds to a write of a private room
-# The only addition to the guide's text: it tells the bytes that neighbours have sent for topics.
+# The only addition to the program: it tells the bytes that neighbours have sent for topics.
 PROBE = """process.on("SIGUSR2", async () => {
   console.log("bytes:", (await node.call("metrics.get")).gossip.bytes_in);
 });
@@ -34,13 +35,13 @@ PROBE = """process.on("SIGUSR2", async () => {
 
 
 class Family:
-    """Runs the guide's programs on sidecars whose clock can jump."""
+    """Runs the programs on sidecars whose clock can jump."""
 
     def __init__(self, folder: Path, network: TestNetwork, command: list[str]) -> None:
         self.project = project = EmptyProject(folder)
         (folder / "node_modules").mkdir()
         (folder / "node_modules/kukuri-sidecar").symlink_to(ROOT / "packages/node")
-        project.write(files(STATE) | {"measured.mjs": PROBE + files(STATE)["list.mjs"]})
+        project.write(shopping_list() | {"measured.mjs": PROBE + shopping_list()["list.mjs"]})
         project.write({"kukuri-sidecar": f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n'})
         (folder / "kukuri-sidecar").chmod(0o755)
         project.prefer(Path(sys.executable).parent)
@@ -90,20 +91,13 @@ def edit(device: Terminal, items: dict[str, bool], *lines: str) -> dict[str, boo
     return items
 
 
-def test_the_programs_are_short() -> None:
-    for code in files(STATE).values():
-        lines = [line for line in code.splitlines() if line]
-        assert len(lines) <= 20
-        assert max(map(len, lines)) <= 120
-
-
 @pytest.mark.parametrize("ticks", [400, *slow(20_000)])
 @pytest.mark.long
 def test_a_family_keeps_its_list_for_a_year(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ticks: int
 ) -> None:
     monkeypatch.setattr("install.projects.PATIENCE_S", 500)  # The programs live as long as the test.
-    node, python = (line.rsplit(" ", 6)[0] for line in commands(STATE)[:2])
+    node, python = "node list.mjs", "python list.py"
     clock = Clock(tmp_path / "clock")
     command = Product().command(clock)
     with TestNetwork(command) as network, ExitStack() as always_on:
@@ -119,7 +113,7 @@ def test_a_family_keeps_its_list_for_a_year(
             edit(ada, first, "drop eggs", "add tea")
         with family.device(python, "ben") as ben:
             edit(ben, first, "tick 牛乳", "drop thing15", "add rice")
-            always_on.enter_context(family.project.start(commands(STATE)[2]))
+            always_on.enter_context(family.project.start(KEEPER))
             with family.device(node, "ada") as ada:
                 items = after(first, "drop eggs", "add tea", "tick 牛乳", "drop thing15", "add rice")
                 all_show(items, ada, ben)
