@@ -6,6 +6,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.events import BlobProgressEvent
+from kukuri_sidecar.node.streams.windows import WINDOW_BYTES
 from sim.town.streams import Stream, seconds_until
 from sim.town.town import in_town
 
@@ -34,7 +35,7 @@ class Pair:
         reader, writer = (await Stream(self.ben, self.ada).open(self.topic_id)).ends
         writer.send(bytes(size_bytes))
         writer.send(b"")
-        self.abort = reader.abort
+        self.reader = reader
         return lambda: len(reader.got)
 
     async def file(self, tasks, size_bytes):
@@ -52,18 +53,20 @@ class Pair:
 
 @pytest.mark.repeated
 @pytest.mark.parametrize("kind", [Pair.stream, Pair.file])
-@pytest.mark.parametrize(("cap", "is_after_abort"), [(CAP, True), (CAP // 5, False)])
+@pytest.mark.parametrize(("cap", "abort_seen_by"), [(CAP, "write"), (CAP, "read"), (CAP // 5, None)])
 @in_town
-async def test_a_large_download_begins_at_half_of_the_limit(town, kind, cap, is_after_abort):
+async def test_a_large_download_begins_at_half_of_the_limit(town, kind, cap, abort_seen_by):
     pair = await Pair().meet(town)
-    if is_after_abort:  # Its window is wide, and arrives after the limit is set.
+    if abort_seen_by:  # Its window is wide, and arrives after the limit is set.
         got = await pair.stream(None, 4_000_000)
+        if abort_seen_by == "write":  # After the program's end, the sidecar reads its socket no more.
+            pair.reader.send(b"")
         while got() < 1_500_000:  # noqa: ASYNC110
             await sleep(0.01)
     await pair.limit(cap)
-    if is_after_abort:
+    if abort_seen_by:
         await sleep(1)
-        pair.abort()
+        pair.reader.abort()
     async with anyio.create_task_group() as tasks:
         got = await kind(pair, tasks, 2_000_000)
         await sleep(3)
@@ -111,3 +114,24 @@ async def test_files_that_fit_into_one_turn_keep_to_the_limit(town):
         for _ in range(40):
             await pair.file(tasks, CAP // 25)
     assert town.now - began > 1.2
+
+
+@pytest.mark.repeated
+@pytest.mark.parametrize("by", ["sender", "reader"])
+@in_town
+async def test_programs_get_no_more_than_the_limit_however_often_streams_are_aborted(town, by):
+    pair = await Pair().meet(town)
+    await pair.limit(CAP)
+    began, before, readers = town.now, pair.line_bytes(), []
+    for _ in range(10):
+        reader, writer = (await Stream(pair.ben, pair.ada).open(pair.topic_id)).ends
+        readers.append(reader)
+        reader.send(b"")
+        writer.send(bytes(WINDOW_BYTES))
+        await sleep(1)
+        (writer if by == "sender" else reader).abort()
+        assert await seconds_until(town, lambda reader=reader: reader.ending) < 2
+    allowed = CAP * (town.now - began)
+    assert allowed / 3 < sum(len(one.got) for one in readers) <= allowed
+    # QUIC lets each stream send its first window unasked.
+    assert pair.line_bytes() - before <= allowed + len(readers) * WINDOW_BYTES

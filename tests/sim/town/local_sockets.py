@@ -48,6 +48,8 @@ class LocalSocket:
         return data if data or self._is_shut else None
 
     def write(self, data):
+        if self._is_aborted:
+            raise BrokenPipeError
         self.got += data
         return len(data)
 

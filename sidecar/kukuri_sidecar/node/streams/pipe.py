@@ -123,7 +123,9 @@ class Pipe:
             except OSError:
                 # The program has gone, but may have answered first. Reading finds out how it has ended.
                 hub.connection.stop_receiving(self.stream_id, Code.ABORTED)
-                taken, self._is_written = len(unread), True
+                self._is_written = True
+                if not taken:  # Otherwise it has all the data, and only the end has failed.
+                    self._discard(hub.connection)
             needs_room = self._greeting or (taken < len(unread) and self._write not in turns.waiting)
             local.on_writable(self._write if needs_room and not self._is_written else None)
         del unread[:taken]
@@ -152,6 +154,12 @@ class Pipe:
         if bandwidth.is_down_capped:
             bandwidth.note_read(taken, credit, anyio.current_time())
         connection.consume(self.stream_id, taken)
+
+    def _discard(self, connection: Connection) -> None:
+        """Drop the unread bytes. The cap counted their arrival, and as a read they would hold up others."""
+        connection.consume(self.stream_id, len(self._unread))
+        self._unread.clear()
+        self._in.close()
 
     # --- to the peer ---------------------------------------------------------------------------------------
 
@@ -212,7 +220,6 @@ class Pipe:
             return
         self.is_over = True
         self._budget.streams -= 1
-        self._in.close()
         self._out.close()
         self._budget.up.waiting.pop(self._read, None)
         self._budget.down.waiting.pop(self._write, None)
@@ -220,9 +227,8 @@ class Pipe:
             self.local.close(is_clean=code is None)
         if self._hub:
             self._hub.unread(-self._stalled_bytes)
-            self._hub.connection.consume(self.stream_id, len(self._unread))
+            self._discard(self._hub.connection)
             self._hub.forget(self)
-        self._unread = bytearray()
         self._ended(self, code)
 
 
