@@ -13,6 +13,7 @@ from e2e.hosts import peer_info, topic_info, until
 from e2e.kept_files import add, fetch, listed, naming, share, share_private, trashes
 from e2e.private_messages import has_private, person, stores, whisper
 from kits.folder_kit import read_folder, write_folder
+from kits.sealing_kit import KEY
 from peers import released
 from peers.sidecar import named, node, sidecar
 
@@ -59,14 +60,17 @@ async def has_rows(profile, table):
         (released.EIGHTH, "backup with a password"),
         (released.NINTH, "profile"),
         (released.NINTH, "backup"),
+        (released.NINTH, "sealed profile"),
+        (released.NINTH, "backup, sealed"),
     ],
-    ids=lambda value: value[:7].strip(),
+    ids=lambda value: value[:7] if value in released.ALL else value,
 )
 async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
     profile, backup = tmp_path / "profile", {"path": named(tmp_path / "backup")}
-    backup |= {"password": "correct horse"} if "password" in source else {}
+    backup |= {"password": "correct horse"} if "password" in source or "sealed" in source else {}
+    key = {"storage_key_hex": KEY.hex()} if "sealed" in source else {}
     async with released.node(commit=commit) as ben:
-        async with released.node(commit=commit, data_dir=named(profile)) as old:
+        async with released.node(commit=commit, data_dir=named(profile), **key) as old:
             topic = await create(old)
             await old.join(topic, index=["kind"], free_files=True)
             to_ben, to_us = (await bring(old, topic, ben))["person"], await person(old, topic)
@@ -97,14 +101,13 @@ async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
             await old.call("profile.backup", files=True, **backup)
 
         async with sidecar() as ours:
-            if source != "profile":
+            if "backup" in source:
                 profile = tmp_path / "restored"
-                assert (await ours.call("profile.restore", data_dir=named(profile), **backup))[
-                    "warnings"
-                ] == []
-            await ours.initialize(
-                data_dir=named(profile), config={"offline": True}
-            )  # Ben must supply nothing.
+                restored = await ours.call("profile.restore", data_dir=named(profile), **backup, **key)
+                assert restored["warnings"] == []
+            assert (profile / "storage-key.check").exists() == bool(key)
+            # Ben must supply nothing.
+            await ours.initialize(data_dir=named(profile), config={"offline": True}, **key)
             assert (ours.endpoint_id, await person(ours, topic)) == (old.endpoint_id, to_us)
             assert await roles(ours, topic) == members
             assert await found(ours, topic) == history

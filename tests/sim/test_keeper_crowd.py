@@ -104,3 +104,30 @@ async def test_enrolment_and_the_return_after_a_wipe_work_with_0_7_0(town, old):
     await new.call("account.join", secret=secret)
     await sleep(20)
     assert [one["topic_id"] for one in (await new.call("account.get"))["rooms"]] == [topic]
+
+
+@in_town
+async def test_an_upgraded_keeper_serves_all_that_was_enrolled_under_0_7_0(town):
+    ninth = released_program(released.NINTH)
+    await start_keeper(keeper := town.laptop(CONFIG, router="none", program=ninth))
+    address = f"{keeper.id}@{keeper.ip}:4433"
+    ada, ben = [await app(town, address, router="none", program=ninth) for _ in range(2)]
+    new = await app(town, address)
+    secret = (await ada.call("account.create"))["recovery"]
+    await bring(ada, topic := await create(ada), ben)
+    await sleep(10)
+    await ben.laptop.quit()
+    await say(ada, topic, b"before")
+    await put(ada, topic, title=b"ours")
+    await sleep(30)
+    await ada.laptop.kill()  # So nobody can give these to the keeper again.
+    await keeper.quit()
+
+    keeper.program, keeper.options = OURS, {}
+    assert not (await serve(keeper, enrol=True, expire=1)).said
+    await new.call("account.join", secret=secret)
+    await sleep(20)
+    assert [one["topic_id"] for one in (await new.call("account.get"))["rooms"]] == [topic]
+    await ben.laptop.start()
+    await reads(ben, topic, b"before")
+    await shows(ben, topic, title=b"ours")
