@@ -20,10 +20,15 @@ const IS_DEVELOPMENT: bool = cfg!(debug_assertions) && tauri::is_dev();
 /// Tries `option`, `$KUKURI_SIDECAR_BIN`, the app's bundle and `$PATH`. The crate itself contains no program.
 pub(crate) fn find(option: Option<&Path>, resources: Option<&Path>) -> Result<PathBuf> {
     // `cargo run` sets it, and so does `tauri dev`.
-    let project = env::var_os("CARGO_MANIFEST_DIR").filter(|_| IS_DEVELOPMENT);
-    let mut bundled = project.map(|project| sources(project.as_ref())).unwrap_or_default();
-    bundled.extend(places(env::current_exe().ok().as_deref(), resources));
+    let project = env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
+    let bundled = own_places(IS_DEVELOPMENT, project.as_deref(), resources);
     search(option, variable().as_deref(), &bundled, &env::var_os("PATH").unwrap_or_default())
+}
+
+fn own_places(is_development: bool, project: Option<&Path>, resources: Option<&Path>) -> Vec<PathBuf> {
+    let mut found = project.filter(|_| is_development).map(sources).unwrap_or_default();
+    found.extend(places(env::current_exe().ok().as_deref(), resources));
+    found
 }
 
 /// As `find`, for a program that gets the storage key: in a packaged app, the bundle outranks the variable.
@@ -217,6 +222,23 @@ mod tests {
             let config = format!(r#"{{ "bundle": {{ "resources": {resources} }} }}"#);
             fs::write(root.join("tauri.conf.json"), config).unwrap();
             assert_eq!(search(None, None, &sources(&root), OsStr::new("")).ok(), expected);
+        }
+        fs::remove_dir_all(root).unwrap();
+    }
+
+    #[test]
+    fn only_a_debug_build_prefers_the_source_to_the_copy() {
+        let root = env::temp_dir().join(format!("kukuri-debug-{}", std::process::id()));
+        let [source, copy] = ["sidecar", "target/sidecar"].map(|folder| {
+            fs::create_dir_all(root.join(folder)).unwrap();
+            let file = root.join(folder).join(with_suffix("kukuri-sidecar"));
+            fs::write(&file, FROZEN).unwrap();
+            file
+        });
+        fs::write(root.join("tauri.conf.json"), r#"{ "bundle": { "resources": ["sidecar/"] } }"#).unwrap();
+        for (is_development, expected) in [(true, source), (false, copy)] {
+            let places = own_places(is_development, Some(&root), Some(&root.join("target")));
+            assert_eq!(search(None, None, &places, OsStr::new("")).unwrap(), expected);
         }
         fs::remove_dir_all(root).unwrap();
     }
