@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import signal
 import zlib
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -21,6 +22,9 @@ from kits.virtual_twins import pytest_pycollect_makeitem  # noqa: F401
 from peers import forking
 
 trio_runner.install()
+# A shell's background job ignores Ctrl-C, and the programs that tests interrupt would inherit that.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # These would keep one worker busy long after the others have finished.
 LONGEST_FILES = (
