@@ -25,7 +25,7 @@ from kukuri_sidecar.proto.delivery.topic import BURST_S
 from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.delivery import Flaw
 from kukuri_sidecar.wire.envelope import seal
-from kukuri_sidecar.wire.gossip_messages import Gossip, Graft
+from kukuri_sidecar.wire.gossip_messages import Gossip, Graft, IHave
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 from sim.nodes import TOPIC, Node, World, simulated_world, until
@@ -180,13 +180,31 @@ async def test_recorded_messages_are_of_no_use_ever(attacked: list[Node], each: 
         await anyio.sleep(max(0.0, start + wait_s - anyio.current_time()))
         if m.neighbors() < 2:
             await until(lambda: m.neighbors() == 2)
-        for content in recorded:
+        for number, content in enumerate(recorded):
+            # Only the first copy is judged, as gossip then knows its id.
+            scopes = (0, None) if number < each else (None, 0)
             for victim in (a, b):
-                m.say(victim, gossip(content), gossip(content, None))
+                m.say(victim, *(gossip(content, hops) for hops in scopes))
         await anyio.sleep(SETTLED_S)
         assert len(a.received) == len(b.received) == each, wait_s
         assert len(c.received) == 2 * each, wait_s
     assert {reason for _, reason in invalid(a) + invalid(b)} == {"replayed"}
+
+
+async def test_copies_that_come_after_a_pause_are_not_invalid(attacked: list[Node]) -> None:
+    """Gossip forgets its ids with the topic, so it fetches what a neighbour offers late."""
+    a, m, b, _ = attacked
+    a.publish(b"own")
+    b.publish(b"another's")
+    await until(lambda: len(m.received) == 2 and len(a.received) == 1, 5)
+    await a.topics.leave(TOPIC, forget=False)
+    await a.join(m.hint, mode=SIGNED)
+    await until(lambda: a.neighbors() == 1)
+    await anyio.sleep(SETTLED_S)
+    m.say(a, IHave(tuple((message_id(content), 1) for content in m.received)))
+    await anyio.sleep(SETTLED_S)
+    assert a.topics.swarm._core.view(TOPIC).counters.rejected == 2, "both have come again"
+    assert (a.received, invalid(a)) == ([b"another's"], [])
 
 
 async def test_the_first_and_every_hundredth_invalid_message_is_told(attacked: list[Node]) -> None:

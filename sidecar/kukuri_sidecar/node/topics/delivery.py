@@ -72,8 +72,8 @@ class Delivery(Part):
         if isinstance(verdict, Undecided):
             return False
         is_taken = self._around.verdicts.note(self.topic.topic_id, gossip.id, verdict)
-        # Gossip may bring an honest copy of what the history has just fetched.
-        if verdict and not (is_taken and gossip.round is not None):
+        # Gossip may bring an honest copy of what the history has just fetched, or we had before a pause.
+        if verdict and not (gossip.round is not None and (is_taken or self._is_echo(gossip, verdict))):
             self.driver.reject(sender, verdict)
         return verdict is None
 
@@ -139,6 +139,11 @@ class Delivery(Part):
                 message = Logged(content, now, sender, None, is_late=True, id=name, is_stored=True)
                 driver.deliver(envelope, message)
         return not is_skipped
+
+    def _is_echo(self, gossip: Gossip, flaw: Flaw) -> bool:
+        """Return whether this is a copy of our own message, on which we have noted no verdict."""
+        envelope = parse_envelope(gossip.content) if flaw is Flaw.REPLAYED else None
+        return envelope is not None and envelope.author == self._around.context.secret.endpoint_id
 
     def _take(self, message: Logged, now: float) -> Flaw | Undecided | None:
         driver, settings = self.driver, self.topic.settings
