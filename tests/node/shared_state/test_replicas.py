@@ -1,5 +1,6 @@
 """Shared state among simulated members: order, bounds, hostile writers and failing disks."""
 
+import errno
 import re
 import sqlite3
 from contextlib import closing
@@ -327,6 +328,36 @@ async def test_a_damaged_file_keeps_its_intact_entries_and_heals(village, tmp_pa
         path.name.startswith(file.name) and "damaged" not in path.name for path in tmp_path.glob("state-*")
     )
     assert damage == "header" or ada.changes[0].version == 2, "a jump tells the host to list again"
+
+
+@pytest.mark.parametrize("is_disk_full", [False, True])
+async def test_a_call_during_the_commit_of_a_repair_is_answered(village, tmp_path, is_disk_full):
+    """No neighbour stirs the replica."""
+    ada = await device(village, folder=tmp_path, number=7)
+    await ada.set({"intact": b"x"})
+    store, calls = ada.replica.store, []
+    merge = store.merge
+
+    def merge_and_write(*arguments):
+        merge(*arguments)
+        assert store.database.is_committing
+        calls.append(ada.replica.write({b"meanwhile": b"y"}))
+        del store.merge
+
+    def refuse(_):
+        raise OSError(errno.ENOSPC, "full")
+
+    store.merge = merge_and_write
+    if is_disk_full:
+        store.database.file.transact = refuse
+    store.database.fail(sqlite3.DatabaseError("torn"))
+    await anyio.sleep(3)
+    assert [call.has_ended for call in calls] == [True]
+    if is_disk_full:
+        pytest.raises(StorageError, calls[0].result)
+        del store.database.file.transact
+        await anyio.sleep(3)
+    assert (await ada.map())["intact"] == b"x"
 
 
 async def test_a_keeper_that_becomes_a_member_reads_what_it_has_kept(village, tmp_path):

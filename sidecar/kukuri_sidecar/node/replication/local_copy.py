@@ -118,6 +118,8 @@ class LocalCopy(ABC):
             self.unsent.forget()
         if saver.imports != imports or (not was_ready and self.is_whole and self.store.is_writable):
             self._recovered(has_imported=saver.imports != imports)
+        elif not was_ready:
+            self.wake()  # A call that came during the commit of a failed repair still waits.
         if saver.is_due:
             self._disk.book(self._flush_booked)
 
