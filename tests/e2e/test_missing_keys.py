@@ -106,7 +106,11 @@ async def test_a_state_that_the_last_release_has_emptied_comes_back(tmp_path):
         topic = await garden(ada)
     (folder / "identity.json").replace(tmp_path / "aside")
     async with released.node(commit=released.FIFTH, data_dir=named(folder)) as ada:
-        await lists_nothing(ada, topic)
+        # The read starts the repair. 0.3.0 may never answer one that comes during it.
+        with pytest.raises(RpcError, match="being repaired"):
+            await entries(ada, topic)
+        assert (await ada.wait("state.changed"))["entries"] == []
+        assert await entries(ada, topic) == {}
     (tmp_path / "aside").replace(folder / "identity.json")
     async with node(data_dir=named(folder)) as ada:
         await shows(ada, topic, **VALUES)
