@@ -4,6 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { serve } from "../bridge.mjs";
 import { Kukuri } from "../client.mjs";
@@ -71,6 +72,14 @@ if (!OLDER) {
     assert.match((await ada.leave()).note, /admin/);
     assert.deepEqual(await ada.leave(), { note: null });
     await assert.rejects(ada.previewLeave(), /was left/);
+  });
+
+  test("a preview of leaving counts a write that is still on its way", LIMIT, async () => {
+    const room = await host.join("late write", { history: "forever" });
+    assert.deepEqual(await room.previewLeave(), { note: null });
+    room.waitUntil(sleep(100).then(() => room.send("late")));
+    assert.match((await room.previewLeave()).note, /\w/);
+    await room.leave();
   });
 
   test("a preview does not bring back a room that another window has left", LIMIT, async () => {
