@@ -354,7 +354,8 @@ async def test_a_call_during_the_commit_of_a_repair_is_answered(village, tmp_pat
     await anyio.sleep(3)
     assert [call.has_ended for call in calls] == [True]
     if is_disk_full:
-        pytest.raises(StorageError, calls[0].result)
+        with pytest.raises(StorageError):
+            calls[0].result()
         del store.database.file.transact
         await anyio.sleep(3)
     assert (await ada.map())["intact"] == b"x"
