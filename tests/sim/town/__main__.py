@@ -11,6 +11,7 @@ import multiprocessing
 import os
 import re
 import sys
+import traceback
 from collections import defaultdict
 from functools import partial
 from statistics import median
@@ -22,7 +23,10 @@ PARTS = ("stories", "quiet", "lines", "lives", "traffic")
 
 
 def tell(teller, seed):
-    story = teller(seed)
+    try:
+        story = teller(seed)
+    except Exception:  # A crash must not cost the results of the other stories.
+        return f"seed {seed}: {traceback.format_exc()}", True, "", []
     return f"seed {seed}: {story}", bool(story.late), story.ways, story.meetings
 
 

@@ -8,7 +8,7 @@ from random import Random
 from sim.town.system import OURS
 from sim.town.town import LOOK_S
 
-OUTAGE_S, FLOWS_S = 120.0, 10.0
+OUTAGE_S, FLOWS_S, FOUND_S = 120.0, 10.0, 30.0
 PORT = 22
 
 
@@ -68,13 +68,15 @@ class Streams:
         self._town, self._room, self._has_relay = town, room, has_relay
         self._stream = None
         self._cut_at, self._flowed_s, self._has_cause = inf, None, False
+        self._found_at = {}  # By when a laptop that has moved without a relay must be found again.
 
     def happened(self, laptop, event):
         stream, now = self._stream, self._town.now
+        if is_lost := event.endswith(("elsewhere", "moves", "a new address")) and not self._has_relay:
+            self._found_at[laptop] = now + FOUND_S
         if stream is None or laptop not in stream.laptops:
             return
-        has_moved = event.endswith(("elsewhere", "moves", "a new address"))
-        self._has_cause |= now > self._cut_at + OUTAGE_S or (has_moved and not self._has_relay)
+        self._has_cause |= now > self._cut_at + OUTAGE_S or is_lost
         self._cut_at = min(self._cut_at, now)
         if not self._is_online():
             stream.write()
@@ -123,7 +125,15 @@ class Streams:
     async def _open(self):
         ours = [one for one in self._room.members if one.program is OURS]
         if pairs := [pair for pair in permutations(ours, 2) if self._are_neighbors(*pair)]:
-            self._stream = await Stream(*self._town.rng.choice(pairs)).open(self._room.topic_id)
+            pair, began = self._town.rng.choice(pairs), self._town.now
+            try:
+                self._stream = await Stream(*pair).open(self._room.topic_id)
+            except AssertionError:
+                # Neighbours take seconds to notice that one of them has another address.
+                if began > (found_at := max(self._found_at.get(one, -inf) for one in pair)):
+                    raise
+                await sleep(found_at - self._town.now)
+                self._stream = await Stream(*pair).open(self._room.topic_id)
             self._cut_at, self._has_cause = inf, False
 
     def _are_neighbors(self, one, other):
