@@ -276,10 +276,12 @@ async def test_an_ending_waits_once_and_only_if_a_neighbour_can_take_something(t
 async def test_later_commits_do_not_make_a_value_count_as_sent(town):
     ada = await founder(town)
     await put(ada)
-    for _ in range(2):  # A group's state makes a commit at each start.
-        await restart(ada)
-        await sleep(2)
-        assert await unsent(ada)
+    # Tidying commits without a write of ours, which would itself be unsent.
+    with ada.laptop._running():
+        ada.laptop.sidecar.node.shared_states.open[bytes.fromhex(ada.topic_id)].forget(())
+    await sleep(2)
+    await restart(ada)
+    assert await unsent(ada)
 
 
 @in_town
