@@ -92,6 +92,21 @@ async def test_moving_keeps_private_conversations(town):
 
 
 @in_town
+async def test_a_handover_to_a_removed_device_does_not_hold_up_the_next(town):
+    ada = await founder(town)
+    await send(ada, {"text": "a note"}, person=ada.who)
+    lost = await joined(town, await link(ada, private_messages=True))
+    await lost.laptop.kill()
+    await sleep(60)
+    assert (await ada.call("group.members"))["pending_handovers"] == [lost.laptop.id]
+    await remove(ada, lost)
+    await sleep(5)
+    new = await joined(town, await link(ada, private_messages=True))
+    await sleep(10)
+    assert await count(new, with_person=True) == 1
+
+
+@in_town
 async def test_a_link_hands_over_the_conversations_from_before_a_new_invitation(town):
     ada = await founder(town)
     ben = await guest(town, ada)

@@ -29,9 +29,13 @@ class Handover:
     ) -> None:
         self._history, self._access, self._topics, self._done = history, access, topics, done
         self._work = Background(history)
+        self._device: bytes | None = None
 
     def start(self, device: Grant) -> None:
-        """Begin, unless a handover is under way."""
+        """Begin, unless this device's handover is under way. Another's is given up, as it may be gone."""
+        if device.id != self._device:
+            self.stop()
+        self._device = device.id
         self._work.start(self._attempt(device), lambda has_all: self._done(device.id) if has_all else None)
 
     def stop(self) -> None:
