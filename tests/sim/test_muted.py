@@ -30,6 +30,7 @@ async def test_persons_and_devices_are_muted(town, monkeypatch, has_index):
     phone = await guest(town, ben, "device")
     person = (await ben.call("group.members"))["person"]
     post = await send(ada, {"text": "mine"})
+    await sleep(1)  # Posts of the same millisecond have either order.
     await send(ben, {"text": "spam"})
     await sleep(3)
     for device, emoji in [(ada, "+"), (ben, "+"), (ben, "rude"), (phone, "kind")]:
@@ -55,6 +56,7 @@ async def test_a_muted_flood_reaches_no_cursor_and_displaces_no_emoji(town):
     ben, cat = await guest(town, ada), await guest(town, ada)
     await ada.call("topic.follow", folded=True, muted=[ben.laptop.id])
     post = await send(ada, {"text": "mine"})
+    await sleep(1)  # Posts of the same millisecond have either order.
     await send(ben, {"text": "spam"})
     await sleep(3)
     await cat.call("topic.react", message_id=post, emoji="+")

@@ -320,7 +320,7 @@ async def test_strangers_cannot_aim_us_at_an_address(world: World) -> None:
     for number, endpoint_id in enumerate(ids):
         a.peers.learn(PeerHint(endpoint_id, (HostPort(victim, 1000 + number),)), "gossip")
         a.peers.want(endpoint_id)
-    await anyio.sleep(2)
+    await anyio.sleep(3)  # The last dial ends after 2 s, and a call would join it.
     assert len(a.endpoint.dials) == HANDSHAKES_PER_MINUTE
     with pytest.raises(LimitReached):
         await a.peers.connect(PeerHint(ids[-1]), 10)

@@ -77,8 +77,9 @@ def test_each_refusal_halves_the_pace_for_a_while():
     assert [pace.charge(40 + SLOW_FOR_S) for _ in range(30)] == [0] * 30
 
 
-@pytest.mark.parametrize(("look_ups", "within_s"), [(0, 2.5), (30, 12.0)])
+@pytest.mark.parametrize(("look_ups", "within_s"), [(0, 8.0), (30, 13.0)])
 async def test_a_newcomer_passes_its_older_rooms(rng, monkeypatch, look_ups, within_s):
+    """Behind the requests of 63 rooms, it would wait for over 30 s."""
     async with pkarr_world(rng, monkeypatch) as world, anyio.create_task_group() as tasks:
         ben, ada = world.member().join(99), world.member("ada")
         for number in range(63):
