@@ -179,7 +179,7 @@ check: $(CAN_LINT) check-js ##* format, lint, types, import rules, schema drift,
 
 DOCS := .cache/docs
 DOCS_PY := $(PY:$(VENV)/%=$(DOCS)/venv/%)
-docs: $(DOCS)/venv/.ready $(DOCS)/node/.ready ##* the manual as a site with search, in .cache/docs/site; fails on a dead link
+docs: $(DOCS)/venv/.ready $(DOCS)/node/.ready $(JS_TOOLS) ##* the manual as a site with search, in .cache/docs/site; fails on a dead link
 	@$(DOCS_PY) build/site/make_site.py
 
 $(DOCS)/venv/.ready: build/site/requirements.lock
