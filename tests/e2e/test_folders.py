@@ -8,7 +8,7 @@ import anyio
 import pytest
 from blake3 import blake3
 
-from e2e.hosts import are_neighbors, close_stdin, nodes, refused
+from e2e.hosts import are_neighbors, close_stdin, ended, nodes, refused
 from kits.blob_kit import bare_endpoint, content, response
 from kits.folder_kit import blobs_of, collection_provider, read_folder, small_files, write_folder
 from kukuri_sidecar.node.blobs.constants import ALPN
@@ -95,7 +95,8 @@ async def test_a_folder_arrives_is_served_on_and_survives_a_restart(tmp_path):
                 ["partials.json"],
                 len(files),
             )
-        await close_stdin(third)
+        await third.call("shutdown")  # Once stdin is closed, a slow disk has only 1.5 s for 1,200 files.
+        await ended(third)
         assert not stored.parents[1].exists()
 
 
