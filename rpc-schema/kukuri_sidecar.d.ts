@@ -1396,7 +1396,7 @@ export interface InitializeParams {
   client?: Client | null;
   /** Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: a folder for `client.name` in the data directory of the user. Default: null. */
   data_dir?: string | null;
-  /** true: use no profile. The node gets a new identity, and remembers nothing. `blob.add` still writes files to a temporary folder, which stays only if the process is killed. Default: false. */
+  /** true: use no profile. The node gets a new identity, and remembers nothing. `blob.add` still writes files to a temporary folder, which can stay after a kill or a slow exit. Default: false. */
   ephemeral?: boolean;
   /** The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. Without `data_dir` no profile is created, so topics and peers are not remembered. null: the key in the profile, which is created at the first start. Default: null. */
   secret_key_hex?: string | null;

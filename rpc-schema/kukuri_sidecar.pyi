@@ -1290,7 +1290,7 @@ class InitializeParams(TypedDict, total=False):
     data_dir: str | None
     """Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: a folder for `client.name` in the data directory of the user."""
     ephemeral: bool
-    """true: use no profile. The node gets a new identity, and remembers nothing. `blob.add` still writes files to a temporary folder, which stays only if the process is killed."""
+    """true: use no profile. The node gets a new identity, and remembers nothing. `blob.add` still writes files to a temporary folder, which can stay after a kill or a slow exit."""
     secret_key_hex: str | None
     """The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. Without `data_dir` no profile is created, so topics and peers are not remembered. null: the key in the profile, which is created at the first start."""
     storage_key_hex: str | None

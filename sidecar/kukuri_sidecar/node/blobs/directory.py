@@ -90,6 +90,13 @@ class Directory:
                 else:
                     file.unlink()
 
+    def erase_plain(self) -> None:
+        """Delete the plain copies of all private files."""
+        private = {one.hex() for one, held in self._held.items() if held.is_encrypted}
+        if private and self._folder:
+            with suppress(OSError):
+                aliases.delete(aliases.all_in(self._folder, lambda one: one.name[:_HEX_CHARS] not in private))
+
     def close(self) -> None:
         """Delete a temporary store, except for files that the host has put there."""
         if self.is_temporary and self._folder:

@@ -99,6 +99,7 @@ class Store:
     def close(self) -> None:
         """Delete a temporary store."""
         if self.directory.is_temporary:
+            self.directory.erase_plain()  # It comes first, as the deadline of an exit can cut the rest short.
             for blob_hash in list(self.folders.held):
                 with suppress(OSError):
                     self.folders.remove(blob_hash)

@@ -64,7 +64,7 @@ class InitializeParams(Params):
         bool,
         Meta(
             description="true: use no profile. The node gets a new identity, and remembers nothing. "
-            "`blob.add` still writes files to a temporary folder, which stays only if the process is killed."
+            "`blob.add` still writes files to a temporary folder, which can stay after a kill or a slow exit."
         ),
     ] = False
     secret_key_hex: Annotated[
