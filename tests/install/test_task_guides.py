@@ -23,8 +23,7 @@ from kukuri_client import TestNetwork
 
 from install.guides import blocks
 from install.projects import PATIENCE_S, EmptyProject
-from peers import released
-from peers.launcher import from_source
+from peers import released, stand_ins
 from peers.sidecar import ROOT
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="it needs sh")]
@@ -60,17 +59,25 @@ def program(page: Path, language: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
+def stand_in() -> Iterator[str]:
+    """Give the command, as JSON, that forks a sidecar. Real starts would double the pages' CPU time."""
+    with stand_ins.served() as variables:
+        yield variables["KUKURI_TEST_STAND_IN"]
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory: pytest.TempPathFactory, stand_in: str) -> Iterator[Run]:
     """Give a function that runs a page's code and returns its error. Pages share a host and its two nodes."""
     project = EmptyProject(tmp_path_factory.mktemp("guides") / "app")
     (project.folder / "node_modules").mkdir()
     (project.folder / "node_modules/kukuri-sidecar").symlink_to(ROOT / "packages/node")
     sidecar = project.folder / "kukuri-sidecar"
-    sidecar.write_text(f'#!/bin/sh\nexec {shlex.join(from_source())} "$@"\n')
+    sidecar.write_text(f'#!/bin/sh\nexec {shlex.join(json.loads(stand_in))} "$@"\n')
     sidecar.chmod(0o755)
     project.prefer(project.folder)
     env = project.env | {
         "KUKURI_SIDECAR_BIN": str(sidecar),
+        "KUKURI_TEST_STAND_IN": stand_in,
         "PYTHONPATH": os.pathsep.join([f"{ROOT}/sidecar", f"{ROOT}/packages/python"]),
         "PYTHONUTF8": "1",
     }

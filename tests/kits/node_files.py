@@ -49,6 +49,11 @@ FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("early", "electron_guide", "packaged", "previews", "tables_edits"),
 }
+# These long ones fork their sidecars too, and get the frozen program in `make test-slow`.
+LONG_AND_FORKED = {
+    *("groups", "hooks", "lasting_rooms", "loops", "notifications", "private_files", "provider", "queries"),
+    *("tables_life", "timeline", "values"),
+}
 SUFFIX = ".test.mjs"
 
 
@@ -68,6 +73,9 @@ class NodeFile(pytest.File):
         if can_fork and name in FORKED and not is_long:
             yield self._run("forked", is_long=False)
             yield self._run("node", is_long=True, is_slow=name in FROZEN_WHEN_SLOW)
+        elif can_fork and name in LONG_AND_FORKED:
+            yield self._run("forked", is_long=True)
+            yield self._run("node", is_long=True, is_slow=True)
         else:
             yield self._run("node", is_long=is_long)
 

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as Y from "yjs";
 
 import { Kukuri, TestNetwork } from "../../../packages/node/client.mjs";
-import { command, env } from "../../../packages/node/testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../../../packages/node/testing/real_sidecar.mjs";
 import { RoomProvider } from "../provider.mjs";
 
 const KEPT = 50;
@@ -89,7 +89,7 @@ test("five members end with equal documents", { timeout: 300_000 }, async (t) =>
   await connect(members[2]);
   await equal("offline edits");
 
-  process.kill(members[3].node.sidecar.pid, "SIGKILL");
+  killSidecar(members[3].node.sidecar.pid);
   await type(online, 30);
   await equal("a killed sidecar");
   assert.deepEqual(errors, []);

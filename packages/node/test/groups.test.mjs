@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 
 import { Kukuri, TestNetwork } from "../client.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const network = await TestNetwork.start({ command, env });
@@ -29,7 +29,7 @@ async function enter(node, invitation) {
 
 async function kill(node, room) {
   const back = when(room, "rejoin");
-  process.kill(node.sidecar.pid, "SIGKILL");
+  killSidecar(node.sidecar.pid);
   await back;
 }
 
@@ -153,7 +153,7 @@ test("without a profile, a member returns after a restart", LIMIT, async (t) => 
   const loop = ada.messages();
   await ben.send("back");
   assert.equal((await loop.next()).value.data, "back");
-  process.kill(one.sidecar.pid, "SIGKILL");
+  killSidecar(one.sidecar.pid);
   await assert.rejects(loop.next(), /no longer remembers/);
 });
 

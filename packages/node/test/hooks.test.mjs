@@ -20,7 +20,7 @@ import { createRoot } from "react-dom/client";
 
 import { FOLLOW } from "../inside.mjs";
 import { MAX_APPENDED, MAX_UNSTORED } from "../stores/messages.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 
 const network = await TestNetwork.start({ command, env });
 const folder = await mkdtemp(join(tmpdir(), "hooks-"));
@@ -138,7 +138,7 @@ test("one change among 5,000 entries renders one row, also after a restart of th
   await change("row/1234");
 
   const back = new Promise((resolve) => room.on("rejoin", resolve));
-  process.kill(adaNode.sidecar.pid, "SIGKILL");
+  killSidecar(adaNode.sidecar.pid);
   const meanwhile = [mount(t, useMessages, room), mount(t, useEntry, room, "row/2"), mount(t, useSync, room)];
   await back;
   await change("row/4321");

@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 
 import { Kukuri, SidecarClosed, SidecarExit, TestNetwork } from "../client.mjs";
 import { Joins, MAX_PEERS, MAX_WAYS } from "../joins.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -28,7 +28,7 @@ function warnings(t) {
 }
 
 function restart(node, room) {
-  process.kill(node.sidecar.pid, "SIGKILL");
+  killSidecar(node.sidecar.pid);
   return new Promise((resolve) => room.on("rejoin", resolve));
 }
 

@@ -12,7 +12,7 @@ import { runInNewContext } from "node:vm";
 import { Kukuri, TestNetwork } from "../client.mjs";
 import { Loops, MAX_RETRACTED } from "../loops.mjs";
 import { MAX_UNREAD_BYTES } from "../reader.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -39,7 +39,7 @@ async function take(messages, count, pick = ({ data }) => data) {
 }
 
 function restart(node, room) {
-  process.kill(node.sidecar.pid, "SIGKILL");
+  killSidecar(node.sidecar.pid);
   return when(room, "rejoin");
 }
 

@@ -19,7 +19,7 @@ import { connect } from "../page.mjs";
 import { useCount, useMessages } from "../react.mjs";
 import { MAX_UNREAD_BYTES } from "../reader.mjs";
 import { countStore, messagesStore } from "../stores.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 
 const LIMIT = { timeout: 120_000 };
 const DOGS = { where: { channel: "dogs" } };
@@ -63,7 +63,7 @@ async function pair(t, options) {
 }
 
 function restart(node, room) {
-  process.kill(node.sidecar.pid, "SIGKILL");
+  killSidecar(node.sidecar.pid);
   return new Promise((resolve) => room.on("rejoin", resolve));
 }
 

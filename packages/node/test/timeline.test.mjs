@@ -20,7 +20,7 @@ import { useCount, useMessages, useName, useRooms, useUnread } from "../react.mj
 import { countStore, messagesStore, roomsStore, unreadStore } from "../stores.mjs";
 import { CatchUp, MAX_TRICKLE } from "../stores/catch_up.mjs";
 import { REPOSITORY } from "../testing/project.mjs";
-import { command, env, python } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar, python } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -99,7 +99,7 @@ test("a list and a loop get edits and reactions, also through a restart without 
   assert.equal(his().data[1], other);
   await assert.rejects(ben.edit(id, { text: "mine" }), { kind: "not_permitted" });
 
-  process.kill(benNode.sidecar.pid, "SIGKILL");
+  killSidecar(benNode.sidecar.pid);
   await Promise.all([ada.react(id, "+", false), ada.edit(id, { text: "seven" })]);
   await eventually(() => rows(his().data).map((row) => row.replace("!", "")), ["seven +1", "other"]);
   await ada.retract(id);

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 
 import { Kukuri, TestNetwork } from "../client.mjs";
-import { command, env } from "../testing/real_sidecar.mjs";
+import { command, env, killSidecar } from "../testing/real_sidecar.mjs";
 import { loadPage } from "../testing/tauri_page.mjs";
 
 const LIMIT = { timeout: 120_000 };
@@ -37,7 +37,7 @@ async function group(adas, bens) {
 
 async function kill(node, room) {
   const back = when(room, "rejoin");
-  process.kill(node.sidecar.pid, "SIGKILL");
+  killSidecar(node.sidecar.pid);
   await back;
 }
 
