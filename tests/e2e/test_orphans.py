@@ -2,6 +2,7 @@
 
 import pytest
 
+from kits.cases import slow
 from peers.orphans import kill_again_and_again
 from peers.sidecar import command
 
@@ -9,7 +10,8 @@ pytestmark = pytest.mark.e2e
 
 
 @pytest.mark.long
-def test_a_hundred_deaths_leave_nothing() -> None:
-    ends, folders = kill_again_and_again(command(frozen=True), 100)
+@pytest.mark.parametrize("deaths", [20, *slow(100)])
+def test_many_deaths_leave_nothing(deaths: int) -> None:
+    ends, folders = kill_again_and_again(command(frozen=True), deaths)
     assert [end for end in ends if end.seconds is None] == []
     assert folders == 0

@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 from install.projects import EmptyProject
+from kits.cases import slow
 from kits.packed import packed
 from peers.sidecar import LOOPBACK
 
@@ -31,7 +32,7 @@ def project(tmp_path_factory):
     shutil.rmtree(folder)
 
 
-@pytest.mark.parametrize("options", ["--onedir", "--onefile", "--onedir --collect-all kukuri_client"])
+@pytest.mark.parametrize("options", ["--onedir", *slow("--onefile", "--onedir --collect-all kukuri_client")])
 def test_the_frozen_app_runs_where_nothing_is_installed(project, options):
     project.run(f"rm -rf build dist && pyinstaller {options} app.py")
     app = "dist/app" if "--onefile" in options else "dist/app/app"

@@ -4,5 +4,6 @@ import pytest
 
 
 def slow(*values: object) -> list[object]:
-    """Mark further seeds or sizes of a test that keeps at least one case in `.ci/run`."""
-    return [pytest.param(one, marks=pytest.mark.slow) for one in values]
+    """Mark further seeds or sizes of a test that keeps at least one case in `.ci/run`. A tuple is a row."""
+    rows = (one if isinstance(one, tuple) else (one,) for one in values)
+    return [pytest.param(*row, marks=pytest.mark.slow) for row in rows]

@@ -7,6 +7,7 @@ from pathlib import Path
 import anyio
 import pytest
 
+from kits.cases import slow
 from kits.meet_kit import PATIENT, meet, servers
 from kukuri_sidecar.terminal.meet.rows import TITLES
 from lab.internet import NETWORK
@@ -91,7 +92,7 @@ async def test_offline_sends_nothing_and_relay_only_shows_no_address(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("nat", ["home", "symmetric"])
+@pytest.mark.parametrize("nat", ["symmetric", *slow("home")])
 async def test_all_ways_work_and_the_report_names_no_address(tmp_path, nat):
     async with world(nat) as (host, config):
         met = await meet(tmp_path, config, "--report", *PATIENT, prefix=host.prefix)
@@ -139,7 +140,7 @@ BROKEN = {  # Value: (the change of a section of the configuration, the cause of
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("broken", BROKEN)
+@pytest.mark.parametrize("broken", ["DHT", "pkarr relay", *slow("DNS", "DNS origin", "relay", "multicast")])
 async def test_exactly_the_rows_of_a_broken_server_fail(tmp_path, broken):
     changes, causes = BROKEN[broken]
     async with world() as (host, config):

@@ -6,6 +6,7 @@ from statistics import median
 import anyio
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.errors import DialTimeout
 from kukuri_sidecar.node.diagnostics.topic_meeting import meeting_findings
 from sim.town import bad_lines
@@ -41,7 +42,7 @@ async def path_of(laptop):
 
 
 @pytest.mark.repeated
-@pytest.mark.parametrize("number", [2, 3, 4, 5, 7, 94, 116, 138, 164])
+@pytest.mark.parametrize("number", [2, 94, 116, 138, 164, *slow(3, 4, 5, 7)])
 def test_a_story_keeps_its_promises(number):
     story = bad_lines.tell(number)
     assert not story.broken, str(story)
@@ -135,7 +136,7 @@ async def test_a_relayed_file_fills_a_slow_uplink_and_outlasts_the_sweep_of_old_
     await friends.judge()
 
 
-@long
+@pytest.mark.slow
 @in_town
 async def test_three_downloads_fill_the_line_but_not_its_buffer(town):
     ada = town.laptop(line=Line(1_000, buffer_s=4))

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from kits.cases import slow
 from sim.town.bad_lines import Friends
 from sim.town.internet import Line
 from sim.town.stories import WAYS
@@ -33,7 +34,7 @@ async def burst_s(town, line, is_group, is_adaptive):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_group", [True, False])
+@pytest.mark.parametrize("is_group", [True, *slow(False)])
 @pytest.mark.parametrize("cause", LATER)
 def test_a_burst_takes_little_longer_than_without_adapting(cause, is_group):
     adapting_s, plain_s = (run(burst_s, 0, LATER[cause], is_group, is_on) for is_on in (True, False))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.proto.dht.events import (
     AnnouncePeer,
     Ending,
@@ -50,7 +51,7 @@ def test_ten_thousand_nodes_on_messages() -> None:
         hold_against_targets(look_up(sim, items, dead))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_thousand_nodes_on_datagrams() -> None:
     """Includes the codecs; the figures must be the same."""
     sim, _ = settled(1_000, SEED, is_byte_level=True)
@@ -66,7 +67,7 @@ def joined(nodes: int, *, loss: float = 0.0) -> DhtSim:
     return sim
 
 
-@pytest.mark.parametrize("loss", [0.0, 0.05])
+@pytest.mark.parametrize("loss", [0.05, *slow(0.0)])
 @pytest.mark.long
 def test_nodes_that_join_one_by_one_find_each_other(loss: float) -> None:
     """No routing table is prefilled: every node starts with three others."""

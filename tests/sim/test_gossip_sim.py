@@ -10,6 +10,7 @@ from statistics import mean
 
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage
 from sim.gossip_scenarios import churn, first_neighbors_die, join_flood, kill, partition, settled
 from sim.gossip_sim import RUST, UPSTREAM_SEEDS, Figures, GossipSim, SimNode, run_scenario
@@ -59,7 +60,7 @@ def test_we_keep_up_with_the_figures_of_rust(scenario: str, count: int) -> None:
     assert all(f.missed == 0 for f in runs)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_thousand_nodes() -> None:
     """Targets: RMR <= 0.12 (iroh-gossip: 0.48) and 4.9 neighbors (iroh-gossip: 4.2).
 
@@ -185,7 +186,7 @@ def test_the_kernel_keeps_the_order_of_equal_times() -> None:
 
 @pytest.mark.parametrize(
     ("count", "killed", "at", "target"),
-    [(300, 0.5, 0.0, 0.98), (1_000, 0.9, 4.0, 0.99), (1_000, 0.95, 30.0, 0.95)],
+    [(300, 0.5, 0.0, 0.98), *slow((1_000, 0.9, 4.0, 0.99), (1_000, 0.95, 30.0, 0.95))],
 )
 @pytest.mark.long
 def test_a_mass_failure_is_survived(count: int, killed: float, at: float, target: float) -> None:

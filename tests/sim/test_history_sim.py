@@ -14,13 +14,13 @@ from sim.nodes import TOPIC, until
 
 pytestmark = [pytest.mark.anyio, pytest.mark.long]
 
-AUTHORS, ROUNDS, PER_ROUND, PAYLOAD_BYTES = 6, 20, 100, 200
+AUTHORS, ROUNDS, PAYLOAD_BYTES = 6, 20, 200
 KILLED, KILLED_IN = 5, 9
 
 
-@pytest.mark.parametrize("run", [0, *slow(1, 2)])  # Each has a seed of its own.
+@pytest.mark.parametrize(("run", "per_round"), [(0, 30), *slow((1, 100), (2, 100))])  # Each run has its seed.
 async def test_whoever_stays_ten_seconds_has_exactly_the_window(
-    rng: Random, tmp_path: Path, run: int
+    rng: Random, tmp_path: Path, run: int, per_round: int
 ) -> None:
     async with simulated_village(rng) as village:
         members = [await village.member(n, tmp_path if n == KILLED else None) for n in range(12)]
@@ -43,13 +43,13 @@ async def test_whoever_stays_ten_seconds_has_exactly_the_window(
             window = [payload for payload, time_ms in said.items() if time_ms >= start_ms]
             assert [n for n in present if members[n].kept != window] == [], f"round {turn}"
 
-            for index in range(PER_ROUND):
+            for index in range(per_round):
                 author = members[rng.choice([n for n in present if n < AUTHORS and members[n].neighbors()])]
                 payload = rng.randbytes(PAYLOAD_BYTES)
                 author.publish(payload)
                 said[payload] = author.wall_ms()
                 await anyio.sleep(0.03)
-                if (turn, index) == (KILLED_IN, PER_ROUND // 2):
+                if (turn, index) == (KILLED_IN, per_round // 2):
                     victim, killed_ms = members[KILLED], author.wall_ms()
                     await victim.kill()
                     present.remove(KILLED)
@@ -66,4 +66,6 @@ async def test_whoever_stays_ten_seconds_has_exactly_the_window(
         least = late * (PAYLOAD_BYTES + OVERHEAD_BYTES)
         sent = sum(LENGTH_BYTES + len(body) for one in village.started for body in (*one.sent, *one.offers))
         print(f"\n{late} late messages: {sent} bytes sent, {least} at least, ratio {sent / least:.2f}")
-        assert least < sent < 1.5 * least
+        assert least < sent
+        if per_round >= 100:  # In shorter rounds, the fixed cost of each meeting decides the ratio.
+            assert sent < 1.5 * least

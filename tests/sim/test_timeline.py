@@ -2,6 +2,7 @@
 
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.node.history.queries.index import Index
 from sim.timeline import TimelineLife
 from sim.town.town import run
@@ -10,13 +11,7 @@ from sim.town.town import run
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("is_group", "index"),
-    [
-        (True, ["channel"]),
-        (True, []),
-        (True, None),
-        (False, ["channel"]),
-        (False, []),
-    ],
+    [(True, None), (False, []), *slow((True, ["channel"]), (True, []), (False, ["channel"]))],
     ids=str,
 )
 def test_the_timeline_equals_its_model(seed, monkeypatch, is_group, index):

@@ -13,6 +13,7 @@ from sim.town.system import OURS, released_program
 from sim.town.town import in_town
 
 AWAY_S = 300.0  # By then the quick dials are long over.
+AWAY = [name for name, life in traffic.LIVES.items() if life.are_away and not life.is_goal]
 long = pytest.mark.long
 
 
@@ -25,7 +26,7 @@ async def together(town, laptops, **options):
 
 
 @pytest.mark.parametrize(
-    "number", [2, *(pytest.param(one, marks=long) for one in (1, 14, 20)), *slow(*range(21, 40))]
+    "number", [2, *(pytest.param(one, marks=long) for one in (1, 14)), *slow(*range(20, 40))]
 )
 def test_a_story_keeps_its_times(number):
     story = stories.tell(number)
@@ -138,7 +139,7 @@ async def test_a_pkarr_relay_that_restarts_empty_soon_has_our_record_and_rosters
 
 
 @long
-@pytest.mark.parametrize("ways", ["defaults", "no pkarr"])
+@pytest.mark.parametrize("ways", ["no pkarr", *slow("defaults")])
 @in_town
 async def test_a_settled_member_is_found_at_every_hour_of_a_cycle(town, ways):
     """Half of the DHT's nodes leave each hour. The visitors' clocks are two hours off, and some run 0.4.0."""
@@ -156,9 +157,7 @@ async def test_a_settled_member_is_found_at_every_hour_of_a_cycle(town, ways):
 
 
 @long
-@pytest.mark.parametrize(
-    "name", [name for name, life in traffic.LIVES.items() if life.are_away and not life.is_goal]
-)
+@pytest.mark.parametrize("name", [AWAY[0], *slow(*AWAY[1:])])
 def test_a_whole_cycle_keeps_the_budget(name):
     life = traffic.LIVES[name]
     assert sum(traffic.simulate(life).values()) <= life.most_mb

@@ -9,6 +9,7 @@ from random import Random
 import anyio
 import pytest
 
+from kits.cases import slow
 from kukuri_sidecar.node.rendezvous.announce_scheme import (
     ANNOUNCE_INTERVAL_S,
     CALM_INTERVAL_S,
@@ -85,10 +86,8 @@ async def running(*members: Member | Turns) -> AsyncIterator[None]:
 @pytest.mark.parametrize(
     ("skews_s", "neighbors", "hours"),
     [
-        ((0, 0), CALM_NEIGHBORS, 30),
         ((-600, 600), CALM_NEIGHBORS, 30),
-        ((600, -600), CALM_NEIGHBORS, 30),
-        ((600, 0), CALM_NEIGHBORS, 30),
+        *slow(*((skews_s, CALM_NEIGHBORS, 30) for skews_s in ((0, 0), (600, -600), (600, 0)))),
         ((-600, 600), 0, 8),  # without neighbors it looks up five times as often, which is slow to simulate
     ],
 )

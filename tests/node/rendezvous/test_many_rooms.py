@@ -65,16 +65,10 @@ async def lookup_s(member: Member) -> float:
     return report.took_s if report.answers else float("inf")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("gap_s", "after_s", "has_moved"),
-    [
-        (0.01, 2, True),
-        *(
-            pytest.param(*one, False, marks=pytest.mark.slow)
-            for one in ((0, 15), (0.2, 5), (1, 1), (0.01, 100))
-        ),
-    ],
+    [(0.01, 2, True), (0, 15, False), (0.2, 5, False), (1, 1, False), (0.01, 100, False)],
 )
 async def test_64_rooms_fit_into_a_small_router(gap_s: float, after_s: float, has_moved: bool) -> None:
     async with large_internet() as world:

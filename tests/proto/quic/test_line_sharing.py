@@ -5,6 +5,7 @@ from statistics import median
 
 import pytest
 
+from kits.cases import slow
 from kits.quic_flows import transfer
 from kukuri_sidecar.proto.quic.congestion import FLOOR_PACKETS, NAME, BandwidthModel
 
@@ -18,7 +19,7 @@ def test_our_own_flows_do_not_take_each_other_for_rivals(bits_per_s, most_s):
 
 
 # A latecomer takes the queue for distance, until a drain has corrected that.
-@pytest.mark.parametrize("seconds", [40, pytest.param(240, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seconds", [40, *slow(240)])
 def test_three_downloads_keep_a_deep_buffer_short(seconds):
     got = transfer(1e6, 0.04, 4, seconds, flows=THREE, apart_s=4)
     assert got.used > 0.9
