@@ -24,14 +24,19 @@ app-test: $(CAN_PLOT) $(APP) $(BOARD) ## the plugin with the real sidecar, and t
 	KUKURI_SIDECAR_BIN="$(CURDIR)/$(BINARY)" CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" cargo test --release --locked --quiet --manifest-path host-example/Cargo.toml
 	$(PY) -m pytest -m slow tests/app --ignore=tests/app/test_debs.py $(ARGS)
 
-plugin-test: $(BINARY) host-example/tauri/node_modules/.package-lock.json ## the part of app-test that needs no window: the Tauri plugin's and Kanoko's unit tests (needs cargo)
-	@build/need.sh node cargo webkit links
-	cd host-example/tauri && npm test
+# These are the settings of `make clippy`, so the two share what they compile for macros and build scripts.
+TEST_PLUGIN = CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_TARGET_DIR="$(APP_TARGET_DIR)" \
+	cargo test --release --locked --quiet --manifest-path host-example/tauri-plugin-kukuri/Cargo.toml
+plugin-build: ## compile the Tauri plugin's tests without running them (needs cargo)
+	@build/need.sh cargo webkit links
 	@# The plugin's build script leaves paths of the clone that it ran in, which may be gone.
 	@touch host-example/tauri-plugin-kukuri/build.rs
-	@# These are the settings of `make clippy`, so the two share what they compile for macros and build scripts.
-	CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_TARGET_DIR="$(APP_TARGET_DIR)" \
-		KUKURI_SIDECAR_BIN="$(CURDIR)/$(BINARY)" cargo test --release --locked --quiet --manifest-path host-example/tauri-plugin-kukuri/Cargo.toml
+	$(TEST_PLUGIN) --no-run
+
+plugin-test: plugin-build $(BINARY) host-example/tauri/node_modules/.package-lock.json ## the part of app-test that needs no window: the Tauri plugin's and Kanoko's unit tests (needs cargo)
+	@build/need.sh node
+	cd host-example/tauri && npm test
+	KUKURI_SIDECAR_BIN="$(CURDIR)/$(BINARY)" $(TEST_PLUGIN)
 
 clippy: ## lint the Rust files of the Tauri plugin and apps that are newer than 0.2.0 (needs cargo)
 	@build/need.sh python cargo webkit
