@@ -18,7 +18,7 @@ LONG = {
     *("enrolment", "feed_page", "inspector_page", "notifications", "tables_life", "tables_page", "timeline"),
     *("muted", "page_types", "react_actions"),
 }
-# These fork their sidecars, and run once more with the frozen program among the long tests.
+# These fork their sidecars, and run once more with the frozen program.
 FORKED = {
     "account",
     "backlog",
@@ -43,16 +43,13 @@ FORKED = {
     "streams",
     "tables",
     "tables_edits",
+    *("groups", "hooks", "lasting_rooms", "loops", "notifications", "private_files", "provider", "queries"),
+    *("tables_life", "timeline", "values"),
 }
-# Of those, these get the frozen program only in `make test-slow`, as many others start it.
+# Of those, these and the long ones get the frozen program only in `make test-slow`, as many others start it.
 FROZEN_WHEN_SLOW = {
     *("feed", "own_writes", "page_feeds", "page_guards", "provide", "requests", "restart", "state", "tables"),
     *("early", "electron_guide", "packaged", "previews", "tables_edits"),
-}
-# These long ones fork their sidecars too, and get the frozen program in `make test-slow`.
-LONG_AND_FORKED = {
-    *("groups", "hooks", "lasting_rooms", "loops", "notifications", "private_files", "provider", "queries"),
-    *("tables_life", "timeline", "values"),
 }
 SUFFIX = ".test.mjs"
 
@@ -70,12 +67,9 @@ class NodeFile(pytest.File):
         name = self.path.name.removesuffix(SUFFIX)
         is_long = name in LONG or self.path.is_relative_to(ROOT / "host-example")
         can_fork = forking.IS_POSSIBLE and not os.environ.get("KUKURI_SIDECAR_BIN")
-        if can_fork and name in FORKED and not is_long:
-            yield self._run("forked", is_long=False)
-            yield self._run("node", is_long=True, is_slow=name in FROZEN_WHEN_SLOW)
-        elif can_fork and name in LONG_AND_FORKED:
-            yield self._run("forked", is_long=True)
-            yield self._run("node", is_long=True, is_slow=True)
+        if can_fork and name in FORKED:
+            yield self._run("forked", is_long=is_long)
+            yield self._run("node", is_long=True, is_slow=is_long or name in FROZEN_WHEN_SLOW)
         else:
             yield self._run("node", is_long=is_long)
 
