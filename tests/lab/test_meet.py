@@ -140,7 +140,9 @@ BROKEN = {  # Value: (the change of a section of the configuration, the cause of
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("broken", ["DHT", "pkarr relay", *slow("DNS", "DNS origin", "relay", "multicast")])
+@pytest.mark.parametrize(
+    "broken", ["DHT", "pkarr relay", *slow(*sorted(BROKEN.keys() - {"DHT", "pkarr relay"}))]
+)
 async def test_exactly_the_rows_of_a_broken_server_fail(tmp_path, broken):
     changes, causes = BROKEN[broken]
     async with world() as (host, config):
