@@ -111,7 +111,7 @@ YJS := host-example/yjs/node_modules/.package-lock.json
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
 test: ##* the tests that need no Rust, without the long ones
 test-long: CHOSEN = not interop and not slow and (long or hypothesis)
-test-long: ## what test-all adds to make test, and the property tests with all their examples
+test-long: ## [PART=1/2]: what test-all adds to make test, and the property tests with all their examples
 test-all: CHOSEN = not interop and not slow
 test-all: ## [WORKERS=6] [ARGS=tests/sim]: make test with all repetitions, long simulations, ways to install and released sidecars
 FOR_TESTS := $(BINARY) $(DHT_JS) $(if $(ARGS),,.cache/compiled) .cache/iroh-wheels/.ready .cache/debian/.ready
@@ -122,7 +122,7 @@ test-long test-all: FOR_TESTS += .cache/runtimes/.ready released
 test-long test-all: EXAMPLES = --all-examples
 # After its set-up, make test needs neither git history nor a registry, so it refuses releases and downloads.
 test: OFFLINE = KUKURI_TEST_NO_RELEASES=1 PIP_NO_INDEX=1 UV_OFFLINE=1 npm_config_offline=true
-STAGE = $(OFFLINE) $(PY) -m pytest -q -rfE --produced=.cache/produced $(EXAMPLES)
+STAGE = $(OFFLINE) $(PY) -m pytest -q -rfE --produced=.cache/produced $(EXAMPLES) $(PART:%=--part=%)
 test test-long test-all: $(CAN_TEST)
 	@build/need.sh node $(if $(filter-out test,$@),chromium links)
 	@$(MAKE) --silent --no-print-directory -j3 $(FOR_TESTS)
@@ -149,10 +149,12 @@ explore: $(CAN_TEST) ## [SEED=7] [ARGS=tests/wire]: make test with a fresh seed 
 
 # These need builds of their own: `make app-test`, `app-deb`, `new-test`, `portable`, `sendme` and `dumbpipe` run them.
 OTHER_BUILDS := app install/test_new_projects.py e2e/test_portable.py interop/test_sendme.py interop/test_dumbpipe.py
-test-slow: released $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready .cache/runtimes/.ready $(JS_TOOLS) ## [ARGS="-k keeper"]: the tests that take minutes (root; needs cargo)
-	@build/need.sh node cargo
-	tests/peers/build_rust_peers.sh
-	$(PY) -m pytest -m slow $(addprefix --ignore=tests/,$(OTHER_BUILDS)) $(or $(ARGS),-q -n 4 --dist worksteal)
+test-slow: released $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready .cache/runtimes/.ready $(JS_TOOLS) $(YJS) ## [PART=1/2] [ARGS="-k keeper"]: the tests that take minutes; make interop has those with Rust peers (root)
+	@build/need.sh node
+	$(PY) -m pytest -m "slow and not interop" $(addprefix --ignore=tests/,$(OTHER_BUILDS)) $(PART:%=--part=%) $(or $(ARGS),-q -n 4 --dist worksteal)
+
+test-last-release: $(CAN_TEST) ## open what the last release has stored, and talk to its sidecar (needs the git history)
+	$(PY) -m pytest -q -m last_release -n 2 tests/compat/test_last_release.py
 
 quick: $(CAN_TEST) ##* most tests in a few minutes: those that need no frozen program, network or long simulation
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e or node)" \

@@ -16,7 +16,7 @@ from trio.testing import MockClock
 
 from guards import layout, produced, summary
 from guards.loopback_guard import LoopbackGuard, guard_sidecars
-from kits import few_examples, seeds, trio_runner
+from kits import few_examples, parts, seeds, trio_runner
 from kits.needs import require
 from kits.virtual_twins import pytest_pycollect_makeitem  # noqa: F401
 from peers import forking
@@ -40,6 +40,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     pluginmanager.register(seeds)
     parser.addoption("--produced", type=Path, help="folder in which workers leave data for the guards")
     parser.addoption("--all-examples", action="store_true", help="run every property test at its full size")
+    parser.addoption("--part", type=parts.parse, help="such as 1/2: run that share of the tests")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -70,6 +71,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             if function in seen:
                 item.add_marker("long")
             seen.add(function)
+    layout.MARKS.update((item.nodeid, {mark.name for mark in item.iter_markers()}) for item in items)
+    if config.option.part:
+        parts.keep(config, items)
     if not config.option.all_examples:
         few_examples.apply(items)
         if hasattr(config, "workerinput"):
@@ -80,7 +84,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     wanted = {
         path for folder in ("e2e", "rpc") for path in (Path(__file__).parent / folder).glob("test_*.py")
     }
-    is_cut = config.option.keyword or getattr(config.option, "lf", False) or hasattr(config, "workerinput")
+    is_cut = config.option.keyword or config.option.part or getattr(config.option, "lf", False)
+    is_cut = is_cut or hasattr(config, "workerinput")
     produced.is_whole_run = not is_cut and wanted <= {item.path for item in items}
 
 

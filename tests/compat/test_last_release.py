@@ -1,4 +1,4 @@
-"""All that 0.4.0 to 0.7.0 have stored opens. They also talk to us, and 0.4.0 spares our new formats."""
+"""All that 0.4.0 and later have stored opens. They also talk to us, and 0.4.0 spares our new formats."""
 
 import json
 import sqlite3
@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.long]
 old_node = partial(released.node, commit=released.SIXTH)
 POST, NOTE, LATER = (b'{"kind":"%b"}' % kind for kind in (b"post", b"note", b"later"))
 ALBUM = {"rose.txt": b"a rose", "beds/tulip.txt": b"a tulip"}
+SOURCES = ("profile", "backup", "sealed profile", "backup, sealed")
 
 
 async def meet(host, topic, other):
@@ -62,6 +63,7 @@ async def has_rows(profile, table):
         (released.NINTH, "backup"),
         (released.NINTH, "sealed profile"),
         (released.NINTH, "backup, sealed"),
+        *(pytest.param(released.LAST, source, marks=pytest.mark.last_release) for source in SOURCES),
     ],
     ids=lambda value: value[:7] if value in released.ALL else value,
 )
@@ -91,7 +93,7 @@ async def test_all_that_it_has_stored_opens(tmp_path, commit, source):
             await ben.call("topic.retract", topic_id=topic, message_id=quote)
             await trashes(old, len(b"regretted"))
             await until(partial(has_rows, profile, "terms"), "saved index")
-            if has_account := commit in (released.EIGHTH, released.NINTH):
+            if has_account := commit not in (released.SIXTH, released.SEVENTH):
                 recovery = (await old.call("account.create"))["recovery"]
                 store = (await old.call("account.get"))["store"]
                 await put(old, store, theme=b"dark")

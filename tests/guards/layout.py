@@ -8,6 +8,7 @@ from pathlib import Path
 from peers.launcher import ROOT
 
 COLLECTED: set[str] = set()  # before any test is deselected
+MARKS: dict[str, set[str]] = {}  # by the id of a test, also before any is deselected
 BUILT = ("__pycache__", "dist", "node_modules", "target")
 
 

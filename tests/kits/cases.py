@@ -4,6 +4,6 @@ import pytest
 
 
 def slow(*values: object) -> list[object]:
-    """Mark further seeds or sizes of a test that keeps at least one case in `.ci/run`. A tuple is a row."""
+    """Mark further seeds or sizes of a test that keeps a case that is not slow. A tuple is a row."""
     rows = (one if isinstance(one, tuple) else (one,) for one in values)
     return [pytest.param(*row, marks=pytest.mark.slow) for row in rows]

@@ -11,7 +11,7 @@ from e2e.groups import bring, create
 from lab.machines import needs_proxies
 from lab.networks import KINDS, networks
 
-pytestmark = [pytest.mark.anyio, needs_proxies]
+pytestmark = [pytest.mark.anyio, pytest.mark.interop, needs_proxies]
 PATIENCE_S = 90.0
 
 
@@ -59,7 +59,6 @@ async def meet(world, kinds, *, others=0, pause_s=0.0, host=None):
     return seconds
 
 
-@pytest.mark.interop
 async def test_those_who_share_no_dht_meet(tmp_path):
     async with networks(tmp_path) as world, anyio.create_task_group() as tasks:
         tasks.start_soon(meet, world, ("home", "proxy"))

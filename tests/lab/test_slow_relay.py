@@ -8,11 +8,11 @@ import pytest
 
 from e2e.hosts import are_neighbors, exchange, new_topic, ticket_of
 from lab.internet import NETWORK
-from lab.net import lab
+from lab.net import lab, needs_lab
 from peers.iroh_relay import lab_relay
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.net, pytest.mark.needs("lab")]
+pytestmark = [pytest.mark.anyio, pytest.mark.interop, pytest.mark.slow, pytest.mark.net, needs_lab]
 BITS_PER_S = 128_000
 DATA = os.urandom(800_000)
 

@@ -107,15 +107,15 @@ test("an open room shows what is written and retracted while alone", LIMIT, asyn
   await shows("#count", /^1 found/);
 });
 
-test("a room of 2,000 messages is counted, paged and searched", LIMIT, async () => {
+test("a room of 20,000 messages is counted, paged and searched", LIMIT, async () => {
   const room = await (await api().node("ada")).join("Diary", { history: "forever" });
   const write = (n) => room.send(`entry ${n}${n === 7 ? " about tulips" : ""}`);
-  for (let at = 0; at < 2_000; at += 500) await Promise.all(Array.from({ length: 500 }, (_, n) => write(at + n)));
+  for (let at = 0; at < 20_000; at += 500) await Promise.all(Array.from({ length: 500 }, (_, n) => write(at + n)));
   await click("Diary");
-  await shows("#count", "2,000 stored");
-  await shows("#room tbody tr:first-child", "entry 1999");
+  await shows("#count", "20,000 stored");
+  await shows("#room tbody tr:first-child", "entry 19999");
   await click("Older");
-  await shows("#room tbody tr:first-child", "entry 1949");
+  await shows("#room tbody tr:first-child", "entry 19949");
   await tab.getByLabel("Search messages").fill("tulips");
   await shows("#count", /^1 found/);
   await shows("#room tbody tr:first-child", "entry 7 about tulips");
