@@ -148,6 +148,10 @@ def test_no_part_of_a_request_is_taken_for_the_whole() -> None:
 )
 def test_what_cannot_be_answered_is_logged(text: bytes, advice: str) -> None:
     with Host() as host:
+        # The 1.5 s of an exit would otherwise include the start.
+        is_framed = text.startswith(b"Content-Length")
+        host.send(b"Content-Length: %d\r\n\r\n%b" % (len(PING), PING) if is_framed else PING + b"\n")
+        assert "result" in (host.read_framed() if is_framed else host.read())
         host.send(text)
         host.close_stdin()
         assert host.drain() == []

@@ -127,6 +127,7 @@ def test_batches_on_a_real_node() -> None:
 @pytest.mark.parametrize("by_shutdown", [False, True])
 def test_the_end_answers_all_that_wait(by_shutdown: bool) -> None:
     with Host() as host:
+        host.result("ping")  # The 1.5 s of an exit would otherwise include the start.
         host.send([START, join("x"), *[request("bye", "shutdown")] * by_shutdown])
         if not by_shutdown:
             host.close_stdin()
