@@ -6,10 +6,12 @@ from asyncio import gather, sleep
 from pathlib import Path
 
 import pytest
+from blake3 import blake3
 
 from kits.account_kit import group, link, shows, start
 from kits.move_kit import add, b64, befriend, diary, fetch, read, say
 from kukuri_sidecar.errors import SidecarError, TransferStalled
+from kukuri_sidecar.node.account.fetching_files import FileFetch
 from kukuri_sidecar.node.room_files.questions import asking
 from kukuri_sidecar.wire.room_files import Status
 from peers import released
@@ -137,6 +139,29 @@ async def test_of_a_folder_with_an_edited_file_the_others_come(town, is_edited):
         assert [lost["rest"][key] for key in ("name", "size", "files")] == ["trip", 90_000, 2]
     got = await new.call("blob.get", topic_id=topic, ticket=ticket, path=str(town.new_folder() / "copy"))
     assert {one.name: one.read_bytes() for one in Path(got["path"]).iterdir()} == files  # noqa: ASYNC240
+
+
+@in_town
+async def test_the_rest_of_a_folder_is_not_offered_while_one_of_its_files_fails(town, monkeypatch):
+    old, new, topic, _ = await diary(town)
+    (folder := town.new_folder() / "trip").mkdir()
+    for name in ("a.txt", "b.txt", "c.txt"):
+        (folder / name).write_bytes(name.encode())
+    await say(old, topic, (await old.call("blob.add", topic_id=topic, path=str(folder)))["ticket"])
+    (folder / "b.txt").unlink()
+    await link(old, new)
+    get = FileFetch._get
+
+    async def stall_on_the_last(self, wanted):
+        if wanted.hash == blake3(b"c.txt").digest():
+            raise TransferStalled("the line is down")
+        return await get(self, wanted)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(FileFetch, "_get", stall_on_the_last)
+        assert (await fetch(new, old, topic, "the line is down"))["unreadable"] == []
+    (lost,) = (await fetch(new, old, topic, "can no longer read"))["unreadable"]
+    assert (lost["name"], lost["rest"]["files"]) == ("trip/b.txt", 2)
 
 
 @in_town

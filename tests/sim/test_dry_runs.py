@@ -257,3 +257,13 @@ async def test_a_dry_run_leaves_no_trace_and_has_the_note_of_the_call(town, stor
 
 def is_in(laptop, topic):
     return bytes.fromhex(topic) in laptop.sidecar.node.groups.open
+
+
+@in_town
+async def test_a_dry_run_of_removing_oneself_warns_of_unsent_messages(town):
+    ada, ben = await started(town, 2)
+    topic = await group(ada, "club", ben)
+    await ada.quit()
+    await sleep(60)
+    await ben.say(topic, b"anybody?", if_isolated="queue")
+    assert UNCONFIRMED in await ask_and_do(ben, "group.remove", topic_id=topic, endpoint_id=ben.id)

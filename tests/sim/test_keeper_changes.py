@@ -233,6 +233,26 @@ async def test_after_an_update_the_secret_works_and_everything_moves(town):
 
 @pytest.mark.repeated
 @in_town
+async def test_one_copy_of_two_does_not_end_an_enrolment(town):
+    near, away = await open_keeper(town), await open_keeper(town)
+    ada = await app(town, [near, away], copies=2)
+    topic = await create(ada)
+    await sleep(30)
+    # A removed keeper returns only while the admin's wish is on record.
+    await ada.call("group.remove", topic_id=topic, endpoint_id=away.endpoint_id)
+    await sleep(30)
+    await away.laptop.quit()
+    await ada.call("group.enrol", topic_id=topic)
+    await sleep(120)
+    findings = (await ada.call("topic.diagnose", topic_id=topic))["findings"]
+    assert (await keepers_of(ada, topic), saved(near)) == (ids(near), {topic})
+    assert "keeper_unreachable" in [one["code"] for one in findings]
+    away = await serve(away.laptop, enrol=True)
+    await sleep(300)
+    assert (await keepers_of(ada, topic), saved(away)) == (ids(near, away), {topic})
+
+
+@in_town
 async def test_admins_who_double_at_once_add_the_next_in_rank_until_one_is_removed(town):
     keepers = [await open_keeper(town) for _ in range(4)]
     ada, ben = await app(town, keepers), await app(town, keepers)
