@@ -54,7 +54,7 @@ bench-requests: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS
 bench-account: $(CAN_TEST) $(if $(filter --source,$(ARGS)),,$(BINARY)) ## [ARGS="--groups 50"]: linking and removing a device of an account, with friends and a keeper on 0.5.0
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/account.py $(ARGS)
 
-bench-sixty: $(CAN_TEST) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside 0.7.0
+bench-sixty: $(CAN_TEST) ## [ARGS="--sizes small --only start search --without-release"]: 60 groups after three years: start, first screen, search, backup and memory, beside the last release
 	@build/need.sh programs
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/sixty.py $(ARGS)
 
@@ -111,8 +111,8 @@ bench-import: $(CAN_TEST) $(BINARY) .cache/runtimes/.ready tests/bench/hypercore
 bench-client-state: $(CAN_TEST) $(BINARY) ## [ARGS="--seconds 5"]: state writes and watches through the Node client, beside 0.3.0
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/client_state.py $(ARGS)
 
-bench-tables: $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: CPU time to load rows into TinyBase, and for one change
-	@node tests/bench/tables.mjs $(ARGS)
+bench-tables: $(CAN_TEST) $(BINARY) $(JS_TOOLS) ## [ARGS=5000]: CPU time to load rows into TinyBase, and for one change, beside the last release
+	@release=$$(PYTHONPATH=tests $(PY) -m peers.released --frozen --last) && eval "node tests/bench/tables.mjs $$release $(ARGS)"
 
 tests/bench/hypercore/node_modules/.package-lock.json: tests/bench/hypercore/package-lock.json | .cache/runtimes/.ready
 	cd tests/bench/hypercore && PATH="$(CURDIR)/.cache/runtimes/newest/bin:$$PATH" npm ci --no-audit --no-fund --loglevel=error

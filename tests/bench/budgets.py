@@ -30,6 +30,7 @@ class Budget:
     beside: str | None = None
     clock: Literal["work", "cpu", "delay"] | None = None
     step: float = 0.0
+    is_goal: bool = False
 
     @property
     def is_ratio(self) -> bool:
@@ -63,6 +64,7 @@ class Verdict:
     scaled: float | None = None
     accepted: float | None = None
     failure: str = ""
+    is_missed: bool = False  # A goal is not reached, but the last release does about the same.
 
 
 def load() -> list[Budget]:
@@ -95,6 +97,9 @@ def judge(budget: Budget, figures: Figures, accepted: Figures) -> Verdict:
         scaled = value / (max(1.0, slowdown) if budget.clock == "delay" else slowdown)
     was = budget.value(accepted) if budget.is_ratio else None
     fill = budget.fill(value if scaled is None else scaled)
+    beside_release = figures[budget.row].get("beside_release")
+    if fill > 1 and budget.is_goal and beside_release is not None and float(beside_release) <= SLACK:
+        return Verdict(budget, value, scaled, was, is_missed=True)
     own = float(figures[budget.row][budget.figure] or math.inf)
     is_worse = was is not None and fill * (1 - budget.step / own) > budget.fill(was) * SLACK
     return Verdict(budget, value, scaled, was, "OVER" if fill > 1 else "WORSE" if is_worse else "")

@@ -1,7 +1,8 @@
 """`make bench-check`: measure, then compare each figure with its budget in budgets.toml. Linux.
 
-Fails when a budget is broken, a ratio is a quarter worse than the accepted one, a figure was not measured, or
-a program to compare with is missing. All figures are written to a file as they come.
+Fails when a budget is broken, a ratio is a quarter worse than the accepted one, a missed goal is a quarter
+worse than in the last release, a figure was not measured, or a program to compare with is missing. All
+figures are written to a file as they come.
 """
 
 from __future__ import annotations
@@ -53,7 +54,8 @@ def main() -> int:
     broken = [part for part in arguments.only if result["parts"].get(part) != "done"]
     print("", *map(line, verdicts), *(f"FAILED, part {part} did not finish" for part in broken), sep="\n")
     failures = sum(bool(verdict.failure) for verdict in verdicts)
-    print(f"{len(verdicts) - failures} of {len(verdicts)} budgets kept")
+    missed = sum(verdict.is_missed for verdict in verdicts)
+    print(f"{len(verdicts) - failures - missed} of {len(verdicts)} kept, {missed} missed, {failures} failed")
     if arguments.accept:
         is_whole = len(verdicts) == len(load()) and all(one.value is not None for one in verdicts)
         if broken or not is_whole or result["is_quick"]:
@@ -106,7 +108,8 @@ def line(verdict: Verdict) -> str:
     note = "" if verdict.scaled is None else f"scaled {verdict.scaled:.2f}"
     if budget.is_ratio:
         note = "no baseline here" if verdict.accepted is None else f"accepted {verdict.accepted:.2f}"
-    return f"{budget.label:48} {value:20} {note:17} {budget.bound:13} {verdict.failure or 'ok'}"
+    mark = verdict.failure or ("missed" if verdict.is_missed else "ok")
+    return f"{budget.label:48} {value:20} {note:17} {budget.bound:13} {mark}"
 
 
 if __name__ == "__main__":

@@ -67,7 +67,7 @@ def table(result: dict[str, Any]) -> str:
     for budget in load():
         verdict = judge(budget, figures, {})
         measured = _amount(verdict.value, budget.unit) or "not measured"
-        if verdict.failure:
+        if verdict.failure or verdict.is_missed:
             measured = f"**{measured}**"
         bound = f"{budget.bound.removeprefix('at most ')} {budget.unit}"
         lines.append(f"| {budget.label} | {measured} | {_amount(verdict.scaled, budget.unit)} | {bound} |")

@@ -42,7 +42,7 @@ def _start(binary: Path, is_quick: bool, _between: Between) -> Iterator[Row]:
 def _signed(binary: Path, is_quick: bool, between: Between) -> Iterator[Row]:
     import signed  # late, like the next ones, so that `missing` can report an incomplete environment
 
-    variants = ("unsigned", "rust", "signed", "private", "history")
+    variants = ("unsigned", "rust", "signed", "private", "history", "release")
     seconds, turns = (1.0, 1) if is_quick else (signed.SECONDS, signed.TURNS)
     return signed.measure([str(binary)], variants, seconds, turns, between)
 

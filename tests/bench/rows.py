@@ -51,6 +51,11 @@ def quantile(values: Iterable[float], share: float) -> float:
     return ordered[min(len(ordered) - 1, int(len(ordered) * share))]
 
 
+def setback(ours: Iterable[float], release: Iterable[float]) -> float:
+    """Return the ratio to the release that two thirds of the turns reach, so that noise is no step back."""
+    return quantile((own / other for own, other in zip(ours, release, strict=True)), 1 / 3)
+
+
 def table(rows: Sequence[Row]) -> str:
     cells = [("what", "measured", "target", ""), *((r.name, r.value, r.target, r.mark) for r in rows)]
     widths = [max(len(row[column]) for row in cells) for column in range(4)]

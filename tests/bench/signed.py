@@ -4,8 +4,9 @@
 
 Each variant is a pair of processes on loopback that carries 1,000 messages of 256 B a second. For times, the
 pairs take short turns. For memory, a new pair runs without a pause, so that caches fill as they do in use.
-`rust` is a pair of native iroh-gossip nodes that sign and verify the same envelope. `rate` searches for the
-highest signed rate. KUKURI_SIDECAR_BIN selects another program. Linux.
+`release` is the last release with history. `rust` is a pair of native iroh-gossip nodes that sign and verify
+the same envelope. `rate` searches for the highest signed rate. KUKURI_SIDECAR_BIN selects another program.
+Linux.
 """
 
 import argparse
@@ -14,15 +15,17 @@ import shlex
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from compare import ROOT, machine, rust_peer
-from rows import Row, median, stolen_s
+from rows import Row, median, setback, stolen_s
 from talk import HERE, Run, RustPair, SidecarPair, alternate, exchange
 
+from peers import released
 from peers.sidecar import command
 
-PARTS = ("unsigned", "signed", "history", "private", "rust", "rate")
+PARTS = ("unsigned", "signed", "history", "release", "private", "rust", "rate")
 RATE = 1_000
 MESSAGE_BYTES = 256
 SECONDS = 60.0
@@ -83,12 +86,15 @@ def measure(
             "history": SidecarPair(binary, HERE, *arguments, join=with_history, profiles=Path(profiles)),
             "private": SidecarPair(binary, HERE, *arguments, join={"key_hex": os.urandom(32).hex()}),
         }
+        if "release" in parts:
+            old, *more = released.command(frozen=not arguments, commit=released.LAST)
+            pairs["release"] = SidecarPair(Path(old), HERE, *more, join=with_history, profiles=Path(profiles))
         if rust := rust_peer():
             pairs["rust"] = RustPair(rust, HERE, "--signed")
         elif "rust" in parts:
             yield Row("rust", "not measured: run tests/peers/build_rust_peers.sh --release")
         # The two variants of each budgeted ratio are neighbours.
-        order = ("rust", "private", "signed", "unsigned", "history")
+        order = ("rust", "private", "signed", "unsigned", "history", "release")
         chosen = {name: pairs[name] for name in order if name in pairs and name in parts}
         load = {"rate": RATE, "size": MESSAGE_BYTES, "late_s": LATE_S}
         runs: dict[str, list[Run]] = {name: [] for name in chosen}
@@ -154,7 +160,11 @@ def _rows(name: str, runs: dict[str, list[Run]], unbroken: Run | None) -> Iterat
     p50, p99 = median(run.p50_ms for run in own), median(run.p99_ms for run in own)
     note = " (of those heard)" if lost else ""
     yield row("p50, ms", f"{p50:.2f}{note}", p50_ms=p50)
-    yield row("p99, ms", f"{p99:.2f}{note}", f"<= {MAX_P99_MS}", not lost and p99 <= MAX_P99_MS, p99_ms=p99)
+    late = row("p99, ms", f"{p99:.2f}{note}", f"<= {MAX_P99_MS}", not lost and p99 <= MAX_P99_MS, p99_ms=p99)
+    if name == "history" and "release" in runs and not lost:
+        ratio = setback((run.p99_ms for run in own), (run.p99_ms for run in runs["release"]))
+        late = replace(late, figures=late.figures | {"beside_release": ratio}, beside_release=ratio)
+    yield late
     if unbroken:
         yield row("p99 without a pause, ms", f"{unbroken.p99_ms:.2f}", p99_ms=unbroken.p99_ms)
         sender, receiver = (max(run.peak_mb[side] for run in every) for side in (0, 1))

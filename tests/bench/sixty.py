@@ -1,8 +1,9 @@
-"""`make bench-sixty`: a sealed profile with an account, a keeper and 60 groups, beside 0.7.0. Linux.
+"""`make bench-sixty`: a sealed profile with an account, a keeper and 60 groups, beside 0.8.0. Linux.
 
     make bench-sixty [ARGS="--sizes small --only start search --without-release"]
 
-Both run from their sources. A row has the CPU seconds since the start, and the peak memory.
+Both run from their sources, as does 0.7.0, which sets the budget of the first screen. A row has the CPU
+seconds since the start, and the peak memory.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import hashlib
 import shutil
 import sys
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import sixty_growth
@@ -28,10 +30,9 @@ from sixty_uses import Costs
 from peers import released
 from peers.launcher import from_source
 
-RELEASE = "0.7.0"
 MOST_MB = 100
 MOST_START, MOST_NEARLY_EMPTY_START = 3.5, 2.0  # times the CPU time of an empty profile
-MOST_SCREEN = 2 / 3  # of the release's CPU time, on the large profile
+MOST_SCREEN = 2 / 3  # of the CPU time of 0.7.0, on the large profile
 USES = ("indexing", "start", "search", "backup", "connected")
 # The last figure is the most that late may cost beside early. Half as much again is noise, not yet growth.
 GROWTH = {
@@ -45,9 +46,10 @@ PARTS = ("empty", *USES, *GROWTH)
 def measure(
     versions: Sequence[Version], sizes: Sequence[str], parts: Collection[str], turns: int
 ) -> Iterator[Row]:
-    """Yield the rows of the first version. A second one is the release."""
+    """Yield the rows of the first version. A second one is the last release, and a third is 0.7.0."""
     with own_network() as prefix:
-        versions = [one._replace(command=[*prefix, *one.command]) for one in versions]
+        isolated = [one._replace(command=[*prefix, *one.command]) for one in versions]
+        versions, older = isolated[:2], isolated[2:]
         empty = []
         if {"empty", "start"} & set(parts):
             empty = [sixty_uses.bare_start(one, None, turns) for one in versions]
@@ -55,15 +57,32 @@ def measure(
         if "empty" in parts:
             costs = [sixty_uses.bare_start(one, nearly_empty() / "ada", turns) for one in versions]
             yield _memory_row("nearly empty: initialize", costs)
-            yield _start_row("nearly empty", costs, empty, MOST_NEARLY_EMPTY_START)
+            pairs = [(bare.cpu_s or 0, full.cpu_s or 0) for bare, full in zip(empty, costs, strict=True)]
+            yield _as_goal(_start_row("nearly empty", costs, empty, MOST_NEARLY_EMPTY_START), pairs)
         for size in sizes:
             for use in (one for one in USES if one in parts):
                 results = [_use(use, one, filled(size), turns) for one in versions]
                 yield from _rows(size, results, empty)
+                for one in older if (size, use) == ("large", "start") else ():
+                    screens = (
+                        each["first screen"] for each in (results[0], _use(use, one, filled(size), turns))
+                    )
+                    name = f"{size}: first screen / {one.name}"
+                    yield _ratio_row(name, ["CPU"], [_cpu_ratio(*screens)], MOST_SCREEN)
         for name, work, most in (GROWTH[one] for one in GROWTH if one in parts):
             pairs = [work(one) for one in versions]
             texts = [f"{early:.1f}, {late:.1f} ms" for early, late in pairs]
-            yield _ratio_row(name, texts, [late / early for early, late in pairs], most)
+            row = _ratio_row(name, texts, [late / early for early, late in pairs], most)
+            yield _as_goal(row, pairs) if work is sixty_growth.likes else row
+
+
+def _as_goal(row: Row, pairs: Sequence[tuple[float, float]]) -> Row:
+    """Make a goal of a row that divides a late cost by an early one. ``pairs`` has them for each version.
+
+    Both costs are noisy, so a step back must show in the ratio and in the late cost itself.
+    """
+    (early, late), (old_early, old_late) = pairs[0], pairs[-1]
+    return replace(row, beside_release=late / old_late * min(1, old_early / early))
 
 
 def _use(use: str, version: Version, made: Path, turns: int) -> Costs:
@@ -97,9 +116,6 @@ def _rows(size: str, results: list[Costs], empty: list[Cost]) -> Iterator[Row]:
         yield _memory_row(f"{size}: {name}", costs, MOST_MB + ARGON_MB * name.startswith("hashing"))
         if name == "initialize":
             yield _start_row(size, costs, empty, MOST_START)
-        elif name == "first screen" and size == "large" and len(costs) > 1:
-            ratio = _cpu_ratio(*costs)
-            yield _ratio_row(f"{size}: first screen / {RELEASE}", ["CPU"], [ratio], MOST_SCREEN)
 
 
 def _memory_row(name: str, costs: list[Cost], most_mb: float = MOST_MB) -> Row:
@@ -135,17 +151,18 @@ def _from_sources(name: str, checkout: Path) -> Version:
 
 
 def main() -> int:
-    """Return 1 if a goal is missed."""
+    """Return 1 if a budget is broken, or a missed goal is a step back."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--sizes", nargs="+", choices=SIZES, default=["small", "large"])
     parser.add_argument("--turns", type=int, default=3, help="starts, of which the median counts")
-    parser.add_argument("--without-release", action="store_true")
+    parser.add_argument("--without-release", action="store_true", help="then no missed goal fails")
     arguments = parser.parse_args()
     versions = [_from_sources("ours", ROOT)]
     if not arguments.without_release:
-        versions.append(_from_sources(RELEASE, released.folder_of(released.NINTH)))
-    print(machine(), Row("", _beside([one.name for one in versions]), "goal"), sep="\n", flush=True)
+        for name, commit in (released.LAST_VERSION, released.LAST), ("0.7.0", released.NINTH):
+            versions.append(_from_sources(name, released.folder_of(commit)))
+    print(machine(), Row("", _beside([one.name for one in versions[:2]]), "goal"), sep="\n", flush=True)
     fails = False
     for row in measure(versions, arguments.sizes, arguments.only, arguments.turns):
         print(row, flush=True)

@@ -104,6 +104,18 @@ def test_times_are_judged_relative_to_the_reference(kept, program, reference, ex
     assert output.count("OVER") == expected * sum(bool(budget.clock) for budget in load())
 
 
+@pytest.mark.parametrize(
+    ("beside_release", "mark"), [(1.24, "missed"), (1.25, "missed"), (1.26, "OVER"), (None, "OVER")]
+)
+def test_a_missed_goal_fails_only_as_a_step_back(kept, beside_release, mark):
+    result = at_the_bounds()
+    (goal,) = (budget for budget in load() if budget.is_goal)
+    result["figures"][goal.row] = {goal.figure: 2 * goal.most, "beside_release": beside_release}
+    code, output = gate("--from", kept(result))
+    assert row(output, goal.label).endswith(mark)
+    assert code == (mark == "OVER")
+
+
 def test_an_unfinished_part_fails_until_it_is_repeated(kept):
     first = at_the_bounds()
     first["parts"]["hub"] = "unfinished"

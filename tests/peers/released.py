@@ -2,7 +2,7 @@
 
     async with released.node() as old: ...                # the first release
     async with released.node(commit=released.SECOND) as old: ...
-    PYTHONPATH=tests python -m peers.released [--frozen]    # only builds them, and prints their commands
+    PYTHONPATH=tests python -m peers.released [--frozen] [--last]  # only builds, and prints their commands
 
 The first use needs the package index.
 """
@@ -37,7 +37,7 @@ NINTH = "5b8d8e53fae0cc54d184b0bdd1b920bffbc174d6"  # 0.7.0, the first with seal
 TENTH = "2d314f8bdbe07490528f2370af30d1bbfc948ce7"  # 0.8.0, the first with expiry
 COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
 ALL = (*COMMITS, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH)
-LAST = ALL[-1]
+LAST, LAST_VERSION = TENTH, "0.8.0"
 WITH_GROUPS = (FOURTH, FIFTH)
 WITHOUT_GROUPS = (FIRST, SECOND, THIRD)  # and without shared state
 WITHOUT_ROOMS = (FIRST, SECOND)
@@ -118,5 +118,5 @@ def _unpack(commit: str, folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    for one in ALL:
+    for one in [LAST] if "--last" in sys.argv else ALL:
         print(shlex.join(command("--frozen" in sys.argv, one)))
