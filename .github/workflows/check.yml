@@ -71,3 +71,24 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: "${{ matrix.node }}" }
       - run: make ${{ matrix.goals }}
+
+  turns:
+    strategy:
+      fail-fast: false
+      matrix:
+        turn: [core, long-1, peers, slow-1, long-2, apps, slow-2]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with: { fetch-depth: 0 }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.11" }
+      - uses: actions/setup-node@v5
+        with: { node-version: "20.19" }
+      - uses: mamba-org/setup-micromamba@v3
+        with: { micromamba-binary-path: /usr/local/bin/micromamba }
+      # AppArmor on Ubuntu 24.04 refuses the `unshare --user` of the tests.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      # Network namespaces need root; cargo finds its toolchain through HOME.
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" PYTHON=python CHROMIUM=google-chrome .ci/run ${{ matrix.turn }}
