@@ -662,7 +662,7 @@ export interface ConfigSetResult {
   changed: Array<string>;
   /** true: the change was written to the profile. Always false with `dry_run` and for an `ephemeral` node, which has no profile. */
   persisted: boolean;
-  /** Warnings in English: `null` has removed a value that `initialize` was given, or `persist` may have no effect at the next start, because the node has no profile or `initialize` was given another value. */
+  /** Warnings in English: `null` has removed a value that `initialize` was given; `persist` may have no effect at the next start; a setting hides less than it may seem to; or something that was published stays readable. */
   warnings: Array<string>;
 }
 
@@ -1999,7 +1999,7 @@ export interface PresenceParams {
 
 /** What this node discloses about itself, to whom and for how long. */
 export interface PrivacyDescribeResult {
-  /** The records that this node publishes, one entry per place. */
+  /** The records that this node publishes, one per place, and then the outdated ones. */
   published: Array<PublishedRecord>;
   /** What others can observe besides the published records, one English sentence each. */
   observable: Array<string>;
@@ -2192,6 +2192,8 @@ export interface PublishedRecord {
   kept_ms: number | null;
   /** Unix time in milliseconds when the record was last sent; null: not yet. */
   last_sent_ms: number | null;
+  /** true: an earlier record that the node no longer publishes, but that can still be read. Its `policy` is `none`. It is listed until it expires or the node ends. */
+  outdated: boolean;
 }
 
 /** The reactions to a message with one emoji. */
@@ -2206,12 +2208,14 @@ export interface Reaction {
 
 /** iroh relays: servers that forward encrypted packets between peers that cannot reach each other directly. */
 export interface RelayConfig {
-  /** `fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays. Default: "fallback". */
+  /** `fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays, and no foreign ones; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays. Default: "fallback". */
   mode?: "disabled" | "fallback" | "only" | "prefer";
   /** URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed. Empty: none. The default is the public relays of iroh, which are shared, rate-limited and without guarantee; a node that is bound only to loopback skips them. */
   urls?: Array<string>;
   /** Access token for your relays, if they require one; never sent to the public ones. Default: null. */
   token?: string | null;
+  /** In mode `only`, also call the relays that peers name. A peer who runs such a relay then learns your IP address. false: call only `urls`, the relays of `keepers`, `former_keepers` and `bootstrap_peers`, and any relay through `net.proxy_url`. Default: false. */
+  allow_foreign?: boolean;
 }
 
 /** Options for discovering a topic's members when none of them is known yet. */

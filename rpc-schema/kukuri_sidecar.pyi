@@ -625,7 +625,7 @@ class ConfigSetResult(TypedDict, total=False):
     persisted: Required[bool]
     """true: the change was written to the profile. Always false with `dry_run` and for an `ephemeral` node, which has no profile."""
     warnings: Required[list[str]]
-    """Warnings in English: `null` has removed a value that `initialize` was given, or `persist` may have no effect at the next start, because the node has no profile or `initialize` was given another value."""
+    """Warnings in English: `null` has removed a value that `initialize` was given; `persist` may have no effect at the next start; a setting hides less than it may seem to; or something that was published stays readable."""
 
 class ConnectConfig(TypedDict, total=False):
     """Timeouts and retries of connections, in milliseconds."""
@@ -1846,7 +1846,7 @@ class PresenceParams(TypedDict, total=False):
 class PrivacyDescribeResult(TypedDict, total=False):
     """What this node discloses about itself, to whom and for how long."""
     published: Required[list[PublishedRecord]]
-    """The records that this node publishes, one entry per place."""
+    """The records that this node publishes, one per place, and then the outdated ones."""
     observable: Required[list[str]]
     """What others can observe besides the published records, one English sentence each."""
     topics: Required[list[TopicDisclosure]]
@@ -2022,6 +2022,8 @@ class PublishedRecord(TypedDict, total=False):
     """How long the record stays readable after it was last sent, in milliseconds; null: unknown, the receivers decide."""
     last_sent_ms: Required[int | None]
     """Unix time in milliseconds when the record was last sent; null: not yet."""
+    outdated: Required[bool]
+    """true: an earlier record that the node no longer publishes, but that can still be read. Its `policy` is `none`. It is listed until it expires or the node ends."""
 
 class Reaction(TypedDict, total=False):
     """The reactions to a message with one emoji."""
@@ -2035,11 +2037,13 @@ class Reaction(TypedDict, total=False):
 class RelayConfig(TypedDict, total=False):
     """iroh relays: servers that forward encrypted packets between peers that cannot reach each other directly."""
     mode: Literal["disabled", "fallback", "only", "prefer"]
-    """`fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays."""
+    """`fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays, and no foreign ones; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays."""
     urls: list[str]
     """URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed. Empty: none. The default is the public relays of iroh, which are shared, rate-limited and without guarantee; a node that is bound only to loopback skips them."""
     token: str | None
     """Access token for your relays, if they require one; never sent to the public ones."""
+    allow_foreign: bool
+    """In mode `only`, also call the relays that peers name. A peer who runs such a relay then learns your IP address. false: call only `urls`, the relays of `keepers`, `former_keepers` and `bootstrap_peers`, and any relay through `net.proxy_url`."""
 
 class RendezvousConfig(TypedDict, total=False):
     """Options for discovering a topic's members when none of them is known yet."""

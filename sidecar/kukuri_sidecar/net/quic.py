@@ -419,10 +419,10 @@ class QuicEndpoint:
         """Process datagrams received from relays. Each source address is the sender's virtual address."""
         self._receive(batch, anyio.current_time())
 
-    def close_relayed(self) -> None:
-        """Close the connections that go through relays, because relays are being disabled."""
+    def close_relayed(self, may_stay: Callable[[str], bool] = lambda _url: False) -> None:
+        """Close the connections that go through relays, because we are leaving those relays."""
         for connection in self.connections:
-            if connection.path == "relay":
+            if connection.path == "relay" and not may_stay(connection.relay_url or ""):
                 connection.close(0, "no relays any more")
         self._pump(anyio.current_time())
 

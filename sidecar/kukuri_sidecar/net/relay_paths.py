@@ -72,6 +72,8 @@ class RelayPaths:
         self.is_on = True  # when False, no relay connection is opened
         # The URLs of the relays that stay connected even when idle: our home relay, or the candidates for it.
         self.kept: Sequence[str] = ()
+        # Judges a relay's URL before we look up its name, or stay connected to it.
+        self.may_call: Callable[[str], bool] = lambda _url: True
         # Judges (relay URL, one of its IP addresses) before we connect there.
         self.may_reach: Callable[[str, str], bool] = lambda _url, _ip: False
         self.bytes_sent = self.bytes_received = 0  # these count datagram payloads, without relay framing
@@ -102,12 +104,12 @@ class RelayPaths:
     def link(self, url: str) -> RelayLink | None:
         """Return the connection to a relay, opening it if needed.
 
-        Returns None if relays are disabled, or if a limit forbids opening another connection.
+        Returns None if relays are disabled, or if ``may_call`` or a limit forbids the connection.
         """
         key = relay_key(url)
         link = self._links.get(key)
         if link is None:
-            if self._tasks is None or not self.is_on:
+            if self._tasks is None or not self.is_on or not self.may_call(key):
                 return None
             if not is_among(key, self.kept) and not self._openings.take(anyio.current_time()):
                 return None
@@ -117,7 +119,7 @@ class RelayPaths:
                 url,
                 self._secret,
                 self._rng,
-                proxy_url=self._proxy_for(url),
+                proxy_url=self._proxy_for(key),
                 token=self._token_for(url),
                 allows=lambda ip: self._allows(url, ip),
                 receive=self._receive,
@@ -141,9 +143,12 @@ class RelayPaths:
             await self._ends[0].wait()
 
     def reconfigure(self) -> None:
-        """Connect again to each relay whose proxy or token has changed."""
+        """Leave the relays that we may no longer call, and connect again where proxy or token has changed."""
         for link in list(self._links.values()):
-            if (link.proxy_url, link.token) != (self._proxy_for(link.url), self._token_for(link.url)):
+            if not self.may_call(link.key):
+                self._leave(link.key)
+                self._changed()
+            elif (link.proxy_url, link.token) != (self._proxy_for(link.key), self._token_for(link.url)):
                 self._reopen(link)
 
     def network_changed(self, local_ips: Container[str | None]) -> None:

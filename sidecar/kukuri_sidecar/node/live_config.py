@@ -47,6 +47,9 @@ class LiveConfig:
             change = self._settings.propose(patch, persist=persist)
             warnings = self._settings.removal_warnings(change) + self._settings.keeper_warnings(change)
             warnings += self._settings.saving_warnings(change) if persist else ()
+            warnings += self._settings.exposure_warnings(change)
+            for service in self._context.services:
+                warnings += tuple(service.left_behind(change.effective.config))
             if dry_run:
                 return Configured(change.changed, is_persisted=False, warnings=warnings)
             check_test_guard(change.effective.config)

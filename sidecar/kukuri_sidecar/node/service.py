@@ -78,6 +78,10 @@ class Service:
         """Return sentences for the privacy report that describe what this service reveals to others."""
         return ()
 
+    def left_behind(self, config: Config) -> Sequence[str]:
+        """Return warnings of what would stay public, although ``config`` stops its publishing."""
+        return ()
+
 
 _P = ParamSpec("_P")
 _ServiceT = TypeVar("_ServiceT", bound=Service)

@@ -10,6 +10,7 @@ import anyio
 
 from kukuri_sidecar.errors import ProfileInUse
 from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.node.config.exposure import exposure_warnings
 from kukuri_sidecar.node.config.file import ConfigFile
 from kukuri_sidecar.node.config.layers import Layer
 from kukuri_sidecar.node.config.settings import Settings
@@ -85,6 +86,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
         bundle=options.bundle, host=options.config, profile=profile, defaults=options.defaults
     )
     config, warnings = settings.effective.config, list(settings.warnings)
+    if not options.is_server:  # A server is meant to be found, and usually bound to its public address.
+        warnings += exposure_warnings(settings.effective)
     if profile and options.storage_key:
         from kukuri_sidecar.node.storage.sealing_pass import seal_profile  # It loads SQLite.
 

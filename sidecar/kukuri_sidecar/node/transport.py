@@ -104,6 +104,7 @@ class Transport(Service):
             GATE.open()
         self.relays.is_on = config.relay.mode != "disabled" and not config.offline
         if self.relays.is_on:
+            self.endpoint.close_relayed(self.relays.may_call)
             self.relays.reconfigure()
         else:
             self.endpoint.close_relayed()

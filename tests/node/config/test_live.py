@@ -133,6 +133,7 @@ PROOFS: dict[str, Proof] = {
     "relay.urls": Proof(
         ["http://127.0.0.1:12/"], lambda node: list(node.home._urls), ["http://127.0.0.1:12/"]
     ),
+    "relay.allow_foreign": Proof(True, lambda node: node.context.config.relay.allow_foreign, True),
     "relay.token": Proof("secret", lambda node: node.context.config.relay.token, "secret"),
     "publish.provider": Proof("none", lambda node: node.context.config.publish.provider, "none"),
     "local.probe_iroh_nodes": Proof(True, lambda node: node.rendezvous._nearby._probes, True),

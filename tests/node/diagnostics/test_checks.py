@@ -176,6 +176,7 @@ CASES: list[tuple[Found, list[str]]] = [
     ),
     (found(peers=(BootstrapPeer("refused"),)), ["peer_refused"]),
     (found(peers=(BootstrapPeer("no_addresses"),)), ["peer_unknown_place"]),
+    (found(peers=(BootstrapPeer("no_addresses", has_foreign_relay=True),)), ["foreign_relay"]),
     (found(peers=(BootstrapPeer("handshake_failed", has_other_alpn=True),)), ["peer_other_protocol"]),
     (found(peers=(BootstrapPeer("limit_reached"),)), ["max_peers_reached"]),
     (found({"limits": {"max_peers": (50, 50), "topics": (1, 64)}}), []),  # full, but every peer is connected

@@ -471,8 +471,9 @@ class RelayConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Literal["disabled", "fallback", "prefer", "only"],
         Meta(
             description="`fallback`: use a relay only while no direct connection is possible. `prefer`: use "
-            "a direct connection only while no relay works. `only`: always use relays; IP addresses are "
-            "not revealed to peers, and DHT and local network are off. `disabled`: never use relays."
+            "a direct connection only while no relay works. `only`: always use relays, and no foreign ones; "
+            "IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never "
+            "use relays."
         ),
     ] = "fallback"
     urls: Annotated[
@@ -489,6 +490,14 @@ class RelayConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         str | None,
         Meta(description="Access token for your relays, if they require one; never sent to the public ones."),
     ] = None
+    allow_foreign: Annotated[
+        bool,
+        Meta(
+            description="In mode `only`, also call the relays that peers name. A peer who runs such a relay "
+            "then learns your IP address. false: call only `urls`, the relays of `keepers`, `former_keepers` "
+            "and `bootstrap_peers`, and any relay through `net.proxy_url`."
+        ),
+    ] = False
 
 
 class RendezvousConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

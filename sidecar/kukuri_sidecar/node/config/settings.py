@@ -10,6 +10,7 @@ from msgspec.structs import asdict, replace
 
 from kukuri_sidecar.errors import EnvLocked, StorageError
 from kukuri_sidecar.node.config.chosen import RunningConfig
+from kukuri_sidecar.node.config.exposure import exposure_warnings
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, replace_target
 from kukuri_sidecar.node.config.keeper_lists import KEEPER_FIELDS, keeper_warnings
@@ -118,6 +119,15 @@ class Settings:
     def keeper_warnings(self, change: ConfigChange) -> tuple[str, ...]:
         """Say what the lists of keepers cannot do, if ``change`` touches them."""
         return keeper_warnings(change.effective.config) if KEEPER_FIELDS & change.patch.keys() else ()
+
+    def exposure_warnings(self, change: ConfigChange) -> tuple[str, ...]:
+        """Say what the settings do not hide, if that is new or ``change`` names the field."""
+        known = set(exposure_warnings(self.effective))
+        return tuple(
+            one
+            for one in exposure_warnings(change.effective)
+            if one not in known or one.partition(":")[0] in change.patch
+        )
 
     def saving_warnings(self, change: ConfigChange) -> tuple[str, ...]:
         """Say why saving ``change`` may not have its effect at the next start."""

@@ -44,6 +44,9 @@ ADVICE = {
     "its URL, or name another one. The default relays need the internet: without it, set the list to `[]`.",
     "relay_refuses": "A relay of `relay.urls` is there but does not let us in. It is full, or wants another "
     "`relay.token`.",
+    "foreign_relay": "A peer uses another relay, which `relay.mode: only` does not call, as it would see "
+    "this device's IP address. Let the peer call this device, add its relay to `relay.urls`, or set "
+    "`relay.allow_foreign`.",
     "peer_offline": "A bootstrap peer does not answer: it is switched off, has moved, or its firewall lets "
     "nobody in. Ask for a new ticket, or name another peer.",
     "peer_wrong_identity": "Another endpoint is at the address of a bootstrap peer. Its id or address is out "

@@ -271,6 +271,8 @@ def bootstrap_each(found: Found) -> CheckVerdict:
     if not failures:
         return CheckVerdict("ok" if reached else "skipped", evidence)
     advice = next((advice for kind, advice in _PEER_ADVICE.items() if kind in failures), "peer_offline")
+    if advice in ("peer_offline", "peer_unknown_place") and any(one.has_foreign_relay for one in found.peers):
+        advice = "foreign_relay"
     kinds = ", ".join(dict.fromkeys(failures))
     return CheckVerdict("warn" if reached else "fail", f"{evidence}; {kinds}", advice)
 

@@ -74,6 +74,7 @@ class BootstrapPeer(Struct, frozen=True):
 
     error: str | None
     has_other_alpn: bool = False
+    has_foreign_relay: bool = False
 
 
 class OwnRecord(Struct, frozen=True):

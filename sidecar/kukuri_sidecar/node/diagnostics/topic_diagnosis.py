@@ -150,6 +150,8 @@ class TopicDiagnosis:
             yield finding("max_peers_reached")
         if full := self._keepers.full():
             yield finding("keeper_full", full)
+        if shut_out := self._behind_foreign_relays():
+            yield replace(of_advice("foreign_relay"), peers=shut_out)
         if not topic.join.neighbors:
             dials = {peer: one for peer, one in self._dials.items() if peer not in full}
             yield from meeting_findings(node, topic, self._checks, dials)
@@ -160,6 +162,15 @@ class TopicDiagnosis:
             yield finding("neighbors_silent", topic.join.neighbors)
         if unreachable := self._keepers.unreachable():  # It follows the faults of our own network.
             yield finding("keeper_unreachable", unreachable)
+
+    def _behind_foreign_relays(self) -> tuple[EndpointId, ...]:
+        """Return the keepers that we may not call, and without any neighbour also such members."""
+        peers, topic, pkarr = self._node.peers, self._topic, self._node.rendezvous.pkarr
+        known = dict.fromkeys([*topic.join.candidates, *(pkarr.listed(topic.topic_id) if pkarr else ())])
+        missed = (one for one in known if not topic.join.neighbors or topic.is_keeper(one))
+        return tuple(
+            one for one in missed if not peers.connection(one) and peers.foreign_relays.shut_out(one)
+        )
 
     def _certain(self) -> list[str]:
         """Return the codes of the causes that need no probe."""

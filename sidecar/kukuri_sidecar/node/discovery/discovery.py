@@ -24,6 +24,7 @@ from kukuri_sidecar.node.discovery.provider import (
     disclosure_of,
     found_event,
 )
+from kukuri_sidecar.node.discovery.public_records import Place, PublicRecords, places_of
 from kukuri_sidecar.node.discovery.publisher import (
     OwnData,
     Publication,
@@ -110,6 +111,7 @@ class Discovery:
         self._rng = rng
         self._instants = instants
         self._running: list[_Running] = []
+        self._public = PublicRecords()
         self._lives: dict[anyio.CancelScope, anyio.Event] = {}  # Also those of sources that are stopping.
         self._tasks: TaskGroup | None = None
         # Query statistics are kept here, so that they survive when a discovery source is recreated.
@@ -172,6 +174,37 @@ class Discovery:
         """
         seen = [disclosure_of(one.provider).observable for one in self._running]
         return [one.disclosed() for one in self._publishers], [text for text in seen if text]
+
+    def outdated(self, now_ms: int) -> list[SinkDisclosure]:
+        """Describe the earlier records that can still be read, and that ``disclosed`` does not show."""
+        shown = {place: one.disclosed().sent for place, one in self._places().items()}
+        return [
+            SinkDisclosure(
+                sink=place.sink,
+                policy="none",
+                effective="none",
+                sent=record.data,
+                last_sent_ms=record.sent_ms,
+                visible_to=f"{record.visible_to} ({place.server})" if place.server else record.visible_to,
+                kept_s=record.kept_s,
+                is_outdated=True,
+            )
+            for place, record in self._public.readable(now_ms)
+            if record.data != shown.get(place)
+        ]
+
+    def places_with_record(self, now_ms: int) -> list[Place]:
+        """Return the places in use that serve a record of ours."""
+        places = self._places()
+        return [place for place, _ in self._public.readable(now_ms) if place in places]
+
+    def _places(self) -> dict[Place, RecordPublisher]:
+        return {
+            place: one.publisher
+            for one in self._running
+            if one.publisher
+            for place in places_of(one.provider.name, disclosure_of(one.provider))
+        }
 
     def shows_relay(self) -> bool:
         """Return whether somebody on the internet who knows our id can look up our relay."""
@@ -277,6 +310,7 @@ class Discovery:
             emit=self._emit,
             rng=self._rng,
             instants=self._instants,
+            public=self._public,
         )
         return _Running(source, provider, publisher)
 

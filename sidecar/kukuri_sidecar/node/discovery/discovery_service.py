@@ -10,6 +10,7 @@ from anyio.abc import TaskStatus
 
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery import Discovery
 from kukuri_sidecar.node.discovery.freshness import Freshness
@@ -25,6 +26,15 @@ from kukuri_sidecar.wire.endpoint_info import EndpointData
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.discovery.local import LocalNetwork
+
+STAYS_IN_DHT = (
+    "whoever knows this node's id can still read its record in the DHT, for up to 2 h: to withdraw a record, "
+    "set `publish.dht` to `none` while the DHT is on"
+)
+STAYS_AT_PKARR = (
+    "whoever knows this node's id may still read its record at {url}, for about a week: to withdraw a "
+    "record, set `publish.dns_pkarr` to `none` while its server is in use"
+)
 
 
 class _OwnEndpoint(Protocol):
@@ -95,6 +105,19 @@ class DiscoveryService(Discovery, Service):
         """Return sentences that tell the user who can see our lookups."""
         _, seen = self.disclosed()
         return seen
+
+    def left_behind(self, config: Config) -> Sequence[str]:
+        """Warn of the records that will be neither withdrawn nor overwritten."""
+        warnings = []
+        for sink, url in self.places_with_record(self._context.wall_ms()):
+            if sink == "dht" and (config.offline or not uses_dht(config)):
+                warnings.append(STAYS_IN_DHT)
+            elif sink == "pkarr":
+                # Without any pkarr relay, the source stops and withdraws the record.
+                urls = config.pkarr.relays if config.enable_pkarr else []
+                if config.offline or (urls and url not in urls):
+                    warnings.append(STAYS_AT_PKARR.format(url=url))
+        return warnings
 
     @property
     def local_network(self) -> LocalNetwork | None:

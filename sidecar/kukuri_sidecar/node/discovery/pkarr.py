@@ -83,6 +83,10 @@ class PkarrRecords:
             observable=f"{relays}: sees our IP address and the endpoint ids that we look up",
             visible_to="anyone who knows the endpoint id, and the pkarr relays",
             kept_s=KEPT_S,
+            servers=self._urls,
+            failed=tuple(
+                url for url, one in zip(self._urls, self._relays, strict=True) if not one.has_record
+            ),
         )
 
     async def run(self) -> None:
@@ -138,9 +142,11 @@ class PkarrRecords:
         The relay may already hold a record with a later timestamp, signed while our clock was ahead. In that
         case we retry once with an even later timestamp.
         """
+        relay.has_record = False
         for _ in range(2):
             relay.newest_us = min(max(now_us, relay.newest_us + 1), MAX_SEQ)
             if await relay.put(sign_endpoint_data(self._identity, data, relay.newest_us, ttl_s=self._ttl_s)):
+                relay.has_record = True
                 return
         raise Refused(
             "a pkarr relay keeps a record of our id with a later date: check the clock, and whether another "
@@ -177,6 +183,7 @@ class RelayClient:
         self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)
         # Highest timestamp of our own record that we have sent to this relay or read from it.
         self.newest_us = 0
+        self.has_record = False  # True if it has stored the latest version of our record.
         self._verified_until = -inf
 
     async def close(self) -> None:

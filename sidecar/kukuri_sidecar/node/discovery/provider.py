@@ -48,6 +48,10 @@ class Disclosure(Struct, frozen=True):
     """How many seconds our address record stays stored after each publication, or None if unknown."""
     said: EndpointData | None = None
     """The addresses and relays actually published, if the provider may drop some to fit a size limit."""
+    servers: tuple[str, ...] = ()
+    """The servers that each store a copy of our record, if the configuration names them."""
+    failed: tuple[str, ...] = ()
+    """Those of them that have not confirmed the latest write."""
 
 
 class DiscoveryProvider(Protocol):

@@ -14,11 +14,20 @@ import anyio
 from msgspec import Struct
 
 from kukuri_sidecar.common_types import Sink as SinkName
-from kukuri_sidecar.errors import DialTimeout, InternalError, LimitReached, NoAddresses, Offline, SidecarError
+from kukuri_sidecar.errors import (
+    Cancelled,
+    DialTimeout,
+    InternalError,
+    LimitReached,
+    NoAddresses,
+    Offline,
+    SidecarError,
+)
 from kukuri_sidecar.events import Emit, PublishedEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.own_line import LOOKUP_ROUND_TRIPS, own_line
 from kukuri_sidecar.node.discovery.provider import Policy, Sink, disclosure_of, policy_of
+from kukuri_sidecar.node.discovery.public_records import PublicRecords
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.endpoint_info import EndpointData
@@ -81,6 +90,7 @@ class SinkDisclosure(Struct, frozen=True):
     last_sent_ms: int | None
     visible_to: str
     kept_s: float | None
+    is_outdated: bool = False  # True for an earlier record that can still be read.
 
 
 class RecordPublisher:
@@ -98,7 +108,9 @@ class RecordPublisher:
         emit: Emit,
         rng: Rng,
         instants: Instants,
+        public: PublicRecords | None = None,
     ) -> None:
+        self._public = public or PublicRecords()
         self._sink = sink
         self._publishing = publishing
         self._own_data = own_data
@@ -229,10 +241,14 @@ class RecordPublisher:
 
     async def _send(self, data: EndpointData) -> tuple[int, str | None]:
         """Publish ``data``; return (number of stored copies, error kind or None)."""
-        stored, error = await self._try_to_send(data)
-        if error not in NOTHING_SENT:
-            now = anyio.current_time()
-            self._sent = disclosure_of(self._sink).said or data, self._instants.at_ms(now, now)
+        stored, error = 0, cast("str | None", Cancelled.kind)
+        try:
+            stored, error = await self._try_to_send(data)
+        finally:  # A write that is cancelled may have arrived, too.
+            if error not in NOTHING_SENT:
+                now, disclosure = anyio.current_time(), disclosure_of(self._sink)
+                self._sent = said, now_ms = disclosure.said or data, self._instants.at_ms(now, now)
+                self._public.sent(self.name, disclosure, said, now_ms, is_stored=error is None)
         return stored, error
 
     async def _try_to_send(self, data: EndpointData) -> tuple[int, str | None]:

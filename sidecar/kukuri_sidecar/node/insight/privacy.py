@@ -11,6 +11,10 @@ from kukuri_sidecar.wire.ids import TopicId
 
 PEERS_SEE = "peers that we connect to see our endpoint id and IP address"
 RELAYED_PEERS_SEE = "peers that we connect to see our endpoint id and our relay, not our IP address"
+OWN_RELAY_SEES = (
+    "peers that we connect to see our endpoint id and our relay; as `relay.allow_foreign` is on, a peer who "
+    "names a relay of their own also sees our IP address there"
+)
 SIDECARS_SEE = "sidecars among them also see our clock and whether we have restarted"
 MEMBERS_SEE = "members of our topics learn our endpoint id and our addresses, and tell other members"
 RELAYED_MEMBERS_SEE = "members of our topics learn our endpoint id and our relay, and tell other members"
@@ -30,16 +34,19 @@ def describe(node: NodeView) -> Privacy:
     published, _ = node.discovery.disclosed()
     schemes = node.rendezvous.disclosed()
     joined = [topic.topic_id for topic in node.topics.list(None)]
-    is_hidden = node.context.config.relay.mode == "only"
+    config = node.context.config
+    is_hidden = config.relay.mode == "only"
     observable = [RELAYED_PEERS_SEE if is_hidden else PEERS_SEE]
-    if node.context.config.gossip.announce_capabilities:
+    if is_hidden and config.relay.allow_foreign and not config.net.proxy_url:
+        observable = [OWN_RELAY_SEES]
+    if config.gossip.announce_capabilities:
         observable[0] += f"; {SIDECARS_SEE}"
     if joined:
         observable.append(RELAYED_MEMBERS_SEE if is_hidden else MEMBERS_SEE)
     for service in node.context.services:
         observable += service.observable()
     return Privacy(
-        published=tuple(published),
+        published=(*published, *node.discovery.outdated(node.context.wall_ms())),
         observable=tuple(observable),
         topics=tuple((topic_id, schemes.get(topic_id, ())) for topic_id in joined),
         at_pkarr=frozenset(filter(pkarr.serves, joined) if (pkarr := node.rendezvous.pkarr) else ()),

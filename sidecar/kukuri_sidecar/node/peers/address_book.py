@@ -149,6 +149,11 @@ class AddressBook:
         entry = self._entries.get(endpoint_id)
         return distinct_relays(url for urls in entry.relays.values() for url in urls) if entry else ()
 
+    def relays_from(self, endpoint_id: EndpointId, origins: Iterable[str]) -> list[str]:
+        """Return the relays that these sources have reported for the peer."""
+        entry = self._entries.get(endpoint_id) or _Entry()
+        return [url for origin in origins for url in entry.relays.get(origin, ())]
+
     def is_vouched_for(self, endpoint_id: EndpointId, host: HostPort) -> bool:
         """Return whether ``host`` is the peer's last working address or came from the application."""
         entry = self._entries.get(endpoint_id)

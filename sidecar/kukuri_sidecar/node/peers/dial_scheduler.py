@@ -25,10 +25,11 @@ from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
+from kukuri_sidecar.node.peers.foreign_relays import ForeignRelays
 from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords, drop_forgotten
 from kukuri_sidecar.node.peers.searches import PeerSearches
 from kukuri_sidecar.node.states import PeerState
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PARALLEL_DIALS = 8
@@ -82,6 +83,7 @@ class DialScheduler:
         eviction: EvictionPolicy,
         searches: PeerSearches,
         absences: Absences,
+        foreign_relays: ForeignRelays,
         established: Callable[[Connection, str | None], ConnectionUser],
         announce: Callable[[EndpointId, PeerState, str | None], None],
         unreachable: Callable[[EndpointId, SidecarError], None],
@@ -98,6 +100,7 @@ class DialScheduler:
         self._eviction = eviction
         self._searches = searches
         self._absences = absences
+        self._foreign_relays = foreign_relays
         absences.on_answer.connect(self._meet_soon)
         self._established = established
         self._announce = announce
@@ -264,7 +267,7 @@ class DialScheduler:
         assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
         async with self._roll_call_slots:
             await self._take_turn()
-            hosts = self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
+            hosts = self._hosts(endpoint_id)
             places = [(host, True) for host in hosts if self._book.is_vouched_for(endpoint_id, host)]
             relays = self._book.relays(endpoint_id) if self._config.relay.mode != "disabled" else ()
             if (places or relays) and self._is_worth_a_call(endpoint_id):
@@ -300,13 +303,18 @@ class DialScheduler:
         if self._is_connected(endpoint_id):
             return
         assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
-        hosts, addresses = self._book.hosts(endpoint_id), dict[SocketAddr, None]()
+        hosts, addresses = self._hosts(endpoint_id), dict[SocketAddr, None]()
         for host in hosts:
             addresses |= dict.fromkeys(await resolve_host(host))
         if hosts and not addresses:
             raise DnsFailure(
                 "none of this peer's host names can be resolved", server=None, reason="unresolved"
             )
+        if self._config.relay.mode == "only":
+            relayed = (
+                self.endpoint.relay_address(endpoint_id, url) for url in self._book.relays(endpoint_id)
+            )
+            addresses = dict.fromkeys(filter(None, relayed))
         if not self._is_connected(endpoint_id):
             self._eviction.require_place(endpoint_id, for_host=True)
             await self.endpoint.dial(
@@ -316,6 +324,14 @@ class DialScheduler:
                 lambda connection: self._established(connection, None),
                 timeout_s=timeout_s,
             )
+
+    def explained(self, error: SidecarError, endpoint_id: EndpointId) -> SidecarError:
+        """Return the error of a dial, made as specific as we can."""
+        return self.explain(self._foreign_relays.explain(error, endpoint_id))
+
+    def _hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
+        """A hidden node uses none, as even the look-up of a name can be seen by whoever chose it."""
+        return self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
 
     async def _take_turn(self) -> None:
         """Start one dial per event loop iteration, as each takes milliseconds."""
@@ -351,7 +367,7 @@ class DialScheduler:
                 if connection and dial.is_given_up:
                     connection.close(0, "dial cancelled")
         except SidecarError as exc:
-            failure = self.explain(exc).to_keep()
+            failure = self.explained(exc, endpoint_id).to_keep()
         finally:
             is_withdrawn = peer.dial is not dial
             if not is_withdrawn:
@@ -387,7 +403,7 @@ class DialScheduler:
             if self._config.offline:
                 raise Offline(SWITCHED_OFF)
             can_search = dial.by_relay and not dial.only_relay and self._searches.may_begin(peer)
-            hosts = self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
+            hosts = self._hosts(endpoint_id)
             relays = self._book.relays(endpoint_id) if self._config.relay.mode != "disabled" else ()
             if dial.only_relay:
                 relays = (dial.only_relay,)

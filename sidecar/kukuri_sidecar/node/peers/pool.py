@@ -32,6 +32,7 @@ from kukuri_sidecar.node.peers.dial_back import DialBack
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
+from kukuri_sidecar.node.peers.foreign_relays import ForeignRelays, avoids_foreign_relays
 from kukuri_sidecar.node.peers.hellos import Hellos
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerStatus, describe, rtt_ms
@@ -82,6 +83,7 @@ class PeerPool(Service):
         self._config = config
         self._endpoint = transport.endpoint
         self.book = book
+        self.foreign_relays = ForeignRelays(context, book)
         self._emit = context.emit
         self._wall_ms = context.wall_ms
         self._instants = Instants(context.wall_ms)
@@ -131,6 +133,7 @@ class PeerPool(Service):
             eviction=self._eviction,
             searches=self._searches,
             absences=self.absences,
+            foreign_relays=self.foreign_relays,
             established=self._established,
             announce=self._announce,
             unreachable=self._unreachable,
@@ -160,6 +163,7 @@ class PeerPool(Service):
         transport.endpoint.on_announced = self._punches.announced
         self.on_punching = self._punches.on_punching
         transport.accept = self.accepted
+        transport.relays.may_call = self.foreign_relays.may_call
         transport.connection_moved.connect(self.moved)
         transport.nudged.connect(self.absences.nudges.received)
         transport.nudged.connect(self.narrow_paths.received)
@@ -195,7 +199,7 @@ class PeerPool(Service):
         try:
             connection = await self._side_dials.open(endpoint_id, alpn, established, is_own=is_own)
         except SidecarError as exc:
-            raise self._dials.explain(exc) from None
+            raise self._dials.explained(exc, endpoint_id) from None
         self._require_dialable(endpoint_id)  # The host may have blocked the peer meanwhile.
         return connection
 
@@ -251,6 +255,8 @@ class PeerPool(Service):
 
     def configure(self, config: Config) -> None:
         """Apply a new configuration. If ``max_peers`` was lowered, disconnect the excess peers."""
+        if avoids_foreign_relays(self._config) and not avoids_foreign_relays(config):
+            self.absences.end_all()
         self._config = config
         self._fit_tables()
         for part in (
@@ -410,10 +416,12 @@ class PeerPool(Service):
         own = self._own_addresses() if self._own_addresses else None
         hosts, relays = worth_learning(hint, origin, own, self._config.relay.urls)
         before = self.book.hosts(hint.endpoint_id)
-        relays_before = self.book.relays(hint.endpoint_id)
+        relays_before = self.foreign_relays.usable(hint.endpoint_id)
         self.book.learn(hint.endpoint_id, hosts, origin, relays)
         fresh = [host for host in self.book.hosts(hint.endpoint_id) if host not in before]
-        fresh_relays = [url for url in self.book.relays(hint.endpoint_id) if url not in relays_before]
+        fresh_relays = [
+            url for url in self.foreign_relays.usable(hint.endpoint_id) if url not in relays_before
+        ]
         peer = self._peers.get(hint.endpoint_id)
         if origin == "ticket":
             self.absences.end(hint.endpoint_id)
@@ -533,8 +541,8 @@ class PeerPool(Service):
             return peer.connections[-1]
         if not isinstance(timeout_s, Fixed) and self._endpoint.is_answered(endpoint_id):
             return await self.dial(endpoint_id, Fixed(LONGEST_DIAL_S))
-        tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
-        raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
+        tried = [*map(str, self.book.hosts(endpoint_id)), *self.foreign_relays.usable(endpoint_id)]
+        raise self._dials.explained(DialTimeout("no address answered in time", tried=tried), endpoint_id)
 
     def _choose(self, peer: PeerRecord) -> None:
         peer.is_for_host = True

@@ -129,6 +129,11 @@ class RelayRounds:
         error = self._gets.error or self._puts.error
         return Progress(roster.reads, others, others < len(roster.entries), roster.write_at < inf, error)
 
+    def listed(self, topic_id: TopicId) -> list[EndpointId]:
+        """Return the other members in the topic's roster."""
+        roster = self._rosters.get(topic_id)
+        return [entry.endpoint_id for entry in self._others(list(roster.entries))] if roster else []
+
     def leads_to_us(self, topic_id: TopicId) -> bool:
         """Return whether the relay answers, and a newcomer would find us or a neighbour there."""
         roster = self._rosters.get(topic_id)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
 import anyio
@@ -12,9 +12,11 @@ from kukuri_sidecar.node.config.chosen import limit_s
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import proxy_of
 from kukuri_sidecar.node.config.public_servers import rendezvous_relays
+from kukuri_sidecar.node.discovery.pkarr import KEPT_S
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.listings import Listings
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -51,6 +53,7 @@ class PkarrRendezvous(Service):
         self._searches: dict[TopicId, TopicSearch] = {}
         self._routes: dict[str, tuple[str | None, float]] = {}  # URL -> (proxy, timeout in seconds)
         self._rounds: dict[str, RelayRounds] = {}
+        self._listings = Listings(context.wall_ms)
         self._is_wanted = anyio.Event()
         self._scope = anyio.CancelScope()
         self.configure(context.config)
@@ -119,11 +122,17 @@ class PkarrRendezvous(Service):
         """Return what the search has tried and found, by relay."""
         return {url: found for url, one in self._rounds.items() if (found := one.progress(topic_id))}
 
+    def listed(self, topic_id: TopicId) -> list[EndpointId]:
+        """Return the other members that the relays list."""
+        return [peer for one in self._rounds.values() for peer in one.listed(topic_id)]
+
     def configure(self, config: Config) -> None:
         """Apply a changed configuration or system proxy."""
         urls = rendezvous_relays(config, has_listed_schemes=self._has_listed_schemes())
         routes = {url: (proxy_of(config, url), limit_s(config, "pkarr.timeout_ms")) for url in urls}
         if routes != self._routes:
+            for topic_id in self._searches:
+                self._note_end(topic_id, [url for url in self._routes if url not in routes])
             self._routes = routes
             self._scope.cancel()
         for topic_id in self._searches:
@@ -140,7 +149,13 @@ class PkarrRendezvous(Service):
     def observable(self) -> list[str]:
         """Say what the relays learn."""
         is_used = any(map(self.serves, self._searches))
-        return [OBSERVABLE.format(relays=", ".join(self._routes))] if is_used else []
+        in_use = [OBSERVABLE.format(relays=", ".join(self._routes))] if is_used else []
+        return [*in_use, *self._listings.observable()]
+
+    def _note_end(self, topic_id: TopicId, urls: Collection[str]) -> None:
+        for url, progress in self.progress(topic_id).items():
+            if url in urls and progress.is_listed:
+                self._listings.ended(f"our id and our relay at {url}", KEPT_S)
 
     def _update(self, topic_id: TopicId, delay_s: float = HEAD_START_S) -> None:
         if self.serves(topic_id):
@@ -148,5 +163,6 @@ class PkarrRendezvous(Service):
             for rounds in self._rounds.values():
                 rounds.add(self._searches[topic_id], delay_s)
         else:
+            self._note_end(topic_id, self._routes)
             for rounds in self._rounds.values():
                 rounds.remove(topic_id)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from functools import partial
+from itertools import compress
 from typing import Protocol, TypeAlias
 
 import anyio
@@ -13,6 +14,7 @@ from anyio.lowlevel import checkpoint
 from msgspec.structs import replace
 
 from kukuri_sidecar.node.config.fields import Config, Scheme
+from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.provider_source import ticket_of
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -21,6 +23,7 @@ from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.rendezvous.announce_scheme import AnnounceScheme
 from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateDialer
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.listings import ADDRESS, ROSTER_ID, TRACKER_IDS, Listings
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.pace import Pace, Turns
 from kukuri_sidecar.node.rendezvous.pkarr_service import PkarrRendezvous
@@ -46,6 +49,10 @@ OBSERVABLE: dict[Scheme, str] = {
     "provider": "the providers for rendezvous hear our topics and what publish.provider lets them know",
 }
 """What each rendezvous scheme reveals to third parties, as shown by the RPC method ``privacy.describe``."""
+STAYS_LISTED = (
+    "whoever knows the name (and secret) of a joined topic can still find this node in the DHT: its IP "
+    "address for up to 30 min, and its id for up to 10 h. These entries cannot be withdrawn"
+)
 RESTING = (
     "groups that rest ({count} now) renew nothing in the DHT until they wake or a new address stays "
     "silent, but the DHT nodes that they poll see our IP address"
@@ -88,7 +95,9 @@ class Rendezvous(Service):
         self._running: dict[TopicId, tuple[Plan, anyio.CancelScope, Roster]] = {}
         self._rests: dict[TopicId, Rest] = {}
         self._dialers: dict[TopicId, CandidateDialer] = {}
+        self._in_use: set[TopicId] = set()  # Those whose running search uses the DHT.
         self._wanted: dict[TopicId, TopicSearch] = {}
+        self._listings = Listings(context.wall_ms)
         self._readdressings = TokenBucket(READDRESSINGS_PER_S, READDRESSINGS_BURST)
         self._turns = Turns(lambda: len(self._running), dht.load)
 
@@ -143,10 +152,24 @@ class Rendezvous(Service):
         self._wanted.pop(topic_id, None)
         self._rests.pop(topic_id, None)
         self._dialers.pop(topic_id, None)
+        self._stop(topic_id, is_renewed=False)
         for counters in self._tried.pop(topic_id, {}).values():
             self._shared.add(counters)
+
+    def _stop(self, topic_id: TopicId, *, is_renewed: bool) -> None:
         if running := self._running.pop(topic_id, None):
             running[1].cancel()
+            for listing in () if is_renewed else self._in_dht(topic_id, running[2]):
+                self._listings.ended(*listing)
+        if not is_renewed:
+            self._in_use.discard(topic_id)
+
+    def _in_dht(self, topic_id: TopicId, roster: Roster) -> list[tuple[str, float]]:
+        """Return what a search that uses the DHT has stored there."""
+        stored = {way for way, one in self._tried.get(topic_id, {}).items() if one.announces}
+        kinds = ADDRESS, ROSTER_ID, TRACKER_IDS
+        is_stored = "announce" in stored, roster.has_written, "tracker" in stored
+        return list(compress(kinds, is_stored)) if topic_id in self._in_use else []
 
     @property
     def counters(self) -> RendezvousCounters:
@@ -193,7 +216,13 @@ class Rendezvous(Service):
         """Describe, for the privacy report, what the active rendezvous schemes reveal to third parties."""
         in_use = dict.fromkeys(scheme for schemes in self.disclosed().values() for scheme in schemes)
         count = sum(map(self.is_resting, self._running))
-        return [OBSERVABLE[scheme] for scheme in in_use] + ([RESTING.format(count=count)] if count else [])
+        resting = [RESTING.format(count=count)] if count else []
+        return [*(OBSERVABLE[scheme] for scheme in in_use), *resting, *self._listings.observable()]
+
+    def left_behind(self, config: Config) -> list[str]:
+        """Warn of the announcements in the DHT, if ``config`` turns it off."""
+        is_listed = any(self._in_dht(topic_id, roster) for topic_id, (_, _, roster) in self._running.items())
+        return [STAYS_LISTED] if is_listed and (config.offline or not uses_dht(config)) else []
 
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
         """Return the rendezvous schemes that each topic uses, for the privacy report.
@@ -236,14 +265,13 @@ class Rendezvous(Service):
     def _begin_all(self) -> None:
         """Restart the searches. Later ones get their turns first, so the most promising begins last."""
         for search in sorted(self._wanted.values(), key=lambda one: one.expected_ms()):
-            if running := self._running.pop(search.topic_id, None):
-                running[1].cancel()
+            self._stop(search.topic_id, is_renewed=self._dht.is_on and not self._context.config.offline)
             self._begin(search)
 
     async def fall_silent(self) -> None:
         """End the searches. Coming back online is a network change, which starts them again."""
-        while self._running:
-            self._running.popitem()[1][1].cancel()
+        for topic_id in list(self._running):
+            self._stop(topic_id, is_renewed=False)
 
     def _wake_rosters(self) -> None:
         for _, _, roster in self._running.values():
@@ -284,6 +312,8 @@ class Rendezvous(Service):
             )
             self._rests[search.topic_id], rest.on_wake = rest, roster.wake
             self._running[search.topic_id] = search.plan, scope, roster
+            if self._dht.is_on:
+                self._in_use.add(search.topic_id)
             self._tasks.start_soon(self._run_search, search, scope, roster, pace, rest)
 
     async def _run_search(

@@ -81,7 +81,7 @@ class Roster:
         self._renew_at: dict[int, float] = {}  # For each epoch in which we list ourselves.
         self._reread_at = inf
         self._failures = 0
-        self._has_written = False
+        self.has_written = False
         self._last_neighbors: set[EndpointId] = set()
         self._news = anyio.Event()
 
@@ -129,7 +129,7 @@ class Roster:
             due = [epoch for epoch, renew_at in self._renewals().items() if now >= renew_at]
             for epoch in dict.fromkeys([*epochs_at(self._wall_ms() / 1000), *due] if is_reading else due):
                 keys = roster_keys(self._search.topic_id, self._search.plan.secret, epoch)
-                is_routine = not is_reading and self._has_written
+                is_routine = not is_reading and self.has_written
                 self.stopwatch.restart()
                 seq, members = await self._read(keys, is_routine)
                 others = [member for member in members if member != self._own_id]
@@ -200,5 +200,5 @@ class Roster:
                 if isinstance(finding, LookupFinished) and finding.report.write:
                     is_stored |= finding.report.write.stored > 0
         self._counters.announces += is_stored
-        self._has_written |= is_stored
+        self.has_written |= is_stored
         return is_stored

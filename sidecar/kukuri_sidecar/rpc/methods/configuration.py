@@ -80,9 +80,9 @@ class ConfigSetResult(Result):
     warnings: Annotated[
         list[str],
         Meta(
-            description="Warnings in English: `null` has removed a value that `initialize` was given, or "
-            "`persist` may have no effect at the next start, because the node has no profile or `initialize` "
-            "was given another value."
+            description="Warnings in English: `null` has removed a value that `initialize` was given; "
+            "`persist` may have no effect at the next start; a setting hides less than it may seem to; or "
+            "something that was published stays readable."
         ),
     ]
 

@@ -161,6 +161,13 @@ class PublishedRecord(Result):
         int | None,
         Meta(description="Unix time in milliseconds when the record was last sent; null: not yet."),
     ]
+    outdated: Annotated[
+        bool,
+        Meta(
+            description="true: an earlier record that the node no longer publishes, but that can still be "
+            "read. Its `policy` is `none`. It is listed until it expires or the node ends."
+        ),
+    ]
 
 
 class TopicDisclosure(Result):
@@ -180,7 +187,8 @@ class PrivacyDescribeResult(Result):
     """What this node discloses about itself, to whom and for how long."""
 
     published: Annotated[
-        list[PublishedRecord], Meta(description="The records that this node publishes, one entry per place.")
+        list[PublishedRecord],
+        Meta(description="The records that this node publishes, one per place, and then the outdated ones."),
     ]
     observable: Annotated[
         list[str],
@@ -272,4 +280,5 @@ def _published(one: SinkDisclosure) -> PublishedRecord:
         visible_to=one.visible_to,
         kept_ms=None if one.kept_s is None else round(MS_PER_S * one.kept_s),
         last_sent_ms=one.last_sent_ms,
+        outdated=one.is_outdated,
     )

@@ -1,0 +1,46 @@
+"""Warns of settings that hide less, or allow less, than their names suggest."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import ip_address
+
+from kukuri_sidecar.node.config.layers import Effective
+from kukuri_sidecar.node.config.meaning import bind_address
+from kukuri_sidecar.node.config.public_servers import rendezvous_relays
+
+SEEN_BY_PKARR = (
+    "relay.mode: `only` does not hide your IP address from the pkarr relays: set `net.proxy_url`, "
+    "or turn off `enable_pkarr` and `rendezvous.pkarr`"
+)
+SEEN_BY_DNS = (
+    "relay.mode: `only` does not hide your IP address from the DNS servers, which also see whom you look "
+    "for: turn off `enable_dns`"
+)
+NOT_BY_NAME = (
+    "relay.mode: `only` turns off the DHT and the local network, so topics no longer meet by name, unless a "
+    "provider or a bootstrap peer introduces members: turn on `rendezvous.pkarr`, or join by invitations"
+)
+ONLY_UDP = (
+    "{field}: this address is used only for peers and the DHT. Relays, pkarr relays and DNS servers are "
+    "reached by the system's routes, so they can see another address, such as the one outside a VPN"
+)
+
+
+def exposure_warnings(effective: Effective) -> Iterator[str]:
+    """Each warning begins with the field that causes it."""
+    config = effective.config
+    if config.relay.mode == "only":
+        has_listed_schemes = "rendezvous.schemes" in effective.origins
+        meets_at_pkarr = bool(rendezvous_relays(config, has_listed_schemes=has_listed_schemes))
+        if config.pkarr.relays and (config.enable_pkarr or meets_at_pkarr) and not config.net.proxy_url:
+            yield SEEN_BY_PKARR
+        if config.enable_dns and config.dns.origins:
+            yield SEEN_BY_DNS
+        if config.rendezvous.schemes and (config.enable_dht or config.enable_local) and not meets_at_pkarr:
+            yield NOT_BY_NAME
+    for field, text in ("net.bind_v4", config.net.bind_v4), ("net.bind_v6", config.net.bind_v6):
+        if address := bind_address(text, field):
+            ip = ip_address(address.host)
+            if not (ip.is_loopback or ip.is_unspecified):
+                yield ONLY_UDP.format(field=field)
