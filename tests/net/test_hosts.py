@@ -133,12 +133,63 @@ class TestWithTheSystemsResolver:
         answered = threading.Event()
         monkeypatch.setattr(hosts, "_ask_and_keep", lambda *_: answered.wait(60))
         async with anyio.create_task_group() as tasks:
-            for _ in range(hosts.MAX_AWAITED_LOOKUPS + more):
-                tasks.start_soon(hosts._getaddrinfo, "peer.example", socket.AF_UNSPEC)
+            for number in range(hosts.MAX_AWAITED_LOOKUPS + more):
+                tasks.start_soon(hosts._getaddrinfo, f"n{number}.example", socket.AF_UNSPEC)
             await anyio.wait_all_tasks_blocked()
-            queued = hosts._threads.get().statistics().tasks_waiting
+            queued = hosts._lookups.get().places.statistics().tasks_waiting
             await anyio.to_thread.run_sync(answered.set)  # Other work still gets a thread.
         assert queued == max(more, 0)
+
+    async def test_abandoned_look_ups_of_a_name_take_one_place(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        answered, asked, found = threading.Event(), [], []
+
+        def system(name: str, *_: object) -> list[Any]:
+            asked.append(name)
+            if name == "silent.example":
+                answered.wait(60)
+            return [(0, 0, 0, "", (f"192.0.2.{asked.count(name)}", 0))]
+
+        async def ask() -> None:
+            found.append(await hosts._getaddrinfo("silent.example", socket.AF_UNSPEC))
+
+        monkeypatch.setattr(socket, "getaddrinfo", system)
+        try:
+            async with anyio.create_task_group() as tasks:
+                for _ in range(hosts.MAX_AWAITED_LOOKUPS + 1):
+                    tasks.start_soon(ask)
+                await anyio.wait_all_tasks_blocked()
+                tasks.cancel_scope.cancel()
+            assert await _ips("other.example") == ["192.0.2.1"]
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(ask)
+                tasks.start_soon(ask)
+                await anyio.wait_all_tasks_blocked()
+                answered.set()
+        finally:
+            answered.set()
+        assert found == [["192.0.2.1"]] * 2, "later callers get the answer of the abandoned look-up"
+        assert await _ips("silent.example") == ["192.0.2.2"], "a finished look-up is not used again"
+        assert hosts._lookups.get().places.borrowed_tokens == 0
+
+    async def test_all_who_wait_get_the_failure(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        answered, asked = threading.Event(), []
+
+        def system(name: str, *_: object) -> list[Any]:
+            asked.append(name)
+            answered.wait(60)
+            raise socket.gaierror(socket.EAI_AGAIN, "silence")
+
+        async def ask() -> None:
+            with pytest.raises(socket.gaierror, match="silence"):
+                await hosts._getaddrinfo("silent.example", socket.AF_UNSPEC)
+
+        monkeypatch.setattr(socket, "getaddrinfo", system)
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(ask)
+            tasks.start_soon(ask)
+            await anyio.wait_all_tasks_blocked()
+            answered.set()
+        assert asked == ["silent.example"]
 
     async def test_localhost_is_here(self) -> None:
         found = await resolve_host(HostPort("localhost", 5))

@@ -11,11 +11,11 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 from random import SystemRandom
-from threading import Lock
+from threading import Lock, Thread
 
 import anyio
-from anyio import to_thread
-from anyio.lowlevel import RunVar
+from anyio import from_thread
+from anyio.lowlevel import EventLoopToken, RunVar, current_token
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.dns import look_up_ips
@@ -48,8 +48,7 @@ _fallback: list[SocketAddr] = []
 # The system's last answer for each name, oldest first. Threads write it, even when their caller has given up.
 _last_answers: dict[str, list[str]] = {}
 _writing = Lock()
-# A limit of their own keeps slow lookups from taking the threads that files and imports need.
-_threads = RunVar[anyio.CapacityLimiter]("resolver threads")
+_lookups = RunVar["_Lookups"]("running lookups")
 
 
 def use_fallback(resolvers: Sequence[SocketAddr]) -> None:
@@ -135,9 +134,59 @@ async def _ask_fallback(name: str) -> list[str]:
 
 
 async def _getaddrinfo(name: str, family: int) -> list[str]:
-    if (limiter := _threads.get(None)) is None:
-        _threads.set(limiter := anyio.CapacityLimiter(MAX_AWAITED_LOOKUPS))
-    return await to_thread.run_sync(_ask_and_keep, name, family, abandon_on_cancel=True, limiter=limiter)
+    if (lookups := _lookups.get(None)) is None:
+        _lookups.set(lookups := _Lookups())
+    lookup = await lookups.join(name, family)
+    await lookup.done.wait()
+    if isinstance(lookup.outcome, Exception):
+        raise lookup.outcome
+    return lookup.outcome
+
+
+class _Lookup:
+    def __init__(self, name: str, family: int) -> None:
+        self.question = name, family
+        self.outcome: list[str] | Exception = []
+        self.done = anyio.Event()
+
+
+class _Lookups:
+    """Asks the system each question once at a time, because a call of ``getaddrinfo`` cannot be cancelled.
+
+    Silent name servers hold a thread for half a minute, so callers that try again would fill all places.
+    """
+
+    def __init__(self) -> None:
+        self.places = anyio.CapacityLimiter(MAX_AWAITED_LOOKUPS)
+        self._running: dict[tuple[str, int], _Lookup] = {}
+
+    async def join(self, name: str, family: int) -> _Lookup:
+        """Return the running lookup, or start one as soon as there is a place."""
+        if running := self._running.get((name, family)):
+            return running
+        lookup = _Lookup(name, family)
+        await self.places.acquire_on_behalf_of(lookup)
+        try:
+            if lookup.question not in self._running:  # Another caller may have started it meanwhile.
+                Thread(target=self._ask, args=(lookup, current_token()), name="resolver", daemon=True).start()
+                self._running[lookup.question] = lookup
+            return self._running[lookup.question]
+        finally:
+            if self._running.get(lookup.question) is not lookup:
+                self.places.release_on_behalf_of(lookup)
+
+    def _ask(self, lookup: _Lookup, loop: EventLoopToken) -> None:
+        try:
+            lookup.outcome = _ask_and_keep(*lookup.question)
+        except Exception as exc:  # Each caller raises it.
+            lookup.outcome = exc
+        with suppress(RuntimeError):  # The event loop has ended.
+            from_thread.run_sync(self._finish, lookup, token=loop)
+
+    def _finish(self, lookup: _Lookup) -> None:
+        del self._running[lookup.question]
+        self.places.release_on_behalf_of(lookup)
+        lookup.done.set()
 
 
 def _ask_and_keep(name: str, family: int) -> list[str]:
