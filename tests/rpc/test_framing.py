@@ -1,5 +1,6 @@
 """Frames are independent of how the bytes were split, and no more than the limit is ever buffered."""
 
+import json
 from itertools import pairwise
 
 import pytest
@@ -87,10 +88,23 @@ def test_any_bytes_give_frames_within_the_limit_and_never_raise(data: bytes, pla
 
 @given(st.lists(st.binary(min_size=1, max_size=LIMIT)), st.sampled_from(["ndjson", "lsp"]))
 def test_what_is_wrapped_is_read_back(bodies: list[bytes], framing: Framing) -> None:
+    bodies = [body.replace(b"\xc2", b"?").replace(b"\xe2", b"?") for body in bodies]  # Some are escaped.
     if framing == "ndjson":
         bodies = [b"{" + body.replace(b"\n", b"").replace(b"\r", b"")[2:] + b"}" for body in bodies]
     framer = Framer(framing, LIMIT)
     assert frames(*map(framer.wrap, bodies), framing=framing) == bodies
+
+
+@pytest.mark.parametrize("framing", ["ndjson", "lsp"])
+@pytest.mark.parametrize("char", "\x85\u2028\u2029", ids=ascii)
+def test_unicode_line_breaks_are_escaped_and_nothing_else(char: str, framing: Framing) -> None:
+    value = {char: f"\\{char}庭…Å£{char}"}
+    frame = Framer(framing).wrap(json.dumps(value, ensure_ascii=False).encode())
+    (body,) = Framer(framing).feed(frame)
+    assert isinstance(body, bytes)
+    assert json.loads(body) == value
+    assert char not in body.decode()
+    assert "庭…Å£" in body.decode()
 
 
 @pytest.mark.parametrize(("size", "fits"), [(LIMIT - 1, True), (LIMIT, True), (LIMIT + 1, False)])

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from kukuri_sidecar.rpc.stdout_queue import MAX_ANSWER_BYTES
+from peers.sidecar import LOOPBACK
 from rpc.process import REAL, ROOT, TOY, Host, line
 
 Json = Any  # any JSON value
@@ -92,6 +93,27 @@ def test_frame_at_the_limit(size: int, fits: bool) -> None:
         host.send(start + b"x" * (size - len(start) - 2) + b'"}\n')
         answer = host.read()
         assert (answer["id"], kind(answer) != "parse_error") == (1, fits)
+
+
+def test_no_reader_of_lines_splits_an_answer_an_event_or_an_error() -> None:
+    key, topic = "a\x85b\u2028c\u2029d", "11" * 32
+    requests = [
+        line("events.subscribe", 1, types=["state.changed"]),
+        line("initialize", 2, api_version=1, ephemeral=True, config=LOOPBACK),
+        line("topic.join", 3, topic_id=topic, mode="signed", state={}),
+        line("state.set", 4, topic_id=topic, key=key, value_b64="MQ=="),
+        line("state.list", 5, topic_id=topic),
+        line("no.such.method", key),
+    ]
+    with Host() as host:
+        host.send(b"".join(requests))
+        out = b""
+        while out.count(b"\n") <= len(requests):  # One more line is the event.
+            assert host.is_readable(30), out
+            out += os.read(host.stdout_fd, MIB)
+    messages = [json.loads(one) for one in out.decode().splitlines()]
+    with_key = [one.get("id", "event") for one in messages if json.dumps(key) in json.dumps(one)]
+    assert {5, key, "event"} <= set(with_key), messages
 
 
 def test_text_survives_in_ids() -> None:

@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from kits.terminal_kit import ENV, run
+from kukuri_sidecar.terminal.screen import print_json
 
 SAY = "from kukuri_sidecar.terminal.streams import prepare; prepare(); print('庭 ─ ✔ \\ud800')"
 
@@ -25,3 +26,8 @@ def test_what_cannot_be_said_is_a_question_mark() -> None:
         env = {**ENV, "PYTHONIOENCODING": encoding}
         printed = subprocess.run([sys.executable, "-c", SAY], capture_output=True, check=True, env=env).stdout
         assert printed.decode().splitlines() == ["庭 ─ ✔ ?" if sys.platform == "win32" else said]
+
+
+def test_a_line_of_json_has_no_unicode_line_break(capsys: pytest.CaptureFixture[str]) -> None:
+    print_json({"text": "庭\x85\u2028\u2029"})
+    assert capsys.readouterr().out == '{"text":"庭\\u0085\\u2028\\u2029"}\n'

@@ -105,7 +105,12 @@ class Framer:
         return self._headers(data) if self.framing == "lsp" else self._lines(data)
 
     def wrap(self, body: bytes) -> bytes:
-        """Frame ``body`` for output, with a Content-Length header or a trailing newline."""
+        """Frame the JSON ``body`` for output, with a Content-Length header or a trailing newline."""
+        # Many readers of lines also split at these three, and a search for their first bytes is much faster.
+        if 0xC2 in body:
+            body = body.replace(b"\xc2\x85", rb"\u0085")
+        if 0xE2 in body:
+            body = body.replace(b"\xe2\x80\xa8", rb"\u2028").replace(b"\xe2\x80\xa9", rb"\u2029")
         if self.framing == "lsp":
             return b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
         return body + b"\n"

@@ -93,5 +93,8 @@ def warn(text: object) -> None:
 
 def print_json(value: object) -> None:
     """Print one line of JSON and flush it."""
-    sys.stdout.write(json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n")
+    line = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    # Many readers of lines also split at these three.
+    line = line.replace("\x85", r"\u0085").replace("\u2028", r"\u2028").replace("\u2029", r"\u2029")
+    sys.stdout.write(line + "\n")
     sys.stdout.flush()
