@@ -13,6 +13,7 @@ from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.account.service import Accounts, EventFilter
 from kukuri_sidecar.node.blobs.blobs import Blobs
+from kukuri_sidecar.node.config.bind_failure import cannot_start
 from kukuri_sidecar.node.dht.dht_service import DhtService
 from kukuri_sidecar.node.direct.direct import DirectMessages
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
@@ -84,7 +85,8 @@ class Node:
             from kukuri_sidecar.node.system_proxy_watch import SystemProxyWatch
 
             add(SystemProxyWatch(self._proxy_changed))
-        self._transport = transport = add(Transport(context))
+        origins = state.settings.effective.origins
+        self._transport = transport = add(Transport(context, lambda exc: cannot_start(exc, origins)))
         self.endpoint = endpoint = transport.endpoint
         self.live_config = LiveConfig(context, state.settings, endpoint)
         self.dht = dht = add(DhtService(context, transport, state.dht)).dht

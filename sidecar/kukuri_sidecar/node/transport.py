@@ -37,7 +37,10 @@ class Transport(Service):
     Inbound connections are refused until the ``accept`` callback is set.
     """
 
-    def __init__(self, context: NodeContext) -> None:
+    def __init__(
+        self, context: NodeContext, explain_bind: Callable[[OSError], Exception] = cannot_bind
+    ) -> None:
+        self._explain_bind = explain_bind
         self._config = config = context.config
         check_test_guard(config)
         self._unusable: list[str] = []
@@ -87,7 +90,7 @@ class Transport(Service):
             try:
                 await tasks.start(self.endpoint.run)
             except OSError as exc:
-                raise cannot_bind(exc) from exc
+                raise self._explain_bind(exc) from exc
             await self.relays.run(task_status=task_status)
 
     async def stop(self, deadline: float) -> None:

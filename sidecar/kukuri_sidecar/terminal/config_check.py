@@ -8,7 +8,7 @@ from pathlib import Path
 from kukuri_sidecar.errors import InvalidConfig, StorageError
 from kukuri_sidecar.node.config.fields import OFF, NetConfig
 from kukuri_sidecar.node.config.file import read_bundle
-from kukuri_sidecar.node.config.layers import Layer, with_changes
+from kukuri_sidecar.node.config.layers import Effective, Layer, with_changes
 from kukuri_sidecar.node.config.sources import ConfigSource, load, merge
 from kukuri_sidecar.terminal.decoding import UnusableInput
 
@@ -45,3 +45,16 @@ def free_ports(net: NetConfig) -> dict[str, str]:
     """Return both bind fields with the port 0, so that a temporary node can run beside the user's own."""
     binds = {"net.bind_v4": net.bind_v4 or OFF, "net.bind_v6": net.bind_v6 or OFF}
     return {field: OFF if bind == OFF else bind.rpartition(":")[0] + ":0" for field, bind in binds.items()}
+
+
+def check_addresses(effective: Effective) -> None:
+    """Raise InvalidConfig if a bind address has gone. A temporary node could not say where it is set."""
+    from kukuri_sidecar.net.udp import UdpSockets
+    from kukuri_sidecar.node.config.bind_failure import cannot_start
+    from kukuri_sidecar.node.config.lower_layers import binds
+
+    v4, v6 = (one and one._replace(port=0) for one in binds(effective.config))
+    try:
+        UdpSockets(v4, v6).close()
+    except OSError as exc:
+        raise cannot_start(exc, effective.origins) from exc

@@ -8,8 +8,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.net.bind_error import IN_USE
+from kukuri_sidecar.node.config.sources import merge
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
-from kukuri_sidecar.terminal.config_check import temporary_config
+from kukuri_sidecar.terminal.config_check import check_addresses, check_config, temporary_config
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.doctor_topics import Visit, visits_of
 from kukuri_sidecar.terminal.host import Host, Json, OnEvent, RpcError
@@ -111,6 +112,7 @@ def _examine(arguments: argparse.Namespace, visits: Sequence[Visit], results: di
     options = options_of(arguments)
     if arguments.data_dir and any(visit.params.keys() != {"topic"} for visit in visits):
         options = _temporary(arguments)
+        check_addresses(merge(check_config(arguments)))
     try:
         return _diagnose(arguments, options, visits, on_event)
     except RpcError as exc:

@@ -6,7 +6,7 @@ import argparse
 import sys
 
 from kukuri_sidecar.node.config.sources import merge
-from kukuri_sidecar.terminal.config_check import check_config
+from kukuri_sidecar.terminal.config_check import check_addresses, check_config
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.meet.output import as_json, as_report, has_passed, print_rows, progress
 from kukuri_sidecar.terminal.meet.plan import Plan
@@ -30,7 +30,9 @@ def meet(arguments: argparse.Namespace) -> bool:
     if arguments.data_dir is not None:
         profile_path(arguments.data_dir)
     sources = check_config(arguments)
-    plan = Plan(merge(sources))
+    effective = merge(sources)
+    check_addresses(effective)
+    plan = Plan(effective)
     for source in sources.values():
         for warning in source.warnings:
             warn(f"warning: {warning}")
