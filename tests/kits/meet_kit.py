@@ -8,11 +8,18 @@ from dataclasses import dataclass
 
 import anyio
 
+from kukuri_sidecar.terminal.meet.rows import TRIALS
 from peers.serve import serving
 from peers.sidecar import ROOT, command
 
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 PATIENT = ("--wait", "90")  # A trial that works ends at once, however long it may wait.
+NO_SOURCE = {
+    **{f"enable_{source}": False for source in ("dht", "dns", "pkarr", "local")},
+    "net": {"port_mapping": False},
+    "dns": {"public_fallback": False},
+    "relay": {"urls": []},
+}
 
 
 @asynccontextmanager
@@ -46,8 +53,8 @@ class Met:
 
     @property
     def worked(self):
-        """The rows that have passed. A busy machine may make one miss its goal."""
-        return [id_ for id_, row in self.rows.items() if row["status"] in ("ok", "warn")]
+        """The trials that have passed. A busy machine may make one miss its goal."""
+        return [id_ for id_ in TRIALS if self.rows[id_]["status"] in ("ok", "warn")]
 
     def having(self, status, field):
         return {id_: row[field] for id_, row in self.rows.items() if row["status"] == status}

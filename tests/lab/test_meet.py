@@ -8,8 +8,8 @@ import anyio
 import pytest
 
 from kits.cases import slow
-from kits.meet_kit import PATIENT, meet, servers
-from kukuri_sidecar.terminal.meet.rows import TITLES
+from kits.meet_kit import NO_SOURCE, PATIENT, meet, servers
+from kukuri_sidecar.terminal.meet.rows import TITLES, TRIALS
 from lab.internet import NETWORK
 from lab.nat import TCP, UDP
 from lab.net import lab, needs_lab
@@ -82,7 +82,8 @@ async def test_offline_sends_nothing_and_relay_only_shows_no_address(tmp_path):
         async with capture(host) as packets:
             met = await meet(tmp_path, config, "--json", *PATIENT, prefix=host.prefix)
     assert (met.code, met.worked) == (0, ["dns.id", "pkarr.id", "pkarr.name", "dial.relay"]), met
-    assert set(met.having("skipped", "evidence").values()) == {"`relay.mode` is `only`"}
+    reasons = {"`relay.mode` is `only`", "`bootstrap_peers` is empty"}
+    assert set(met.having("skipped", "evidence").values()) == reasons
     urls = config["pkarr"]["relays"] + config["relay"]["urls"]
     allowed = {(UDP, *config["dns"]["servers"]), *((TCP, url.split("/")[2]) for url in urls)}
     assert {(protocol, to) for protocol, to, _ in packets} == allowed
@@ -92,12 +93,21 @@ async def test_offline_sends_nothing_and_relay_only_shows_no_address(tmp_path):
 
 
 @pytest.mark.long
+async def test_a_machine_without_a_network_fails(tmp_path):
+    unplugged = ("unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
+    config = {**NO_SOURCE, "enable_dns": True, "dns": {"servers": ["127.0.0.1:9"], "public_fallback": False}}
+    met = await meet(tmp_path, config, "--json", *PATIENT, prefix=unplugged)
+    assert (met.code, met.having("fail", "advice_id")) == (1, {"udp.egress": "offline"}), met
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("nat", ["symmetric", *slow("home")])
 async def test_all_ways_work_and_the_report_names_no_address(tmp_path, nat):
     async with world(nat) as (host, config):
         met = await meet(tmp_path, config, "--report", *PATIENT, prefix=host.prefix)
     assert met.code == 0, met
-    assert all(f"ok      {id_}: " in met.stdout or f"warn    {id_}: " in met.stdout for id_ in TITLES), met
+    assert all(f"ok      {id_}: " in met.stdout or f"warn    {id_}: " in met.stdout for id_ in TRIALS), met
+    assert all(f"ok      {id_}: " in met.stdout for id_ in ("sources", "udp.egress")), met
     assert not any(text in met.stdout for text in (NETWORK, host.address, "iroh.test", str(tmp_path)))
 
 
@@ -151,6 +161,6 @@ async def test_exactly_the_rows_of_a_broken_server_fail(tmp_path, broken):
             forbid_multicast(host)
         met = await meet(tmp_path, config, "--json", "--wait", "15", prefix=host.prefix)
     assert (met.code, met.having("fail", "advice_id")) == (1, causes), met
-    assert met.worked == [id_ for id_ in TITLES if id_ not in causes]
+    assert met.worked == [id_ for id_ in TRIALS if id_ not in causes]
     assert all(met.having("fail", "advice").values())
     assert NETWORK not in met.stdout

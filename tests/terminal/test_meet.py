@@ -7,15 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from kits.meet_kit import PATIENT, meet, servers
-from kits.terminal_kit import run, terminal
+from kits.meet_kit import NO_SOURCE, PATIENT, meet, servers
+from kits.terminal_kit import NOBODY, run, terminal
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.terminal.meet.output import has_passed
+from kukuri_sidecar.terminal.meet.coverage import coverage_rows
+from kukuri_sidecar.terminal.meet.output import as_report, has_passed
 from kukuri_sidecar.terminal.meet.plan import PAIRS, Plan
-from kukuri_sidecar.terminal.meet.rows import TITLES, passed
+from kukuri_sidecar.terminal.meet.rows import TITLES, TRIALS, Row, passed
+from peers.sidecar import node
 
 OF_PKARR = {"dns.id", "pkarr.id", "pkarr.name"}
 BY_NAME = {"dht.name", "pkarr.name", "local.name"}
+ON_LOOPBACK = {**NO_SOURCE, "net": {"bind_v4": "127.0.0.1:0", "bind_v6": "off", "port_mapping": False}}
 
 
 @pytest.fixture
@@ -36,12 +39,37 @@ async def test_two_nodes_meet_beside_a_running_app(tmp_path):
             (profile / "config.json").write_text(saved)
             config["net"]["bind_v6"] = "off"
             met = await meet(tmp_path, config, "--json", "--data-dir", str(profile), *PATIENT, **fixed)
-    assert (met.code, met.worked) == (0, [id_ for id_ in TITLES if not id_.startswith("local.")]), met
+    assert (met.code, met.worked) == (0, [id_ for id_ in TRIALS if not id_.startswith("local.")]), met
+    assert met.rows["sources"]["status"] == "ok"
+    assert met.rows["udp.egress"]["advice_id"] == "udp_not_tested", "a DHT on loopback proves nothing"
     assert met.rows["local.id"]["evidence"] == "`enable_local` is false"
     assert all(met.rows[id_]["message_ms"] is not None for id_ in ("dial.direct", "dial.relay"))
     assert "hole punching" in json.loads(met.stdout)["note"]
     assert "dialling by relay: " in met.stderr
     assert [(file.name, file.read_text()) for file in profile.iterdir()] == [("config.json", saved)]
+
+
+@pytest.mark.long
+@pytest.mark.anyio
+async def test_without_a_source_it_fails(tmp_path):
+    met = await meet(tmp_path, ON_LOOPBACK, *PATIENT)
+    said = " ".join(met.stdout.split())
+    assert met.code == 1, met
+    for words in ("Failed: ", "no way of finding was tried", "`enable_local`", "could not be tested"):
+        assert words in said
+
+
+@pytest.mark.long
+@pytest.mark.anyio
+async def test_a_bootstrap_peer_is_dialled_and_a_dead_one_alone_fails(tmp_path):
+    async with node() as peer:
+        config = {**ON_LOOPBACK, "bootstrap_peers": [peer.address]}
+        met = await meet(tmp_path, config, "--json", *PATIENT)
+    assert (met.code, met.rows["bootstrap.each"]["status"]) == (0, "ok"), met
+    assert met.rows["sources"]["advice_id"] == "finding_not_tried"
+    met = await meet(tmp_path, config, "--json", *PATIENT)
+    assert (met.code, met.rows["bootstrap.each"]["advice_id"]) == (1, "peer_offline"), met
+    assert not any(text in met.stdout for text in peer.address.split("@"))
 
 
 @pytest.mark.long
@@ -138,3 +166,43 @@ def test_the_two_strangers_have_none_of_the_users_keepers():
     plan = Plan(resolve({"user": {"keepers": [keeper], "former_keepers": [keeper]}}))
     for layer in plan.layers_of("direct"):
         assert (layer["keepers"], layer["former_keepers"]) == ([], [])
+
+
+PEER = {"bootstrap_peers": [f"{NOBODY}@192.0.2.1:4433"]}
+ALONE = {**NO_SOURCE, **PEER}
+DEAD = {"bootstrap.each": ("fail", "peer_offline")}
+UNTESTED = {"udp.egress": ("skipped", None)}
+
+
+@pytest.mark.parametrize(
+    ("config", "checks", "has_worked", "advised", "verdict"),
+    [
+        ({}, {}, True, {}, "All that was tried works."),
+        ({"relay": {"mode": "only"}}, UNTESTED, True, {}, "All that was tried works."),
+        ({}, UNTESTED, True, {"udp.egress": "warn"}, "but UDP to the outside could not be tested."),
+        (ON_LOOPBACK | {"enable_local": True}, {}, True, {"udp.egress": "warn"}, "could not be tested."),
+        ({}, {"udp.egress": ("fail", "offline")}, False, {"udp.egress": "fail"}, "Failed: 1 of"),
+        (NO_SOURCE, {}, False, {"sources": "fail"}, "; no way of finding was tried."),
+        (NO_SOURCE | {"enable_dns": True}, {}, True, {"sources": "warn"}, "but no way of finding was tried."),
+        (ALONE, {}, True, {"sources": "warn"}, "but no way of finding was tried."),
+        (ALONE, DEAD, False, {"sources": "fail", "bootstrap.each": "fail"}, "Failed: 2 of"),
+        (ALONE, {"bootstrap.each": ("skipped", None)}, False, {"sources": "fail"}, "Failed: 1 of"),
+        (PEER, DEAD, True, {"bootstrap.each": "warn"}, "but not every bootstrap peer was reached."),
+        ({"offline": True}, {}, False, {"sources": "skipped"}, "allows no trial."),
+        ({"relay": {"mode": "only", "urls": []}}, {}, False, {"sources": "warn"}, "allows no trial."),
+    ],
+)
+def test_the_verdict_says_what_the_trials_leave_open(config, checks, has_worked, advised, verdict):
+    """Every trial that the configuration allows has passed here."""
+    plan = Plan(resolve({"user": config}))
+    trials = [Row(id_, "skipped", "") if id_ in plan.skipped else passed(id_, 1, "") for id_ in TRIALS]
+    checks = {"udp.egress": ("ok", None), "bootstrap.each": ("ok", None)} | checks
+    results = [
+        {"id": id_, "status": status, "evidence": "", "advice_id": cause, "advice": cause}
+        for id_, (status, cause) in checks.items()
+    ]
+    rows = trials + coverage_rows(plan, trials, results)
+    assert [row.id for row in rows] == list(TITLES)
+    assert {row.id: row.status for row in rows if row.advice} == advised
+    assert has_passed(rows) is has_worked
+    assert verdict in as_report(rows, []).splitlines()[1]

@@ -10,7 +10,15 @@ from typing import TYPE_CHECKING
 
 from kukuri_sidecar import __version__
 from kukuri_sidecar.terminal.host import Json
-from kukuri_sidecar.terminal.meet.rows import CONNECT_GOAL_MS, FIND_GOAL_MS, TITLES, Row, duration, goal_ms
+from kukuri_sidecar.terminal.meet.rows import (
+    CONNECT_GOAL_MS,
+    FIND_GOAL_MS,
+    TITLES,
+    TRIALS,
+    Row,
+    duration,
+    goal_ms,
+)
 from kukuri_sidecar.terminal.screen import console, grid, mark, plain, warn
 
 if TYPE_CHECKING:
@@ -18,18 +26,27 @@ if TYPE_CHECKING:
     from rich.table import Table
 
 BEGINNING = "Two temporary nodes try each way to meet ..."
-CHECKING = "Looking for the causes ..."
+CHECKING = "Checking the network ..."
 GOALS = f"Goals: {duration(FIND_GOAL_MS)} to find, {duration(CONNECT_GOAL_MS)} to connect."
 NOTE = (
     "One machine cannot prove that hole punching works, or that the network carries multicast to others. "
     "For that, run `chat` on two machines."
 )
+GAPS = {  # Key: (a row's id, its status). Value: what the verdict adds.
+    ("udp.egress", "warn"): "UDP to the outside could not be tested",
+    ("bootstrap.each", "warn"): "not every bootstrap peer was reached",
+    ("sources", "warn"): "no way of finding was tried",
+    ("sources", "fail"): "no way of finding was tried",
+}
 
 
 def has_passed(rows: Sequence[Row]) -> bool:
     """Return whether something was tried, and all of that has worked."""
-    statuses = {row.status for row in rows} - {"skipped"}
-    return bool(statuses) and "fail" not in statuses
+    return _has_tried(rows) and all(row.status != "fail" for row in rows)
+
+
+def _has_tried(rows: Sequence[Row]) -> bool:
+    return any(row.id in TRIALS and row.status != "skipped" for row in rows)
 
 
 @contextmanager
@@ -38,14 +55,13 @@ def progress(*, is_live: bool) -> Iterator[Callable[[Row], None]]:
     rows: dict[str, Row] = {}
 
     def heading() -> str:
-        has_failed = any(row.status == "fail" for row in rows.values())
-        return CHECKING if has_failed and len(rows) == len(TITLES) else BEGINNING
+        return CHECKING if len(rows) >= len(TRIALS) else BEGINNING
 
     def note(row: Row) -> None:
         rows[row.id] = row
         if not is_live and row.status != "skipped":
             warn(f"{TITLES[row.id]}: {row.status}")
-            if heading() == CHECKING:
+            if len(rows) == len(TRIALS):
                 warn(CHECKING)
 
     if not is_live:
@@ -72,7 +88,7 @@ def print_rows(rows: Sequence[Row]) -> None:
     from rich.text import Text
 
     screen = console()
-    screen.print(Text(_verdict(rows), "bold green" if has_passed(rows) else "bold"))
+    screen.print(Text(_verdict(rows), "bold green" if has_passed(rows) and not _gaps(rows) else "bold"))
     screen.print(_table({row.id: row for row in rows}, ""))
     for advice in dict.fromkeys(row.advice for row in rows if row.advice):
         meant = [row for row in rows if row.advice == advice]
@@ -86,7 +102,7 @@ def print_rows(rows: Sequence[Row]) -> None:
 
 def as_json(rows: Sequence[Row], configured: Sequence[str]) -> Json:
     """Return all that the command has found out."""
-    results = [{**asdict(row), "goal_ms": goal_ms(row.id)} for row in rows]
+    results = [{**asdict(row), "goal_ms": goal_ms(row.id) if row.id in TRIALS else None} for row in rows]
     return {"ok": has_passed(rows), "results": results, "note": NOTE, "report": as_report(rows, configured)}
 
 
@@ -102,12 +118,18 @@ def as_report(rows: Sequence[Row], configured: Sequence[str]) -> str:
 
 
 def _verdict(rows: Sequence[Row]) -> str:
-    tried = [row.status for row in rows if row.status != "skipped"]
-    if not tried:
+    if not _has_tried(rows):
         return "The configuration allows no trial."
+    tried, gaps = [row.status for row in rows if row.status != "skipped"], _gaps(rows)
     if "fail" in tried:
-        return f"Failed: {tried.count('fail')} of {len(tried)}."
-    return "All that was tried works" + (", but not all of it in time." if "warn" in tried else ".")
+        return "; ".join([f"Failed: {tried.count('fail')} of {len(tried)}", *gaps]) + "."
+    if any(row.id in TRIALS and row.status == "warn" for row in rows):
+        gaps.insert(0, "not all of it in time")
+    return "All that was tried works" + (f", but {', and '.join(gaps)}." if gaps else ".")
+
+
+def _gaps(rows: Sequence[Row]) -> list[str]:
+    return [GAPS[row.id, row.status] for row in rows if (row.id, row.status) in GAPS]
 
 
 def _table(rows: Mapping[str, Row], waiting: RenderableType) -> Table:

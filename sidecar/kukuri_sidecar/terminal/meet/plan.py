@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from ipaddress import ip_address
 
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.layers import Effective, Layer, value_of, with_changes
+from kukuri_sidecar.node.config.lower_layers import binds
 from kukuri_sidecar.node.config.public_servers import home_relays, rendezvous_relays
 from kukuri_sidecar.terminal.config_check import free_ports
-from kukuri_sidecar.terminal.meet.rows import TITLES
+from kukuri_sidecar.terminal.meet.rows import TRIALS
 
 # Key: a pair of nodes. Value: its rows. DNS serves what the pkarr pair has published, which also spares one
 # of the few writes that a public pkarr relay grants.
@@ -19,6 +21,7 @@ PAIRS = {
     "direct": ("dial.direct",),
     "relay": ("dial.relay",),
 }
+CHECKS = ("udp.egress", "bootstrap.each")  # These checks of `diagnostics.run` are rows too.
 # These belong to the user's own node, or would let somebody else introduce the two.
 _STRANGER = {
     "bootstrap_peers": [],
@@ -38,7 +41,23 @@ class Plan:
     def __init__(self, effective: Effective) -> None:
         self.config = effective.config
         self.configured = sorted(effective.origins)
-        self.skipped = {id_: why for id_ in TITLES if (why := self._why_skipped(id_))}
+        self.skipped = {id_: why for id_ in TRIALS if (why := self._why_skipped(id_))}
+        self.skipped_checks = {id_: why for id_ in CHECKS if (why := self._why_not_checked(id_))}
+
+    @property
+    def has_source(self) -> bool:
+        """Whether the configuration can look anybody up, even if no trial can show that."""
+        config = self.config
+        return bool(
+            (config.relay.mode != "only" and (config.enable_dht or config.enable_local))
+            or (config.enable_dns and config.dns.origins)
+            or (config.enable_pkarr and config.pkarr.relays)
+        )
+
+    @property
+    def is_on_loopback(self) -> bool:
+        """Whether no UDP socket of the nodes can reach another machine."""
+        return all(ip_address(one.host).is_loopback for one in binds(self.config) if one)
 
     def rows_of(self, pair: str) -> list[str]:
         """Return the rows that a pair tries."""
@@ -65,12 +84,20 @@ class Plan:
 
     def layer_for_checks(self) -> Layer:
         """Return the configuration of a node that uses all sources, and publishes nothing at a server."""
-        return self._layer({"publish.dht": "none", "publish.dns_pkarr": "none"})
+        peers = self.config.bootstrap_peers
+        return self._layer({"publish.dht": "none", "publish.dns_pkarr": "none", "bootstrap_peers": peers})
 
     def _layer(self, changes: Mapping[str, object]) -> Layer:
         # Defaults are left out, as a time limit that is set no longer grows on a slow line.
         own = {field: value_of(self.config, field) for field in self.configured}
         return with_changes({}, {**own, **free_ports(self.config.net), **_STRANGER, **changes})
+
+    def _why_not_checked(self, id_: str) -> str | None:
+        if self.config.offline:
+            return "`offline` is true"
+        if id_ == "udp.egress":
+            return "`relay.mode` is `only`" if self.config.relay.mode == "only" else None
+        return None if self.config.bootstrap_peers else "`bootstrap_peers` is empty"
 
     def _why_skipped(self, id_: str) -> str | None:
         config = self.config

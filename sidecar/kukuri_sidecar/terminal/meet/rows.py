@@ -7,7 +7,7 @@ from typing import Literal
 
 FIND_GOAL_MS, CONNECT_GOAL_MS = 10_000, 3_000
 
-TITLES = {  # maps each row's id to its title, in display order
+TRIALS = {  # maps each trial's id to its title, in display order
     "dht.id": "DHT, by id",
     "dht.name": "DHT, by name",
     "dns.id": "DNS, by id",
@@ -18,11 +18,17 @@ TITLES = {  # maps each row's id to its title, in display order
     "dial.direct": "dialling directly",
     "dial.relay": "dialling by relay",
 }
+TITLES = {  # The further rows say what two nodes on one machine cannot show by themselves.
+    **TRIALS,
+    "udp.egress": "UDP to the outside",
+    "bootstrap.each": "bootstrap peers",
+    "sources": "ways of finding",
+}
 
 
 @dataclass(frozen=True)
 class Row:
-    """The outcome of one trial. ``warn`` means that it has worked, but missed its goal."""
+    """The outcome of one trial or check. ``warn`` means a missed goal, or something that is left open."""
 
     id: str
     status: Literal["ok", "warn", "fail", "skipped"]

@@ -1,4 +1,4 @@
-"""Runs all trials side by side, and then the checks that explain the failed ones."""
+"""Runs all trials side by side, and then the checks of the network, which also explain failed trials."""
 
 from __future__ import annotations
 
@@ -9,11 +9,12 @@ from typing import TypeVar
 
 from kukuri_sidecar.terminal.host import Json
 from kukuri_sidecar.terminal.meet.causes import checks_for, explained
+from kukuri_sidecar.terminal.meet.coverage import coverage_rows
 from kukuri_sidecar.terminal.meet.dialling import dial
 from kukuri_sidecar.terminal.meet.finding import by_id, by_name
 from kukuri_sidecar.terminal.meet.nodes import POLL_S, Node, Pair, processes
-from kukuri_sidecar.terminal.meet.plan import PAIRS, Plan
-from kukuri_sidecar.terminal.meet.rows import TITLES, Row
+from kukuri_sidecar.terminal.meet.plan import CHECKS, PAIRS, Plan
+from kukuri_sidecar.terminal.meet.rows import TRIALS, Row
 
 T = TypeVar("T")
 
@@ -39,11 +40,16 @@ def run_trials(plan: Plan, patience_s: float, on_row: Callable[[Row], None]) -> 
                 rows[row.id] = row
                 on_row(row)
         results: list[Json] = []
-        if checks := checks_for(list(rows.values())):
+        own = [id_ for id_ in CHECKS if id_ not in plan.skipped_checks]
+        if checks := list(dict.fromkeys([*own, *checks_for(list(rows.values()))])):
             with processes() as make:
                 node = make(plan.layer_for_checks(), threading.Condition())
                 (results,) = _results([threads.submit(_check, node, checks)])
-    return [explained(rows[id_], results) for id_ in TITLES]
+    trials = [explained(rows[id_], results) for id_ in TRIALS]
+    further = coverage_rows(plan, trials, results)
+    for row in further:
+        on_row(row)
+    return trials + further
 
 
 def _try(plan: Plan, pair: Pair, id_: str) -> Row:
