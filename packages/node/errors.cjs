@@ -16,6 +16,9 @@ class RpcError extends Error {
   }
 }
 
+/** Marks an RpcError that came without a request's id, and so may be about another call. */
+const UNADDRESSED = Symbol("unaddressed");
+
 /** The process is gone; calls in flight may or may not have taken effect. `stderrTail` often says why. */
 class SidecarExit extends Error {
   constructor(what, code, signal, stderrTail) {
@@ -48,4 +51,4 @@ function explained(error, method, params) {
   return { code: -32602, message: reason, data: { kind: "invalid_params", details: { path: "", reason } } };
 }
 
-module.exports = { explained, RpcError, SidecarClosed, SidecarExit };
+module.exports = { explained, RpcError, SidecarClosed, SidecarExit, UNADDRESSED };

@@ -1,5 +1,5 @@
 /** The settings that were changed while a KeptSidecar ran. Every later `initialize` gets them, so no packet leaves under earlier ones. */
-const { RpcError } = require("./errors.cjs");
+const { RpcError, UNADDRESSED } = require("./errors.cjs");
 
 /**
  * @typedef {Record<string, any>} Json
@@ -9,11 +9,10 @@ const { RpcError } = require("./errors.cjs");
  * @property {Change[]} changes
  * @property {"open" | "accepted" | "unanswered"} outcome
  * @property {boolean} [isSent] A process has got it, by itself or in `initialize`.
- * @property {boolean} [isWrong] `initialize` has failed because of it.
+ * @property {boolean} [isWrong] `initialize` has failed because of it, or it changes a locked field.
  */
 
-const NO_VERDICT = ["parse_error", "cancelled"]; // These also end calls that have taken effect.
-const INVALID = ["invalid_config", "invalid_params"];
+const INVALID = ["invalid_config", "invalid_params", "parse_error"];
 
 class KeptSettings {
   /** In the order of the calls. @type {Patch[]} */
@@ -29,6 +28,7 @@ class KeptSettings {
     if (method !== "node.set_offline" && (method !== "config.set" || params?.dry_run)) return await (await ready)(method, params);
     ready.catch(() => {}); // Params that are no JSON fail before it is awaited.
     const sent = copyOf(params);
+    if (hasHalfCharacter(sent)) return await (await ready)(method, sent); // No sidecar can read it.
     /** @type {Patch} */
     const patch = { changes: changesOf(method === "config.set" ? sent?.patch : { offline: sent?.offline }), outcome: "open" };
     this.#patches.push(patch);
@@ -41,7 +41,8 @@ class KeptSettings {
       return result;
     } catch (error) {
       patch.outcome = "unanswered";
-      const isRefused = error instanceof RpcError && !NO_VERDICT.includes(error.kind);
+      // A cancellation, and the error of an unknown request, also end calls that have taken effect.
+      const isRefused = error instanceof RpcError && error.kind !== "cancelled" && !(UNADDRESSED in error);
       if (isRefused || !patch.isSent) this.#patches = this.#patches.filter((other) => other !== patch);
       if (isRefused && send && this.#started.patches.includes(patch)) await this.#undo(patch, send).catch(() => {});
       throw error;
@@ -63,6 +64,7 @@ class KeptSettings {
       this.#started = { base, patches: chosen };
       // Only a start proves the blame, as the cause may also be a file of the profile.
       for (const patch of all) patch.isWrong = !chosen.includes(patch);
+      for (const patch of chosen) if (patch.outcome !== "accepted") await this.#undoIfLocked(patch, send).catch(() => {});
       return result;
     };
     for (;;) {
@@ -97,23 +99,31 @@ class KeptSettings {
     this.#patches = this.#patches.filter(({ changes, outcome }) => changes.length > 0 || outcome === "open");
   }
 
+  /** `initialize` lets a locked field pass, so a dry run has to judge the patch. @param {Patch} patch @param {Send} send */
+  async #undoIfLocked(patch, send) {
+    const isLocked = await send("config.set", { patch: nested(patch.changes), dry_run: true }).then(() => false, ({ kind }) => kind === "env_locked");
+    if (!isLocked) return;
+    patch.isWrong = true;
+    await this.#undo(patch, send);
+  }
+
   /**
-   * Takes a refused patch out of the process that has started with it: `initialize` lets a locked field pass.
+   * Takes a refused patch out of the process that has started with it.
    * @param {Patch} refused @param {Send} send
    */
   async #undo(refused, send) {
     const { config, locked } = await send("config.get", {});
-    const wanted = changesOf(patched(this.#started.base, this.#patches.filter(({ isWrong }) => !isWrong)));
-    /** @type {Json} */
-    const patch = {};
+    const wanted = changesOf(patched(this.#started.base, this.#patches.filter(({ isSent, isWrong }) => isSent && !isWrong)));
+    /** @type {Change[]} */
+    const changes = [];
     for (const change of changesOf(config)) {
       const { name, field } = change;
       if (locked.includes(field ? `${name}.${field}` : name) || !refused.changes.some((one) => covers(one, change))) continue;
       const before = wanted.find((one) => covers(one, change));
       const value = before?.value === null && field?.startsWith("bind_") ? "off" : (before?.value ?? null); // as `config.set` spells it
-      patch[name] = field ? { ...patch[name], [field]: value } : value;
+      changes.push({ name, field, value });
     }
-    await send("config.set", { patch });
+    await send("config.set", { patch: nested(changes) });
   }
 }
 
@@ -130,6 +140,9 @@ const isTable = (value) => typeof value === "object" && value !== null && !Array
 /** What the sidecar would read, and the caller can no longer change. @param {unknown} value */
 const copyOf = (value) => JSON.parse(JSON.stringify(value));
 
+/** @param {unknown} value @returns {boolean} */
+const hasHalfCharacter = (value) => (typeof value === "string" ? /\p{Cs}/u.test(value) : Object.entries(value ?? {}).flat().some(hasHalfCharacter));
+
 /** @param {Change} change @param {Change} other */
 const covers = (change, other) => change.name === other.name && (change.field === undefined || change.field === other.field);
 
@@ -139,6 +152,14 @@ function changesOf(patch) {
     if (isTable(value)) return Object.entries(value).map(([field, inner]) => ({ name, field, value: inner }));
     return value === undefined ? [] : [{ name, value }];
   });
+}
+
+/** The reverse of `changesOf`. @param {Change[]} changes */
+function nested(changes) {
+  /** @type {Json} */
+  const patch = Object.create(null);
+  for (const { name, field, value } of changes) patch[name] = field === undefined ? value : { ...patch[name], [field]: value };
+  return patch;
 }
 
 /** @param {Json} base @param {Patch[]} patches */

@@ -1,4 +1,4 @@
-const { explained, RpcError, SidecarClosed, SidecarExit } = require("./errors.cjs");
+const { explained, RpcError, SidecarClosed, SidecarExit, UNADDRESSED } = require("./errors.cjs");
 const { checkMayGetKey, findSidecar } = require("./find.cjs");
 const { KeptSidecar } = require("./keep.cjs");
 const { LineSplitter } = require("./lines.cjs");
@@ -224,7 +224,7 @@ class Sidecar {
     }
     if (message?.id === null && message.error) {
       // The sidecar could not read a request and cannot say which, so any open call may never be answered.
-      for (const { method, reject } of this.#pending.values()) reject(new RpcError(method, message.error));
+      for (const { method, reject } of this.#pending.values()) reject(Object.defineProperty(new RpcError(method, message.error), UNADDRESSED, { value: true }));
       if (this.#pending.size === 0) onProtocolError?.(line);
       return;
     }

@@ -1,6 +1,7 @@
 """What a host has set stays in force when either Python client starts the sidecar again."""
 
 import copy
+import json
 import os
 import queue
 import random
@@ -10,6 +11,7 @@ import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from kukuri_client import RpcError, Sidecar
@@ -21,6 +23,7 @@ from peers.sidecar import DEADLINE_S, LOOPBACK, command
 
 pytestmark = pytest.mark.e2e
 
+TABLE = json.loads(Path(__file__).with_name("settings_after_a_crash.json").read_bytes())
 PATCHES = [
     *({name: value} for name in ("enable_dht", "enable_dns", "offline") for value in (True, False, None)),
     *({"max_peers": value} for value in (40, 50, None, "many", -1)),
@@ -118,6 +121,53 @@ def test_the_next_process_starts_with_the_patches_that_wait_for_it_except_the_wr
         assert downs.empty()
 
 
+@pytest.mark.parametrize("case", TABLE["cases"], ids=lambda case: case["name"])
+def test_the_cases_of_all_clients(case):
+    may_start, downs = threading.Semaphore(), queue.Queue()
+
+    def prepare(process):
+        assert may_start.acquire(timeout=DEADLINE_S)
+        config = TABLE["config"] | case.get("config", {})
+        process.call("initialize", api_version=1, ephemeral=True, config=config)
+
+    def kill():
+        os.kill(kept.pid, getattr(signal, "SIGKILL", signal.SIGTERM))
+
+    def make(call):
+        kind = None
+        try:
+            kept.call("config.set", **{name: value for name, value in call.items() if name != "error"})
+        except RpcError as error:
+            kind = error.kind
+        assert kind == call.get("error")
+
+    options = {"env": ENV | TABLE["env"], "first_pause_s": 0.01, "on_down": lambda *why: downs.put(why)}
+    with Sidecar.keep(prepare, command(), **options) as kept, ThreadPoolExecutor() as threads:
+        expected = kept.call("config.get")["config"]
+        for name, value in case["changed"].items():
+            section, _, field = name.rpartition(".")
+            (expected[section] if section else expected)[field] = value
+        for call in case.get("answered", ()):
+            make(call)
+        with kept._restarts.latest._session._lock:  # The client cannot notice the death meanwhile.
+            kill()
+            for call in case.get("cut_off", ()):
+                with pytest.raises(TimeoutError):
+                    kept.call("config.set", **call, timeout_s=0)
+        downs.get(timeout=DEADLINE_S)
+        calls = [threads.submit(make, call) for call in case.get("waiting", ())]
+        while sum(patch.is_waiting for patch in kept._restarts.patches._patches) < len(calls):
+            assert not any(call.done() for call in calls)
+        may_start.release(2)
+        for call in calls:
+            call.result()
+        assert kept.call("config.get")["config"] == expected
+        assert downs.empty()
+        kill()
+        downs.get(timeout=DEADLINE_S)
+        assert kept.call("config.get")["config"] == expected
+
+
 def unanswered(*changes):
     patches = Patches()
     for patch in changes:
@@ -148,6 +198,15 @@ def test_a_start_that_fails_for_another_reason_drops_no_patch():
     patches = unanswered({"enable_dht": False}, {"net": {"port_mapping": False}})
     start(patches, lambda _: "net.bind_v4")
     assert start(patches, lambda _: None) == {"enable_dht": False, "net": {"port_mapping": False}}
+
+
+def test_undoing_a_patch_does_not_open_a_socket_that_the_start_had_closed():
+    patches = unanswered({"net": {"bind_v6": "[::1]:0"}})
+    list(patches.attempts({"config": {"net": {"bind_v6": None}}}))
+    checks = patches.checks()
+    next(checks)
+    locked = RpcError("config.set", {"code": 1, "message": "", "data": {"kind": "env_locked"}})
+    assert checks.send(locked) == {"patch": {"net": {"bind_v6": "off"}}}
 
 
 def test_a_prepare_that_starts_offline_and_then_goes_online_starts_offline_each_time():

@@ -145,8 +145,7 @@ impl Settings {
             }
             let (caller, undo) = self.kept.lock().unwrap().settle(answer.is_ok());
             if let Some(patch) = undo {
-                // If this fails too, the next start undoes it.
-                let _ = process.call("config.set", json!({ "patch": patch }), None).await;
+                take_back(process, patch).await;
             }
             let _ = caller.send(answer); // It may have given up.
         }
@@ -199,6 +198,18 @@ impl Kept {
             .or_else(|| last(&|patch| patch.get(section).is_some()))
             // An accepted field can fail by itself, as a port that is in use does. No patch is to blame for that.
             .or_else(|| last(&|_| self.accepted.pointer(&pointer).is_none()))
+    }
+}
+
+/// Send the patch that undoes a refused one. If that fails too, the next start undoes it.
+async fn take_back(process: &Process, mut patch: Value) {
+    while let Err(error) = process.call("config.set", json!({ "patch": patch }), None).await {
+        let field = error.details["field"].as_str().unwrap_or_default();
+        match patch.pointer_mut(&format!("/{}", field.replace('.', "/"))) {
+            // The app's own value of a locked field is refused as well, but null is not.
+            Some(value) if error.kind == "env_locked" && !value.is_null() => *value = Value::Null,
+            _ => return,
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { Kukuri, Sidecar, SidecarExit } from "../client.mjs";
@@ -137,6 +138,31 @@ test("a patch made while no process runs is in the next initialize, unless its c
   assert.deepEqual(await configOf(kept), expected);
   assert.deepEqual(given, untouched);
 });
+
+const TABLE = JSON.parse(readFileSync(new URL("../../../tests/packages/settings_after_a_crash.json", import.meta.url), "utf8"));
+
+for (const { name, config: own, answered = [], cut_off = [], waiting = [], changed } of TABLE.cases) {
+  test(`a case of all clients: ${name}`, async (t) => {
+    const downs = [];
+    const prepare = (sidecar) => sidecar.call("initialize", { ...initialize, config: { ...TABLE.config, ...own } });
+    const kept = Sidecar.keep(prepare, { command, env: { ...env, ...TABLE.env }, firstPauseMs: 1, onDown: (reason) => downs.push(reason) });
+    t.after(() => kept.close());
+    await kept.start();
+    const expected = await configOf(kept);
+    for (const [path, value] of Object.entries(changed)) {
+      const [field, section] = path.split(".").reverse();
+      (section ? expected[section] : expected)[field] = value;
+    }
+    const make = async ({ error, ...params }) => assert.equal(await kept.call("config.set", params).then(() => undefined, ({ kind }) => kind), error);
+    for (const call of answered) await make(call);
+    await cutOff({ sidecar: kept, call: kept.call.bind(kept) }, cut_off.map(({ patch }) => patch));
+    await Promise.all(waiting.map(make));
+    assert.deepEqual(await configOf(kept), expected);
+    assert.equal(downs.length, 1);
+    await kill(kept);
+    assert.deepEqual(await configOf(kept), expected);
+  });
+}
 
 test("each feed goes on after a kill, and says so once before the new events", async (t) => {
   const node = await open(t);

@@ -26,12 +26,14 @@ class Patch:
     changes: Changes
     is_waiting: bool = True  # The call still waits for a process.
     is_accepted: bool = False
+    is_merged: bool = False  # The latest process has started with it.
 
 
 class Patches:
     """Keeps the patches in the order in which the sidecar applies them. It is thread-safe."""
 
     def __init__(self) -> None:
+        self._given: Mapping[str, Any] = {}  # the params of the latest `initialize`, without patches
         self._settled: Changes = {}
         self._patches: list[Patch] = []  # These follow `_settled`, and the first may still be refused.
         self._lock = threading.RLock()
@@ -51,7 +53,9 @@ class Patches:
             with self._lock:
                 if patch.is_waiting:
                     patch.is_waiting = False
-                    self.on_answer(patch, is_accepted=patch.is_accepted)
+                    if not patch.is_merged:
+                        self._patches = [one for one in self._patches if one is not patch]
+                    self._settle()
 
     def on_send(self, patch: Patch) -> None:
         """Put a patch behind those that were sent earlier."""
@@ -60,7 +64,7 @@ class Patches:
             self._patches = [*(one for one in self._patches if one is not patch), patch]
 
     def on_answer(self, patch: Patch, *, is_accepted: bool) -> None:
-        """Keep a patch for good, or undo it."""
+        """Keep a patch for good, or forget it."""
         with self._lock:
             patch.is_accepted = is_accepted
             self._patches = [one for one in self._patches if is_accepted or one is not patch]
@@ -89,11 +93,42 @@ class Patches:
                 left_out.append(suspect)
         with self._lock:
             # The process has these now, even those whose callers have given up meanwhile.
-            used = [one for one in patches if one not in left_out]
-            for one in used:
-                one.is_accepted = True
+            for one in patches:
+                one.is_merged = one not in left_out
+            used = [one for one in patches if one.is_merged]
             self._patches = [*used, *(one for one in self._patches if one not in patches)]
-            self._settle()
+            self._given = params
+
+    def checks(self) -> Attempts:
+        """Yield the params of the calls of ``config.set`` that follow a start, and take the error of each.
+
+        ``initialize`` lets a locked field pass, so a dry run has to judge each unanswered patch.
+        """
+        with self._lock:
+            unanswered = [one for one in self._patches if one.is_merged and not one.is_accepted]
+        for patch in unanswered:
+            error = yield {"patch": _nested(patch.changes), "dry_run": True}
+            is_locked = error is not None and error.kind == "env_locked"
+            self.on_answer(patch, is_accepted=not is_locked)
+            if is_locked:
+                yield from self.undo(patch)
+
+    def undo(self, refused: Patch) -> Attempts:
+        """As ``checks``, to take a refused patch out of a process that has started with it."""
+        with self._lock:
+            if not refused.is_merged:
+                return
+            refused.is_merged = False
+            others = [one.changes for one in self._patches if one.is_merged or not one.is_waiting]
+            start = _merged(self._given, [self._settled, *others])
+        wanted, has = (_flat(one.get("config") or {}) for one in (start, _merged(start, [refused.changes])))
+        changes: Changes = {path: None for path in has if path not in wanted}
+        for path, value in wanted.items():
+            if path not in has or has[path] != value:
+                # `initialize` reads null as no socket, for which a patch has another word.
+                changes[path] = "off" if value is None and path[-1].startswith("bind_") else value
+        while changes and (error := (yield {"patch": _nested(changes)})) and error.kind == "env_locked":
+            changes.pop(tuple(error.details["field"].split(".")))
 
     def _settle(self) -> None:
         while self._patches and self._patches[0].is_accepted and not self._patches[0].is_waiting:
@@ -108,18 +143,27 @@ def patch_of(method: str, params: Mapping[str, Any]) -> Patch | None:
         return None
     try:
         params = json.loads(json.dumps(params, allow_nan=False))
+        json.dumps(params, ensure_ascii=False).encode()  # The sidecar cannot read half a surrogate pair.
     except (TypeError, ValueError):  # The call itself fails for this.
         return None
     if method == "node.set_offline":
         offline = params.get("offline")
         return Patch(params, {("offline",): offline}) if isinstance(offline, bool) else None
-    if not isinstance(params.get("patch"), dict):
-        return None
+    return Patch(params, _flat(params["patch"])) if isinstance(params.get("patch"), dict) else None
+
+
+def _flat(config: Mapping[str, Any]) -> Changes:
     changes: Changes = {}
-    for name, value in params["patch"].items():
-        # Only sections are merged: an object within one, such as `log.modules`, is replaced.
+    for name, value in config.items():
         changes |= {(name, key): value[key] for key in value} if isinstance(value, dict) else {(name,): value}
-    return Patch(params, changes)
+    return changes
+
+
+def _nested(changes: Changes) -> dict[str, Any]:
+    patch: dict[str, Any] = {}
+    for (name, *field), value in changes.items():
+        patch[name] = {**(patch.get(name) or {}), field[0]: value} if field else value
+    return patch
 
 
 def _merged(params: Mapping[str, Any], layers: list[Changes]) -> Mapping[str, Any]:

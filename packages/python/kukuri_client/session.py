@@ -171,8 +171,9 @@ class Session:
                 request.params = request.attempts.send(error)
                 self.send(request)
                 return
-        if request.patch and self.patches:
-            self.patches.on_answer(request.patch, is_accepted=not error)
+        if self.patches and (calls := _after_answer(self.patches, request, error)):
+            self._configure(calls, None, partial(request.finish, response.get("result"), error))
+            return
         if error:
             if request.feed:
                 request.feed.end(error)
@@ -191,6 +192,22 @@ class Session:
             if feed := self._feeds.pop(request.params["subscription"], None):
                 feed.end()
         request.finish(response.get("result"), error)
+
+    def _configure(self, calls: Attempts, error: RpcError | None, then: Callable[[], None]) -> None:
+        """Call ``config.set`` with each of ``calls`` in turn, until they or the process end."""
+
+        def on_answer() -> None:
+            if request.error is None or isinstance(request.error, RpcError):
+                self._configure(calls, request.error, then)
+            else:
+                then()
+
+        try:
+            request = Request("config.set", calls.send(error), on_answer)
+        except StopIteration:
+            then()
+        else:
+            self.send(request)
 
     def _attach(self, feed: Feed, number: int) -> None:
         if previous := self._feeds.pop(number, None):
@@ -216,6 +233,16 @@ def _keep_settings(patches: Patches, request: Request) -> None:
     elif patch := request.patch:  # The calls of `prepare` have none, as it makes them again at each start.
         request.params = patch.params
         patches.on_send(patch)
+
+
+def _after_answer(patches: Patches, request: Request, error: RpcError | None) -> Attempts | None:
+    """Note the answer to a start or a patch. Return the calls to make before the caller gets it."""
+    if request.attempts and not error:
+        return patches.checks()
+    if not request.patch or (error and error.kind == "cancelled"):  # That call may have taken effect.
+        return None
+    patches.on_answer(request.patch, is_accepted=not error)
+    return patches.undo(request.patch) if error else None
 
 
 def timeout_of(method: str, given_s: float | None) -> float:

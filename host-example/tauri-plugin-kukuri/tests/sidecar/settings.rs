@@ -1,15 +1,19 @@
 //! Settings outlast the process.
 
+use std::collections::HashMap;
 use std::io::{BufRead, BufReader};
 use std::net::UdpSocket;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::task::Poll;
 
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::{Map, Value, json, value::RawValue};
 use tauri::async_runtime::block_on;
-use tauri::test::MockRuntime;
-use tauri_plugin_kukuri::{KukuriExt, Result, State};
+use tauri::test::{MockRuntime, mock_builder, mock_context, noop_assets};
+use tauri_plugin_kukuri::{KukuriExt, Options, Result, State, with};
 
-use super::{PATIENCE, ephemeral, kill, pid, reaches};
+use super::{PATIENCE, ephemeral, kill, pid, profile, reaches};
 
 type App = tauri::App<MockRuntime>;
 
@@ -152,6 +156,106 @@ fn a_patch_without_a_process_is_part_of_the_start_unless_it_is_given_up() {
         assert_eq!([&config["max_peers"], &config["persist_peers"]], [&json!(9), &json!(false)]);
         app.kukuri().close().await;
     });
+}
+
+/// The cases that the Node and Python clients run too.
+#[derive(Deserialize)]
+struct Table {
+    env: HashMap<String, String>,
+    config: Map<String, Value>,
+    cases: Vec<Box<RawValue>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Case {
+    name: String,
+    config: Map<String, Value>,
+    answered: Vec<Value>,
+    cut_off: Vec<Value>,
+    waiting: Vec<Value>,
+    changed: Map<String, Value>,
+}
+
+/// Returns a script that starts the sidecar with `env`, which the other tests of this process must not get.
+fn program_with(env: &HashMap<String, String>) -> PathBuf {
+    let variables: Vec<_> = env.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let script = format!("#!/bin/sh\nexec env {} \"$KUKURI_SIDECAR_BIN\"\n", variables.join(" "));
+    let path = profile("locked");
+    // A file that this process opens for writing is busy while another thread forks.
+    let write = r#"printf %s "$0" > "$1" && chmod +x "$1""#;
+    assert!(Command::new("sh").args(["-c", write, script.as_str()]).arg(&path).status().unwrap().success());
+    path
+}
+
+/// Makes the calls at once, in their order, and returns the kind of each one's error, or null.
+async fn outcomes(app: &App, calls: &[Value]) -> Vec<Value> {
+    let mut running = Vec::new();
+    for one in calls {
+        let mut params = one.clone();
+        params.as_object_mut().unwrap().remove("error");
+        let mut answer = Box::pin(call(app, "config.set", params));
+        let first = std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await;
+        running.push((first, answer));
+    }
+    let mut kinds = Vec::new();
+    for (first, answer) in running {
+        let result = match first {
+            Poll::Ready(result) => result,
+            Poll::Pending => answer.await,
+        };
+        kinds.push(json!(result.err().map(|error| error.kind)));
+    }
+    kinds
+}
+
+fn errors(calls: &[Value]) -> Vec<Value> {
+    calls.iter().map(|one| one["error"].clone()).collect()
+}
+
+async fn run_case(app: &App, case: &Case) {
+    let name = &case.name;
+    let mut expected = config(app).await["config"].take();
+    for (field, value) in &case.changed {
+        *expected.pointer_mut(&format!("/{}", field.replace('.', "/"))).unwrap() = value.clone();
+    }
+    assert_eq!(outcomes(app, &case.answered).await, errors(&case.answered), "{name}");
+    let stopped = pid(app).await;
+    // SAFETY: this only signals the sidecar of this test, which then answers nothing.
+    assert_eq!(unsafe { libc::kill(stopped as i32, libc::SIGSTOP) }, 0);
+    let while_down = async {
+        crash(app, stopped).await;
+        let start = async { app.kukuri().start() };
+        tokio::join!(biased; outcomes(app, &case.waiting), start).0
+    };
+    let (_, waited) = tokio::join!(biased; outcomes(app, &case.cut_off), while_down);
+    assert_eq!(waited, errors(&case.waiting), "{name}");
+    assert_eq!(config(app).await["config"], expected, "{name}");
+    restart(app).await;
+    assert_eq!(config(app).await["config"], expected, "{name}");
+    app.kukuri().close().await;
+}
+
+#[test]
+fn the_cases_of_all_clients() {
+    let text = include_str!("../../../../tests/packages/settings_after_a_crash.json");
+    let table: Table = serde_json::from_str(text).unwrap();
+    let program = program_with(&table.env);
+    // No string of Rust can hold half an emoji.
+    for raw in table.cases.iter().filter(|raw| !raw.get().contains(r"\ud83c")) {
+        let case: Case = serde_json::from_str(raw.get()).unwrap();
+        let mut given = table.config.clone();
+        given.extend(case.config.clone());
+        let options = Options {
+            config: Some(Value::Object(given)),
+            data_dir: None,
+            ephemeral: true,
+            program: Some(program.clone()),
+        };
+        let app = mock_builder().plugin(with(options)).build(mock_context(noop_assets())).unwrap();
+        block_on(run_case(&app, &case));
+    }
+    std::fs::remove_file(program).unwrap();
 }
 
 fn listener() -> (UdpSocket, String) {
