@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 if TYPE_CHECKING:
     from kukuri_client.schema import ErrorKind
@@ -44,6 +44,17 @@ class SidecarClosed(SidecarExit):
     def __init__(self, code: int) -> None:
         super().__init__(code)
         self.args = ("this sidecar was closed",)
+
+
+def refusal(
+    method: str,
+    kind: Literal["invalid_params", "invalid_peer", "unknown_subscription"],
+    text: str,
+    **details: object,
+) -> RpcError:
+    """Return an error like the sidecar's, for what only the client can judge."""
+    code = {"invalid_params": -32602, "invalid_peer": 1100, "unknown_subscription": 1010}[kind]
+    return RpcError(method, {"code": code, "message": text, "data": {"kind": kind, "details": details}})
 
 
 def is_unknown(error: RpcError, param: str) -> bool:

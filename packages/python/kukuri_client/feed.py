@@ -34,6 +34,8 @@ class Feed:
         self.is_kept = is_kept  # a kept feed outlives the sidecar process
         self.tells_restarts = False
         self.id = 0
+        self.last_seqs: dict[int, int] = {}  # the highest `seq` received under each number that it has had
+        self.position: tuple[int, int] | None = None  # `subscription` and `seq` of the last event taken
         self.has_ended = False
         self.error: Exception | None = None
         self.unsubscribe: Callable[[], None] = lambda: None
@@ -44,14 +46,13 @@ class Feed:
         self._grant: Callable[[int], None] | None = None
         self._taken = 0  # events taken whose credit we have not returned yet
         self._granted_at = 0.0
-        self._old = 0  # this many events at the front of the queue came from a process that has died
         self._lock = threading.RLock()
 
     def first_credit(self) -> int:
         """Return the credit for a new `events.subscribe`. Unread events of dead processes reduce it."""
         with self._lock:
-            self._grant, self._taken, self._old = None, 0, len(self._events)
-            return max(0, MAX_WAITING_EVENTS - self._old)
+            self._grant, self._taken = None, 0
+            return max(0, MAX_WAITING_EVENTS - len(self._events))
 
     def grant_through(self, grant: Callable[[int], None]) -> None:
         """Return credit by calling ``grant``, which must not wait for a lock."""
@@ -79,11 +80,22 @@ class Feed:
             self._held = None
         self._wake()
 
-    def take_old(self) -> list[AnyEvent]:
-        """Remove and return the unread events of dead processes, which no sidecar can replay."""
-        with self._lock:
-            self._taken += self._old
-            return [self._pop() for _ in range(self._old)]
+    def take_over(self, previous: Feed, position: tuple[int, int], last_dead: int) -> None:
+        """End ``previous``, and go on after ``position`` in a dead process, which no sidecar can replay.
+
+        Of the subscriptions up to the number ``last_dead``, unread events stay, and others become ``lagged``.
+        """
+        unread = [event for event in previous.close() if "seq" in event]
+        self.id, self.params, self.position = previous.id, previous.params, position
+        self.last_seqs = dict(previous.last_seqs)
+        for number, last_seq in self.last_seqs.items():
+            if position[0] <= number <= last_dead:
+                seen = position[1] if number == position[0] else 0
+                kept = [event for event in unread if event["subscription"] == number and event["seq"] > seen]
+                missed = (kept[0]["seq"] - 1 if kept else last_seq) - seen
+                gap = [_lagged(number, seen + 1, int(time.time() * 1000), missed)] if missed > 0 else []
+                self.inherit([*gap, *kept])
+        self.hold_for_restart()
 
     def push(self, event: AnyEvent) -> None:
         """Queue an event.
@@ -95,18 +107,12 @@ class Feed:
             if self.has_ended:
                 return
             self._events.append(event)
+            number = event["subscription"]
+            self.last_seqs[number] = max(self.last_seqs.get(number, 0), _last_seq(event))
             if self._grant is None and len(self._events) > MAX_WAITING_EVENTS:
                 oldest = next(one for one in self._events if "seq" in one)  # The client's own events stay.
                 self._events.remove(oldest)
-                self._old = max(0, self._old - 1)
-                self._lost = self._lost or {
-                    "subscription": oldest["subscription"],
-                    "seq": oldest["seq"],
-                    "ts_ms": oldest["ts_ms"],
-                    "type": "lagged",
-                    "topic_id": None,
-                    "missed": 0,
-                }
+                self._lost = self._lost or _lagged(oldest["subscription"], oldest["seq"], oldest["ts_ms"], 0)
                 self._lost["missed"] += oldest["missed"] if oldest["type"] == "lagged" else 1
         self._wake()
 
@@ -117,7 +123,9 @@ class Feed:
                 lost, self._lost = self._lost, None
                 return lost
             if self._events and self._events[0] is not cast(object, self._held):
-                event = self._pop()
+                event = self._events.popleft()
+                if "seq" in event:
+                    self.position = event["subscription"], _last_seq(event)
                 self._taken += 1
                 self._return_credit()
                 return event
@@ -142,10 +150,6 @@ class Feed:
         self._wake()
         return unread
 
-    def _pop(self) -> AnyEvent:
-        self._old = max(0, self._old - 1)
-        return self._events.popleft()
-
     def _return_credit(self) -> None:
         if not self._grant or not self._taken or self.has_ended:
             return
@@ -153,3 +157,18 @@ class Feed:
         if self._taken >= batch or (len(self._events) > batch and now >= self._granted_at + GRANT_S):
             self._grant(self._taken)
             self._taken, self._granted_at = 0, now
+
+
+def _last_seq(event: AnyEvent) -> int:
+    return event["seq"] + event["missed"] - 1 if event["type"] == "lagged" else event["seq"]
+
+
+def _lagged(subscription: int, seq: int, ts_ms: int, missed: int) -> LaggedEvent:
+    return {
+        "subscription": subscription,
+        "seq": seq,
+        "ts_ms": ts_ms,
+        "type": "lagged",
+        "topic_id": None,
+        "missed": missed,
+    }

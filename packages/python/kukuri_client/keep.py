@@ -108,7 +108,8 @@ class KeptSidecar:
         """Subscribe to events of this process and every later one. Subscribe before the start to miss none.
 
         If the sidecar refuses the subscription, reading from it raises the RpcError. Each process counts
-        ``seq`` from 1 and may change ``events.id``, so resume after an event of the latest one.
+        ``seq`` from 1 under a new ``subscription``, so resume with both numbers of an event. Of a dead
+        process only unread events are replayed, and ``lagged`` counts the others.
         """
         events = Subscription(params, is_kept=True)
         self._waiters.until(self._restarts.add(events._feed), TIMEOUT_S)

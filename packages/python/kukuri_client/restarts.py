@@ -6,10 +6,10 @@ import json
 import math
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Generic, Protocol, TypeVar
 
-from kukuri_client.errors import RpcError
+from kukuri_client.errors import RpcError, refusal
 from kukuri_client.feed import Feed
 from kukuri_client.patches import Patches
 from kukuri_client.session import Request, Session
@@ -17,6 +17,7 @@ from kukuri_client.session import Request, Session
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 30.0
 GOOD_LIFE_S = 60.0  # a process that runs this long resets the backoff
+NUMBERS_PER_PROCESS = 10**9  # exceeds the number of subscriptions that one process ever creates
 
 OnDown = Callable[[Exception, float], object]
 
@@ -56,7 +57,7 @@ class Restarts(Generic[Client]):
             self._feeds = [*self._open_feeds(), feed]
             if self.is_closed:
                 feed.end(self._failure)
-            elif self.latest:
+            elif self.latest and not self._resume_from_dead(self.latest._session, feed):
                 request = self._subscribe(self.latest, feed)
                 return lambda: request.is_done
             return lambda: True
@@ -73,8 +74,11 @@ class Restarts(Generic[Client]):
         with self.lock:
             self._require_open()
             if self.latest:
+                dead = self.latest._session
+                process._session.offset = dead.offset + NUMBERS_PER_PROCESS
                 for feed in self._open_feeds():
-                    self.latest._session.resume_after_exit(feed)
+                    if not self._resume_from_dead(dead, feed):
+                        dead.resume_after_exit(feed)
                     feed.hold_for_restart()
             self.latest, process._session.patches = process, self.patches
             requests = [self._subscribe(process, feed) for feed in self._open_feeds()]
@@ -123,7 +127,39 @@ class Restarts(Generic[Client]):
     def _open_feeds(self) -> list[Feed]:
         return [feed for feed in self._feeds if not feed.has_ended]
 
+    def _resume_from_dead(self, session: Session, feed: Feed) -> bool:
+        """Resume or refuse a feed that follows another from a dead process. Return False for any other."""
+        number, seq = feed.params.get("subscription"), feed.params.get("after_seq")
+        if not isinstance(number, int):
+            return False
+        previous = next((one for one in self._open_feeds() if number in one.last_seqs), None)
+        if not previous or not previous.position:
+            return False
+        if number == previous.id and previous.position[0] < number:
+            # The application has passed `events.id`, but its last event is from an earlier process.
+            number, seq = previous.position[0], seq or previous.position[1]
+        if number > session.offset and not session.exit:
+            return False
+        if error := _refusal_of(feed.params, seq or 0, previous.last_seqs[number]):
+            feed.end(error)
+            return True
+        session.resume_from_dead(previous, feed, (number, seq or 0))
+        if self._prepared is self.latest and not session.exit:
+            feed.release()
+        return True
+
     def _subscribe(self, process: Client, feed: Feed) -> Request:
         request = Request("events.subscribe", feed.params, self._wake, feed)
         process._session.send(request)
         return request
+
+
+def _refusal_of(params: Mapping[str, object], seq: object, last_seq: int) -> RpcError | None:
+    """Judge the params of a resumption as the sidecar would have."""
+    if any(params.get(name) is not None for name in ("types", "topic_ids", "cursor_prefix")):
+        path, reason = "subscription", "its filter cannot change: unsubscribe and subscribe anew"
+    elif not isinstance(seq, int) or not 0 <= seq <= last_seq:
+        path, reason = "after_seq", f"the last event has seq {last_seq}"
+    else:
+        return None
+    return refusal("events.subscribe", "invalid_params", f"{path}: {reason}", path=path, reason=reason)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn
 
-from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained, is_unknown
+from kukuri_client.errors import RpcError, SidecarClosed, SidecarExit, explained, is_unknown, refusal
 from kukuri_client.feed import Feed
 from kukuri_client.patches import Attempts, Patch, Patches
 
@@ -58,6 +58,8 @@ class Session:
         self.exit: SidecarExit | None = None
         self.is_closing = False
         self.patches: Patches | None = None  # Only the processes of a kept sidecar have them.
+        # Each process counts subscriptions from 1. With this added, a number also tells the process.
+        self.offset = 0
         self._write = write
         self._ids = itertools.count(1)
         self._requests: dict[int, Request] = {}
@@ -74,6 +76,10 @@ class Session:
                 _keep_settings(self.patches, request)
             if self.exit:
                 request.finish(None, self.exit)
+            elif error := self._renumber(request):
+                if request.feed:
+                    request.feed.end(error)
+                request.finish(None, error)
             else:
                 self._send({"id": number, "method": request.method, "params": self._params(request)})
                 self._requests[number] = request
@@ -101,6 +107,7 @@ class Session:
         message = json_object(line)
         with self._lock:
             if message.get("method") == "event":
+                message["params"]["subscription"] += self.offset
                 if feed := self._feeds.get(message["params"]["subscription"]):
                     feed.push(message["params"])
             elif message.get("id") is None and "error" in message:
@@ -122,6 +129,22 @@ class Session:
                 if not feed.is_kept:
                     feed.end(None if self.is_closing else self.exit)
 
+    def resume_from_dead(self, previous: Feed, feed: Feed, position: tuple[int, int]) -> None:
+        """Give ``feed`` the place of the kept feed ``previous``, from a position in a process that has died.
+
+        This process, if it runs, then sends all its events again.
+        """
+        with self._lock:
+            is_attached = self._feeds.get(previous.id) is previous
+            if is_attached:
+                del self._feeds[previous.id]  # The subscription must outlive that feed.
+            feed.take_over(previous, position, previous.id if self.exit else self.offset)
+            for request in self._requests.values():
+                if request.feed is previous:
+                    request.feed = feed
+            if is_attached:
+                self.send(Request("events.subscribe", {"subscription": feed.id}, feed=feed))
+
     def resume_after_exit(self, feed: Feed) -> None:
         """If ``feed`` still waits to resume a subscription of this dead process, resume it locally.
 
@@ -134,15 +157,22 @@ class Session:
                     feed.inherit(previous.close())
                 self._attach(feed, number)
 
+    def _renumber(self, request: Request) -> RpcError | None:
+        """Replace a dead process's subscription, which must not hit whatever feed has its number here."""
+        number = request.params.get("subscription") if request.method.startswith("events.") else None
+        if not isinstance(number, int) or not 0 < number <= self.offset:
+            return None
+        feed = next((one for one in self._feeds.values() if number in one.last_seqs), None)
+        if not feed or request.method == "events.subscribe":
+            text = f"no subscription {number}: it has ended with an earlier process, so subscribe anew"
+            return refusal(request.method, "unknown_subscription", text)
+        request.params = {**request.params, "subscription": feed.id}
+        return None
+
     def _params(self, request: Request) -> Mapping[str, Any]:
         """Return the params to send; a feed asks for flow control."""
         if not request.feed:
             return request.params
-        previous = self._feeds.get(request.params.get("subscription", 0))
-        if previous and (unread := previous.take_old()):
-            # The application has read nothing of this process yet, so its `after_seq` is from a dead one.
-            request.feed.inherit(unread)
-            request.params = {**request.params, "after_seq": 0}
         params = {**request.params, "credit": request.feed.first_credit()}
         if not request.has_credit:
             del params["credit"]
@@ -153,6 +183,9 @@ class Session:
         self._send({"method": "events.grant", "params": {"subscription": number, "credit": credit}})
 
     def _send(self, message: Json) -> None:
+        number = message["params"].get("subscription") if message["method"].startswith("events.") else None
+        if isinstance(number, int) and number > self.offset:
+            message["params"] = {**message["params"], "subscription": number - self.offset}
         self._write(json.dumps({"jsonrpc": "2.0", **message}, default=_not_json).encode() + b"\n")
 
     def _answer(self, request: Request, response: Json) -> None:
@@ -178,7 +211,7 @@ class Session:
             if request.feed:
                 request.feed.end(error)
         elif request.method == "events.subscribe":
-            number = response["result"]["subscription"]
+            number = response["result"]["subscription"] = response["result"]["subscription"] + self.offset
             self._filters.setdefault(number, request.params)
             if request.feed:
                 if request.feed.tells_restarts and not request.feed.id:
@@ -212,7 +245,10 @@ class Session:
     def _attach(self, feed: Feed, number: int) -> None:
         if previous := self._feeds.pop(number, None):
             previous.close()
+            feed.last_seqs = dict(previous.last_seqs)
         self._feeds[number] = feed
+        feed.last_seqs.setdefault(number, 0)
+        feed.position = feed.position or (number, 0)
         # A restarted sidecar knows neither `subscription` nor `after_seq`, so the feed keeps only the filter.
         feed.id, feed.params = number, self._filters.get(number, {})
         feed.unsubscribe = lambda: self._unsubscribe(feed, number)
